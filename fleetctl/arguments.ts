@@ -19,7 +19,7 @@ import { JSONPATH, jsonPrinter, OUTPUT_FORMATS, type OutputFormat } from "./rend
 const COMMAND_TIMEOUT_MAX_S = 3_600;
 const HOST_NAME_REGEXP = /^\w[\w.-]{0,252}$/;
 
-export interface Target<K extends ResourceKind = ResourceKind> {
+export interface NamedResources<K extends ResourceKind = ResourceKind> {
   readonly kind: K;
   readonly names: readonly string[];
 }
@@ -125,12 +125,12 @@ export function parseSelector(text: string, previous: Labels, option = "--select
 }
 
 /** Parses `KIND [NAME...]` or `KIND/NAME...`. */
-export function targetOf(
+export function namedResources(
   command: Command,
   first: string,
   rest: readonly string[],
   { orHostName = false } = {},
-): Target {
+): NamedResources {
   const kind = kindOf(command, first, { mayBeDevice: orHostName && rest.length === 0 });
   const names = !first.includes("/") ? rest : [first, ...rest].map((text) => {
     if (!text.includes("/")) command.error(`${JSON.stringify(text)} must be KIND/NAME, like the first argument`);
@@ -141,14 +141,14 @@ export function targetOf(
   return { kind, names: names.map((name) => checkedName(command, kind, name)) };
 }
 
-/** Like {@link targetOf}, but requires a name. */
+/** Like {@link namedResources}, but requires a name. */
 export function namedTargetOf(
   command: Command,
   first: string,
   rest: readonly string[],
   { orHostName = false } = {},
-): Target {
-  const target = targetOf(command, first, rest, { orHostName });
+): NamedResources {
+  const target = namedResources(command, first, rest, { orHostName });
   const { singular, plural } = KINDS[target.kind];
   if (target.names.length === 0) {
     command.error(`missing ${singular} name; '${shell`fleetctl get ${plural}`}' lists them`);
@@ -156,14 +156,19 @@ export function namedTargetOf(
   return target;
 }
 
-export interface Selection {
+export interface SelectionOptions {
   readonly selector: Labels;
   readonly all?: boolean;
 }
 
-/** Like {@link targetOf}, for a command that must not take a forgotten name to mean everything. */
-export function selectedTargetOf(command: Command, first: string, rest: readonly string[], flags: Selection): Target {
-  const target = targetOf(command, first, rest);
+/** Like {@link namedResources}, for a command that must not take a forgotten name to mean everything. */
+export function selectedTargetOf(
+  command: Command,
+  first: string,
+  rest: readonly string[],
+  flags: SelectionOptions,
+): NamedResources {
+  const target = namedResources(command, first, rest);
   const isSelecting = flags.all === true || Object.keys(flags.selector).length > 0;
   if (isSelecting === target.names.length > 0) command.error("give either names, or --selector or --all");
   return target;

@@ -168,7 +168,7 @@ export function installBytes({ artifact }: Pick<AgentUpgradeAttempt, "artifact">
   return artifact.maxBytes + INSTALL_RESERVE_BYTES;
 }
 
-export type Answer =
+export type UpdaterAnswer =
   | { readonly kind: "accepted" }
   /** The attempt ran earlier and will not run again. */
   | { readonly kind: "replayed"; readonly outcome: AttemptOutcome }
@@ -191,7 +191,7 @@ export function rejectionOfRefusal({ code, message, failureClass }: UpdaterRefus
 }
 
 /** Interprets the updater's response to a forwarded attempt. */
-export function judgeResponse(intent: ValidAgentIntent, response: UpdaterResponse): Answer {
+export function judgeResponse(intent: ValidAgentIntent, response: UpdaterResponse): UpdaterAnswer {
   if (response.ok) {
     const { outcome, state: { transaction } } = response;
     if (transaction !== null && identityOf(transaction) === intent.identity) return { kind: "accepted" };

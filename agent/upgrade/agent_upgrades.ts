@@ -30,7 +30,6 @@ import { freeBytes } from "../reporting/vitals.ts";
 import {
   type AgentIntent,
   type AgentRejection,
-  type Answer,
   decideIntent,
   decideMirror,
   identityOf,
@@ -44,6 +43,7 @@ import {
   replaces,
   replayedStatus,
   type StatusAuthor,
+  type UpdaterAnswer,
   type ValidAgentIntent,
 } from "./agent_rules.ts";
 import type { IntentSource } from "./intent_cache.ts";
@@ -61,7 +61,7 @@ interface AgentUpgradesOptions extends ReconcilerOptions {
 /** The updater responds only when the attempt has finished, so the request runs in the background. */
 interface UpgradeRequest {
   readonly intent: ValidAgentIntent;
-  readonly answer?: Answer;
+  readonly answer?: UpdaterAnswer;
 }
 
 export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, UpgradeReason> {
@@ -168,7 +168,7 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
   }
 
   /** @returns false if the answer has yet to be published */
-  async #settle(intent: ValidAgentIntent, answer: Answer, state: UpdaterState | null): Promise<boolean> {
+  async #settle(intent: ValidAgentIntent, answer: UpdaterAnswer, state: UpdaterState | null): Promise<boolean> {
     if (answer.kind === "accepted" || this.intents.all[0]?.identity !== intent.identity) return true;
     if (answer.kind === "defer") {
       this.holdOff(intent, answer);

@@ -40,7 +40,7 @@ import { DASHBOARD_OLD_AFTER_MS, type LiveFleet } from "./live_fleet.ts";
 const ONE_PASS_DEVICES_MAX = 2_000;
 
 /** `isComplete` is false if something that may hide a finding has not been read. */
-export type Report = StatusReport & { readonly isComplete: boolean };
+export type FindingsReport = StatusReport & { readonly isComplete: boolean };
 
 export class Visit {
   readonly live: LiveFleet;
@@ -51,7 +51,7 @@ export class Visit {
   readonly notes = new Set<string>();
   /** The age of the oldest read on the page, if that is worth mentioning. */
   lagMs = 0;
-  #report: Promise<Report> | undefined;
+  #report: Promise<FindingsReport> | undefined;
 
   constructor(live: LiveFleet, url: URL, canAct: boolean) {
     this.live = live;
@@ -170,7 +170,7 @@ export class Visit {
   }
 
   /** What `fleetctl status` would print. */
-  report(): Promise<Report> {
+  report(): Promise<FindingsReport> {
     return this.#report ??= this.#readReport();
   }
 
@@ -178,7 +178,7 @@ export class Visit {
     return (await this.report()).findings.filter((finding) => finding.subject === subject);
   }
 
-  async #readReport(): Promise<Report> {
+  async #readReport(): Promise<FindingsReport> {
     const { isLoaded, reads, view } = this.live;
     if (!reads.has("overdue")) view.overdue = [];
     if (!reads.has("control plane")) view.controlPlane = {};

@@ -20,7 +20,7 @@ import {
 import type { Visit } from "../model/visit.ts";
 import { copyable, lines } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
-import { type Content, h, KIND_PATHS, resourcePath, verbatim } from "../parts/markup.ts";
+import { h, KIND_PATHS, type MarkupContent, resourcePath, verbatim } from "../parts/markup.ts";
 
 interface ActionRequest {
   readonly action: Action;
@@ -56,7 +56,7 @@ export async function actionPage(
   const origin = action === START_RUN ? "/runs" : "/";
   const back = target ? resourcePath(target.kind, target.name) : origin;
   const output = (text: string) => text !== "" && lines(text.trimEnd().split("\n"));
-  const submit = (text: string, style: string, inputs: Content) =>
+  const submit = (text: string, style: string, inputs: MarkupContent) =>
     h`<form method="post">${inputs}<p class="controls">
       <button class="button ${style}">${text}</button><a class="button" href="${back}">Cancel</a></p></form>`;
   const inputForm = fields.length > 0 && submit("Preview", "primary", fields.map((field) => input(field, form)));
@@ -91,11 +91,11 @@ export async function actionPage(
   );
 }
 
-function dialog(status: NonNullable<Page["status"]>, title: string, lead: string, ...content: Content[]): Page {
+function dialog(status: NonNullable<Page["status"]>, title: string, lead: string, ...content: MarkupContent[]): Page {
   return { title, status, isStill: true, body: h`<div class="panel dialog">${heading(title, lead)}${content}</div>` };
 }
 
-function input({ hint, label, name, required }: ActionField, form: URLSearchParams): Content {
+function input({ hint, label, name, required }: ActionField, form: URLSearchParams): MarkupContent {
   const value = verbatim(form.get(name) ?? "");
   const attributes = h`name="${name}" autocapitalize="none" spellcheck="false" ${required && "required"}`;
   const control = name === "stdin"

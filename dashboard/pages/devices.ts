@@ -17,7 +17,17 @@ import { SITE_LABEL } from "../../fleet/rollout/target.ts";
 import { type AgentState, agentState } from "../model/live_fleet.ts";
 import { cellText, paged, table } from "../parts/blocks.ts";
 import { heading, type Page } from "../parts/layout.ts";
-import { amount, type Content, DAY_MS, h, link, number, remark, resourcePath, sitePath } from "../parts/markup.ts";
+import {
+  amount,
+  DAY_MS,
+  h,
+  link,
+  type MarkupContent,
+  number,
+  remark,
+  resourcePath,
+  sitePath,
+} from "../parts/markup.ts";
 import type { Visit } from "../model/visit.ts";
 
 export const AGENT_STATES: readonly (readonly [state: AgentState, text: string, style: string])[] = [
@@ -146,7 +156,7 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   return { title: "Devices", body };
 }
 
-function options(choices: readonly (readonly string[])[], chosen = ""): Content {
+function options(choices: readonly (readonly string[])[], chosen = ""): MarkupContent {
   return [["", "any"], ...choices].map(([value, text]) =>
     h`<option value="${value}" ${value === chosen && "selected"}>${text}</option>`
   );

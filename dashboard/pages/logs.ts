@@ -11,7 +11,7 @@ import { type ActionField, commandLine, type RunCommand, shellText } from "../mo
 import type { Visit } from "../model/visit.ts";
 import { copyable } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
-import { type Content, h, link, logsPath, remark, resourcePath, verbatim, withTimes } from "../parts/markup.ts";
+import { h, link, logsPath, type MarkupContent, remark, resourcePath, verbatim, withTimes } from "../parts/markup.ts";
 
 /** Each is an option of `fleetctl logs`, which checks its value. */
 const LIMITS: readonly ActionField[] = [
@@ -74,7 +74,7 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
   return { title, body, isStill: true, status: ok ? 200 : 422 };
 }
 
-function logLines(output: string): Content {
+function logLines(output: string): MarkupContent {
   if (output === "") return remark("No lines.");
   // The template would show a tab as an escape sequence, and stack traces are indented with tabs.
   const text = verbatim(output.split("\n").map(printableLogLine).join("\n"));

@@ -10,17 +10,17 @@ import { reasonsText } from "../../fleet/rollout/rollout_history.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { SiteCounts } from "../../fleet/status/fleet_counts.ts";
 import { headline, IF_IT_HAD_DEVICES } from "../../fleet/status/report.ts";
-import type { Report, Visit } from "../model/visit.ts";
+import type { FindingsReport, Visit } from "../model/visit.ts";
 import { findingCard, foldedFinding } from "../parts/blocks.ts";
 import { curveChart, isMoving, progressLine } from "../parts/curves.ts";
 import { heading, type Page } from "../parts/layout.ts";
 import {
   amount,
-  type Content,
   DAY_MS,
   endedRunPath,
   h,
   link,
+  type MarkupContent,
   number,
   panel,
   parseSubject,
@@ -76,17 +76,17 @@ export async function nowPage(visit: Visit): Promise<Page> {
 }
 
 /** Gives the all-clear only if everything has been read and is current. */
-function titleOf({ live, notes }: Visit, report: Report): string {
+function titleOf({ live, notes }: Visit, report: FindingsReport): string {
   if (live.oldSinceMs !== undefined) return "No contact with the fleet";
   if (!report.isComplete && !report.findings.some(({ urgent }) => urgent)) return "Checking the fleet…";
   return headline(report, notes.size > 0 || live.isStoreUnused || live.view.unreadable.size > 0).text;
 }
 
-function omitted(count: number): Content {
+function omitted(count: number): MarkupContent {
   return count > 0 && remark(`And ${number(count)} more, which 'fleetctl status' lists.`);
 }
 
-async function underWay(visit: Visit, { at, underWay }: Report): Promise<Content> {
+async function underWay(visit: Visit, { at, underWay }: FindingsReport): Promise<MarkupContent> {
   const { isLoaded, view } = visit.live;
   if (!isLoaded) {
     // Curves need the devices, but the operator's counts are already here.
@@ -116,9 +116,9 @@ type Share = readonly [text: string, style: string, count: number, query: Record
 
 function fleetPanel(
   { live: { states, view } }: Visit,
-  { devices, liveness, offAsUsual }: Report,
+  { devices, liveness, offAsUsual }: FindingsReport,
   failing: number,
-): Content {
+): MarkupContent {
   return view.devices.size > 0 && panel(
     "The fleet",
     shares(AGENT_STATES.map(([state, text, style]) => [`agent ${text}`, style, states.get(state) ?? 0, { state }])),
@@ -135,7 +135,7 @@ function fleetPanel(
   );
 }
 
-function shares(all: readonly Share[]): Content {
+function shares(all: readonly Share[]): MarkupContent {
   const parts = all.filter(([, , count]) => count > 0);
   const total = parts.reduce((sum, [, , count]) => sum + count, 0);
   let x = 0;
@@ -157,7 +157,7 @@ function tileMark(trouble: number): [style: string, sign: string] {
   return trouble > 0.1 ? ["busy", "!"] : ["idle", ""];
 }
 
-function sitesPanel({ sites }: Report): Content {
+function sitesPanel({ sites }: FindingsReport): MarkupContent {
   const trouble = ({ devices, failed, offAsUsual, silent }: SiteCounts) =>
     Math.max(failed, silent - offAsUsual) / devices;
   const text = ({ devices, failed, offAsUsual, silent }: SiteCounts) =>
@@ -181,7 +181,7 @@ function sitesPanel({ sites }: Report): Content {
     );
 }
 
-function nextPanel({ nowMs }: Visit, { upcoming }: Report): Content {
+function nextPanel({ nowMs }: Visit, { upcoming }: FindingsReport): MarkupContent {
   const items = upcoming.slice(0, SHOWN_MAX.upcoming).map(({ at, event, subject }) => {
     const { name, path } = parseSubject(subject);
     const what = { tick: "starts a run", deadline: "deadline", window: "window opens" }[event];
@@ -194,7 +194,7 @@ function nextPanel({ nowMs }: Visit, { upcoming }: Report): Content {
   );
 }
 
-function endedPanel({ nowMs }: Visit, ended: readonly TaskHistoryRecord[] | undefined): Content {
+function endedPanel({ nowMs }: Visit, ended: readonly TaskHistoryRecord[] | undefined): MarkupContent {
   if (!ended?.length) return panel("Ended runs", ended ? remark("None in the past year.") : READING);
   const items = ended.slice(0, SHOWN_MAX.runs).map((run) => {
     const [style, sign] = runMark(run);

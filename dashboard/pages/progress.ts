@@ -36,11 +36,11 @@ import { type Curve, curveChart, isMoving } from "../parts/curves.ts";
 import {
   amount,
   capitalized,
-  type Content,
   endedRunPath,
   foldedPanel,
   h,
   link,
+  type MarkupContent,
   number,
   panel,
   READING,
@@ -50,7 +50,7 @@ import {
 } from "../parts/markup.ts";
 import type { Visit } from "../model/visit.ts";
 
-export async function releaseProgress(visit: Visit, release: AgentRelease): Promise<Content> {
+export async function releaseProgress(visit: Visit, release: AgentRelease): Promise<MarkupContent> {
   const { live, live: { view }, nowMs } = visit;
   if (!live.isLoaded) return panel("Progress", READING);
   const { name } = release.metadata;
@@ -82,7 +82,7 @@ export async function releaseProgress(visit: Visit, release: AgentRelease): Prom
   });
 }
 
-export async function runProgress(visit: Visit, run: TaskRun): Promise<Content> {
+export async function runProgress(visit: Visit, run: TaskRun): Promise<MarkupContent> {
   const { metadata: { uid }, status } = run;
   const [listing, history] = await Promise.all([
     visit.read(`targets ${uid}`, async (fleet) => {
@@ -114,7 +114,7 @@ export async function runProgress(visit: Visit, run: TaskRun): Promise<Content> 
   });
 }
 
-export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Promise<Content> {
+export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Promise<MarkupContent> {
   const { completedAt: endedAt, createdAt: startedAt, expiresAt: deadline, name, reason: state } = run;
   return outcome(visit, {
     progress: [],
@@ -129,7 +129,7 @@ export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Promise<
   });
 }
 
-export async function deploymentProgress(visit: Visit, deployment: FleetDeployment): Promise<Content> {
+export async function deploymentProgress(visit: Visit, deployment: FleetDeployment): Promise<MarkupContent> {
   const { uid } = resourceIdentity(deployment.metadata);
   const [listing] = await Promise.all([
     visit.read(`targets ${uid}`, (fleet) => fleet.deployments({ deploymentId: uid })),
@@ -155,7 +155,7 @@ async function outcome<T extends { readonly deviceId: string }>(
   visit: Visit,
   curve: Curve & { readonly waves?: readonly WaveStatus[] | undefined },
   devices?: Targets<T>,
-): Promise<Content> {
+): Promise<MarkupContent> {
   const { nowMs, url } = visit;
   const { commonTrait: common, reasons, targets } = curve;
   const items = reasons.map(({ deviceId, devices: count, error, reason }) => {
@@ -200,7 +200,7 @@ async function deviceList<T extends { readonly deviceId: string }>(
   visit: Visit,
   { columns, counts, failure, inPhase }: Targets<T>,
   said: readonly string[],
-): Promise<Content> {
+): Promise<MarkupContent> {
   const { live, nowMs, url } = visit;
   const reason = visit.query("reason");
   const isShort = counts.every(([, count]) => count <= UNASKED_ROWS_MAX);

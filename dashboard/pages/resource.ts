@@ -39,12 +39,12 @@ import { heading, messagePage, type Page } from "../parts/layout.ts";
 import {
   amount,
   capitalized,
-  type Content,
   endedRunPath,
   foldedPanel,
   h,
   link,
   logsPath,
+  type MarkupContent,
   panel,
   parseSubject,
   READING,
@@ -60,9 +60,9 @@ export const DASHBOARD_RUNS_MAX = 50;
 
 interface Extras<R> {
   /** Above the description. */
-  readonly progress?: (visit: Visit, resource: R) => Promise<Content>;
+  readonly progress?: (visit: Visit, resource: R) => Promise<MarkupContent>;
   /** Below the description. The history outlives the resource, and is undefined if there is none. */
-  readonly history?: (visit: Visit, name: string, exists: boolean) => Promise<Content>;
+  readonly history?: (visit: Visit, name: string, exists: boolean) => Promise<MarkupContent>;
 }
 
 const EXTRAS: { readonly [K in ResourceKind]: Extras<ResourceOf[K]> } = {
@@ -157,7 +157,12 @@ function isSection(block: Block, title: string): boolean {
 }
 
 /** A device's containers, its advice and its health matter more than its details. */
-function devicePanels({ canAct }: Visit, device: string, blocks: readonly Block[], advice: Content): Content {
+function devicePanels(
+  { canAct }: Visit,
+  device: string,
+  blocks: readonly Block[],
+  advice: MarkupContent,
+): MarkupContent {
   const containers = blocks.filter((block) => isSection(block, "Containers"));
   const health = blocks.filter((block) => isSection(block, "Health"));
   return [
@@ -180,7 +185,7 @@ function shortImages({ spec }: FleetDeployment): string {
 }
 
 /** Without it, a change that waits for its window would look stuck until the reader reaches the details. */
-function waitPanel(resource: ResourceOf[ResourceKind]): Content {
+function waitPanel(resource: ResourceOf[ResourceKind]): MarkupContent {
   if (resource.kind !== "FleetDeployment" || resource.status?.window === undefined) return undefined;
   return description([section("Waiting for the change window", { fields: windowFields(resource) })]);
 }
@@ -219,7 +224,7 @@ export async function resourceTable<K extends ResourceKind>(
   visit: Visit,
   kind: K,
   resources: readonly ResourceOf[K][],
-): Promise<Content> {
+): Promise<MarkupContent> {
   const { columns, loadRows, plural, wideColumns } = KINDS[kind];
   const rows = (await loadRows?.(resources, withCachedRollouts(visit)))?.rows ?? resources;
   // A page has room for what runs where, which a terminal shows only with `-o wide`.
@@ -236,7 +241,7 @@ export async function resourceTable<K extends ResourceKind>(
   );
 }
 
-async function upgradePhases(visit: Visit, { metadata: { name }, status }: Device): Promise<Content> {
+async function upgradePhases(visit: Visit, { metadata: { name }, status }: Device): Promise<MarkupContent> {
   const reported = await visit.read(`upgrade ${name}`, (fleet) => fleet.upgradeStatus(name));
   const { targetVersion, transitions = [] } = (reported && reportedValue(reported)) ?? {};
   const steps = transitions.map(({ at, code, phase }, index) => {
@@ -253,7 +258,7 @@ async function upgradePhases(visit: Visit, { metadata: { name }, status }: Devic
     );
 }
 
-async function rolloutHistory(visit: Visit, kind: StagedKind, name: string, exists: boolean): Promise<Content> {
+async function rolloutHistory(visit: Visit, kind: StagedKind, name: string, exists: boolean): Promise<MarkupContent> {
   const [rollouts, changes] = await Promise.all([
     visit.rollouts(name, kind),
     visit.history(`changes ${kind} ${name}`, (fleet) => STAGED[kind].changes(fleet, name)),
@@ -264,7 +269,7 @@ async function rolloutHistory(visit: Visit, kind: StagedKind, name: string, exis
   return description(blocks, exists ? foldedPanel : panel);
 }
 
-async function scheduleHistory(visit: Visit, name: string): Promise<Content> {
+async function scheduleHistory(visit: Visit, name: string): Promise<MarkupContent> {
   const [ticks, runs] = await Promise.all([
     visit.history(`ticks ${name}`, (fleet) => fleet.ticks(name)),
     visit.endedRuns(),
@@ -280,7 +285,7 @@ async function scheduleHistory(visit: Visit, name: string): Promise<Content> {
   return list && panel("History", list, pager);
 }
 
-async function runRecord(visit: Visit, name: string, exists: boolean): Promise<Content> {
+async function runRecord(visit: Visit, name: string, exists: boolean): Promise<MarkupContent> {
   if (exists) return undefined;
   const runs = await visit.endedRuns();
   if (runs === undefined) return READING;

@@ -15,10 +15,10 @@ import { controls, paged, table } from "../parts/blocks.ts";
 import { heading, type Page } from "../parts/layout.ts";
 import {
   amount,
-  type Content,
   endedRunPath,
   h,
   link,
+  type MarkupContent,
   number,
   panel,
   READING,
@@ -89,7 +89,7 @@ export async function runsPage(visit: Visit): Promise<Page> {
   return { title: "Runs", body };
 }
 
-function yearRow({ live, nowMs }: Visit, name: string | undefined, runs: readonly Run[]): Content {
+function yearRow({ live, nowMs }: Visit, name: string | undefined, runs: readonly Run[]): MarkupContent {
   const schedule = live.view.schedules.get(name ?? "");
   const ticks = schedule && joined(nextTicks(schedule, nowMs).map((tick) => timeText(tick, nowMs)));
   const next = schedule === undefined ? "deleted" : schedule.spec.suspend ? "suspended" : `next: ${ticks ?? "never"}`;

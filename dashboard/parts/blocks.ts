@@ -12,11 +12,11 @@ import type { ShellCommand } from "../../lib/shell_command.ts";
 import { type Action, actionPath, actionsFor, commandLine, RESTART, shellText } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
 import {
-  type Content,
   h,
   link,
   logsPath,
   type Markup,
+  type MarkupContent,
   number,
   panel,
   parseSubject,
@@ -30,7 +30,7 @@ import {
 /** Devices or resources per page: small enough to refresh on a phone. */
 const DASHBOARD_ROWS_MAX = 100;
 
-export function cell(value: CellValue): Content {
+export function cell(value: CellValue): MarkupContent {
   if (value === undefined) return h`<span class="faint">–</span>`;
   return typeof value === "string" ? withTimes(value) : h`<span class="${value.tone}">${withTimes(value.text)}</span>`;
 }
@@ -40,7 +40,7 @@ export function cellText(value: CellValue): string | undefined {
 }
 
 /** The buttons at the end of a row. */
-type RowControls<Row> = (row: Row) => Content;
+type RowControls<Row> = (row: Row) => MarkupContent;
 
 /** @param pathOf Makes the first column a link */
 export function table<Row>(
@@ -49,7 +49,7 @@ export function table<Row>(
   rows: readonly Row[],
   pathOf?: (row: Row) => string | undefined,
   controlsOf?: RowControls<Row>,
-): Content {
+): MarkupContent {
   if (rows.length === 0) return undefined;
   const columns = shownColumns(all, rows);
   const style = ({ align, cuttable, title }: Column<Row>) =>
@@ -94,7 +94,7 @@ export function description(
   blocks: readonly Block[],
   frame = panel,
   controlsOf?: RowControls<readonly CellValue[]>,
-): Content {
+): MarkupContent {
   return blocks.map((block) => {
     const title = "title" in block ? block.title : "Details";
     const content = contents("title" in block ? block.blocks : [block], title, controlsOf);
@@ -103,8 +103,12 @@ export function description(
   });
 }
 
-function contents(blocks: readonly Block[], label: string, controlsOf?: RowControls<readonly CellValue[]>): Content[] {
-  return blocks.map((block): Content => {
+function contents(
+  blocks: readonly Block[],
+  label: string,
+  controlsOf?: RowControls<readonly CellValue[]>,
+): MarkupContent[] {
+  return blocks.map((block): MarkupContent => {
     if ("counts" in block) return undefined;
     if ("rows" in block) return table(label, block.columns, block.rows, undefined, controlsOf);
     if ("lines" in block) return block.lines.length > 0 && lines(block.lines);
@@ -122,7 +126,7 @@ export function lines(texts: readonly string[]): Markup {
   return h`<pre>${texts.map((text) => h`${text}\n`)}</pre>`;
 }
 
-export function advicePanel(visit: Visit, advice: readonly Advice[], frame = panel): Content {
+export function advicePanel(visit: Visit, advice: readonly Advice[], frame = panel): MarkupContent {
   const step = (text: string) => {
     const [, words = text, command] =
       /^(.*?: )((?:fleetctl|fleet-updater|journalctl|podman|systemctl) .*)$/.exec(text) ?? [];
@@ -148,7 +152,7 @@ function button(action: Action, name: string | undefined, style = action.destruc
 }
 
 /** The form leads straight to the question, because it has the only answer that the restart needs. */
-export function containerButtons(device: string, container: string): Content {
+export function containerButtons(device: string, container: string): MarkupContent {
   return h`<form class="controls" method="post" action="${actionPath(RESTART, device)}" data-key="${container}">
     <a class="button" href="${logsPath(device, { container })}" aria-label="Logs of ${container}">Logs</a>
     <button class="button" name="operand" value="${container}" aria-label="Restart ${container}">Restart…</button>
@@ -160,7 +164,12 @@ export function containerButtons(device: string, container: string): Content {
  *
  * @param first A link that stands before the buttons, and like them is not on a read-only dashboard
  */
-export function controls({ canAct }: Visit, actions: readonly Action[], name?: string, first?: Content): Content {
+export function controls(
+  { canAct }: Visit,
+  actions: readonly Action[],
+  name?: string,
+  first?: MarkupContent,
+): MarkupContent {
   if (canAct) return h`<p class="controls">${first}${actions.map((action) => button(action, name))}</p>`;
   const commands = actions.map((action) => {
     const required = action.fields?.filter(({ required }) => required) ?? [];
@@ -195,7 +204,7 @@ export function foldedFinding(visit: Visit, finding: Finding): Markup {
   </details>`;
 }
 
-function sinceNote({ nowMs }: Visit, since: string | undefined): Content {
+function sinceNote({ nowMs }: Visit, since: string | undefined): MarkupContent {
   return since && h`<span class="since">since ${time(since, nowMs)} (${ageOf(since, nowMs)})</span>`;
 }
 
@@ -230,7 +239,7 @@ function logsPathIn({ canAct }: Visit, text: string): string | undefined {
 }
 
 /** Adds thousands separators to counts. What follows ": " may quote a device, and stays as it is. */
-function grouped(text: string): Content {
+function grouped(text: string): MarkupContent {
   const counts = /(?<=^| )[1-9]\d{3,6}(?= (?:of|more|such|that|have|devices)\b)/g;
   return withTimes(text.replace(/^.*?(?=: |$)/s, (own) => own.replace(counts, (digits) => number(Number(digits)))));
 }

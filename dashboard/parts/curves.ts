@@ -6,7 +6,7 @@
  */
 import { shortWaitingText } from "../../fleet/display/waiting_text.ts";
 import type { Activity } from "../../fleet/status/report.ts";
-import { type Content, DAY_MS, dayText, h, link, type Markup, number, parseSubject, timeText } from "./markup.ts";
+import { DAY_MS, dayText, h, link, type Markup, type MarkupContent, number, parseSubject, timeText } from "./markup.ts";
 
 export type Curve = Omit<Activity, "estimatedEnd" | "commonTrait"> & Partial<Activity> & {
   /** Default the page of its subject. */
@@ -143,7 +143,7 @@ function plot(curve: Curve, axis: TimeAxis, nowMs: number): Markup {
   </svg>`;
 }
 
-function failureBars({ progress }: Curve, axis: TimeAxis): Content {
+function failureBars({ progress }: Curve, axis: TimeAxis): MarkupContent {
   const bars = progress.map(({ at, failed }, index) => ({ at, count: failed - (progress[index - 1]?.failed ?? 0) }))
     .filter(({ count }) => count > 0);
   // The floor keeps a lone failure from looking like a flood.
@@ -154,7 +154,7 @@ function failureBars({ progress }: Curve, axis: TimeAxis): Content {
   );
 }
 
-function marker(x: number, text: string, y: number): Content {
+function marker(x: number, text: string, y: number): MarkupContent {
   if (x > 100) return h`<text x="100%" y="${y}" text-anchor="end">${text} →</text>`;
   const [dx, anchor] = x > 60 ? [-5, "end"] : [5, "start"];
   return x >= 0 && h`<line class="marker" x1="${x}%" x2="${x}%" y1="2" y2="${BASE}"/>

@@ -7,11 +7,11 @@ import { age } from "../../fleet/display/format.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { DASHBOARD_OLD_AFTER_MS, DASHBOARD_POLL_MS } from "../model/live_fleet.ts";
 import type { Visit } from "../model/visit.ts";
-import { amount, type Content, h, type Markup, timeText } from "./markup.ts";
+import { amount, h, type Markup, type MarkupContent, timeText } from "./markup.ts";
 
 export interface Page {
   readonly title: string;
-  readonly body: Content;
+  readonly body: MarkupContent;
   readonly status?: 200 | 404 | 409 | 422 | 500 | 503;
   /** A question or its result, which must not change under the reader. */
   readonly isStill?: true;
@@ -22,7 +22,7 @@ const TABS = [["/", "Now"], ["/releases", "Releases"], ["/deployments", "Deploym
   "Devices",
 ]] as const;
 
-export function heading(title: string, lead: Content, controls?: Content): Markup {
+export function heading(title: string, lead: MarkupContent, controls?: MarkupContent): Markup {
   return h`<div class="heading"><div><h1>${title}</h1><p class="lead">${lead}</p></div>${controls}</div>`;
 }
 

@@ -12,11 +12,11 @@ import { printable } from "../../lib/printable.ts";
 
 export type Markup = HtmlEscapedString;
 /** `false` and `undefined` leave nothing. */
-export type Content = Markup | string | number | false | undefined | readonly Content[];
+export type MarkupContent = Markup | string | number | false | undefined | readonly MarkupContent[];
 
 /** Escapes every string, and makes visible the characters that could hide or reorder text. */
-export function h(strings: TemplateStringsArray, ...values: Content[]): Markup {
-  const visible = (value: Content): Content =>
+export function h(strings: TemplateStringsArray, ...values: MarkupContent[]): Markup {
+  const visible = (value: MarkupContent): MarkupContent =>
     typeof value === "string" ? printable(value) : Array.isArray(value) ? value.map(visible) : value;
   return html(strings, ...values.map(visible)) as Markup;
 }
@@ -62,7 +62,7 @@ export function time(at: string, nowMs: number): Markup {
 const INSTANT = /(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z)/;
 
 /** Rewrites the timestamps in a text that was made for a terminal, as in `9 Jun 2025 03:07`. */
-export function withTimes(text: string): Content {
+export function withTimes(text: string): MarkupContent {
   return text.split(INSTANT).map((part, index) => {
     const atMs = index % 2 === 0 ? NaN : Date.parse(part);
     if (Number.isNaN(atMs)) return part;
@@ -118,7 +118,7 @@ export function parseSubject(subject: string) {
   };
 }
 
-export function link(path: string | undefined, content: Content): Content {
+export function link(path: string | undefined, content: MarkupContent): MarkupContent {
   return path === undefined ? content : h`<a href="${path}">${content}</a>`;
 }
 
@@ -127,12 +127,12 @@ function idOf(title: string): string {
 }
 
 /** Its id is the title in kebab case. */
-export function panel(title: string, ...content: Content[]): Markup {
+export function panel(title: string, ...content: MarkupContent[]): Markup {
   return h`<section class="panel" id="${idOf(title)}"><h2>${title}</h2>${content}</section>`;
 }
 
 /** A panel that shows only its title until the reader opens it. */
-export function foldedPanel(title: string, ...content: Content[]): Markup {
+export function foldedPanel(title: string, ...content: MarkupContent[]): Markup {
   return h`<details class="panel" id="${idOf(title)}"><summary><h2>${title}</h2></summary>${content}</details>`;
 }
 

@@ -15,7 +15,7 @@ import { usuallyBackByMs } from "../liveness/absences.ts";
 import { isSilent } from "./health.ts";
 import { workloadTitle } from "../display/images.ts";
 
-export interface DeviceChange {
+export interface RecentChange {
   /** As in a finding: `deployment/web`. */
   readonly subject: string;
   /** Such as `version 1.2.0 of release/agent`. */
@@ -27,7 +27,7 @@ export interface DeviceChange {
   readonly beforeMs: number;
 }
 
-type Installed = Omit<DeviceChange, "beforeMs">;
+type Installed = Omit<RecentChange, "beforeMs">;
 
 /** What the history says about one deployment. */
 interface DeploymentPast {
@@ -67,7 +67,7 @@ export async function readRecentChanges(
   pasts: Pick<DeploymentPasts, "of">,
   nowMs: number,
   crashedAtMs = nowMs,
-): Promise<DeviceChange[]> {
+): Promise<RecentChange[]> {
   const { status } = device;
   const backByMs = usuallyBackByMs(status);
   if (status === undefined || nowMs < (backByMs ?? 0)) return [];

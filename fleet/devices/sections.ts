@@ -27,7 +27,7 @@ import {
 } from "../ports/fleet_access.ts";
 import { phaseTone } from "../resources/kind.ts";
 import { hostLogCommand } from "./logs_command.ts";
-import type { DeviceChange } from "./recent_changes.ts";
+import type { RecentChange } from "./recent_changes.ts";
 
 /** Maximum number of system upgrades per device that `fleetctl describe` lists; JSON has all that are kept. */
 export const SYSTEM_UPGRADES_LISTED_MAX = 10;
@@ -44,7 +44,7 @@ export interface DeviceDetails {
   /** Whether the release of its last upgrade is known to be paused or held. */
   readonly isReleaseStopped: boolean;
   /** What it installed shortly before it fell silent, latest first. Empty unless it is silent. */
-  readonly recentChanges?: readonly DeviceChange[];
+  readonly recentChanges?: readonly RecentChange[];
   readonly systemUpgrades: Listing<readonly SystemUpgradeOnDevice[]>;
   readonly nowMs: number;
 }

@@ -9,24 +9,24 @@ import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_depl
 import { sameJson } from "../resources/same_json.ts";
 import { workloadTitle } from "../display/images.ts";
 
-export type Content = Pick<AgentReleaseSpec, "version" | "artifacts"> | Pick<FleetDeploymentSpec, "podmanV0">;
+export type VersionContent = Pick<AgentReleaseSpec, "version" | "artifacts"> | Pick<FleetDeploymentSpec, "podmanV0">;
 
-export function contentOf(spec: Content): Content {
+export function contentOf(spec: VersionContent): VersionContent {
   return "podmanV0" in spec ? { podmanV0: spec.podmanV0 } : { version: spec.version, artifacts: spec.artifacts };
 }
 
 /** As in the history's records. */
-export function versionOf(content: Content): string {
+export function versionOf(content: VersionContent): string {
   return "podmanV0" in content ? workloadVersion(content.podmanV0) : content.version;
 }
 
 /** Whether devices would run the same. The URLs of an agent's binaries do not count. */
-export function isSameVersion(a: Content, b: Content): boolean {
-  const binaries = (content: Content) =>
+export function isSameVersion(a: VersionContent, b: VersionContent): boolean {
+  const binaries = (content: VersionContent) =>
     "artifacts" in content ? content.artifacts.map(({ arch, form, sha256 }) => [arch, form, sha256].join()).sort() : [];
   return versionOf(a) === versionOf(b) && sameJson(binaries(a), binaries(b));
 }
 
-export function contentText(content: Content): string {
+export function contentText(content: VersionContent): string {
   return "podmanV0" in content ? workloadTitle(content.podmanV0) : `version ${content.version}`;
 }

@@ -10,13 +10,13 @@ import { type FleetAccess, type Listing, reportedValue } from "../ports/fleet_ac
 import type { StagedResource } from "../ports/resource_store.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { stableFromHistory } from "../rollout/migration.ts";
-import { type Content, contentOf, isSameVersion, versionOf } from "./content.ts";
+import { contentOf, isSameVersion, type VersionContent, versionOf } from "./content.ts";
 
 /** A rollback target. A record of the history may lack its content. */
 export interface Destination {
   readonly generation: number;
   readonly version: string;
-  readonly content: Content | undefined;
+  readonly content: VersionContent | undefined;
   /** Whether it is from the list of stable versions, which has the latest URLs. */
   readonly isListed?: boolean;
 }

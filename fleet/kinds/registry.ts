@@ -13,7 +13,7 @@ import { DEPLOYMENT_KIND } from "../deployments/kind.ts";
 import type { KindDefinition } from "../resources/kind.ts";
 import { TASK_KIND } from "../tasks/kind.ts";
 import { SCHEDULE_KIND } from "../schedules/kind.ts";
-import { withCause } from "./staged.ts";
+import { withFailureAdvice } from "./staged.ts";
 import { withoutQuoted } from "../display/repeats.ts";
 
 export const KINDS: { readonly [K in ResourceKind]: KindDefinition<ResourceOf[K]> } = {
@@ -22,7 +22,7 @@ export const KINDS: { readonly [K in ResourceKind]: KindDefinition<ResourceOf[K]
   FleetDeployment: sayingOnce({
     ...DEPLOYMENT_KIND,
     describe: async (deployment, nowMs, fleet) =>
-      await withCause(await DEPLOYMENT_KIND.describe(deployment, nowMs, fleet), deployment, fleet),
+      await withFailureAdvice(await DEPLOYMENT_KIND.describe(deployment, nowMs, fleet), deployment, fleet),
   }),
   TaskRun: TASK_KIND,
   TaskSchedule: SCHEDULE_KIND,

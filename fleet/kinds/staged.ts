@@ -72,12 +72,12 @@ export async function progressOf(
   if (resource.kind === "AgentRelease") {
     return { progress: releaseProgress(resource), description: describeReleaseProgress(resource, canUndo) };
   }
-  const description = await withCause(describeDeploymentProgress(resource, canUndo), resource, fleet);
+  const description = await withFailureAdvice(describeDeploymentProgress(resource, canUndo), resource, fleet);
   return { progress: deploymentProgress(resource), description };
 }
 
 /** Begins a deployment's advice about failed devices with what helps against the reason that they report. */
-export async function withCause(
+export async function withFailureAdvice(
   description: Description,
   deployment: FleetDeployment,
   fleet: FleetAccess,

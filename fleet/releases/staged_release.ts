@@ -86,7 +86,7 @@ export function candidateOf(
 }
 
 /** Where a device stands with a release. Undefined if it is not a target. */
-export function targetOf(
+export function rolloutTargetOf(
   release: AgentRelease,
   stable: readonly StableVersion[],
   view: DeviceView | undefined,

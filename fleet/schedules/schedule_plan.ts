@@ -64,7 +64,7 @@ export function openRunName({ metadata, status }: TaskSchedule): string | undefi
 }
 
 /** The request that has been neither run nor skipped. One that came along in a copied manifest does not count. */
-export function openRequest({ metadata, spec }: TaskSchedule, lastRequest: string | undefined): string | undefined {
+export function openRunRequest({ metadata, spec }: TaskSchedule, lastRequest: string | undefined): string | undefined {
   const { runRequestedAt = "" } = spec;
   return runRequestedAt >= metadata.creationTimestamp && runRequestedAt > (lastRequest ?? "")
     ? runRequestedAt
@@ -110,7 +110,7 @@ export function planSchedule(
     // A tick that no operator saw before the schedule was resumed may well have passed while it was suspended.
     const wasSuspended = stored !== undefined && stored.nextTick === undefined;
     handleTick(status, ticks, spec.suspend === true || wasSuspended, nowMs, restoredAt);
-    const dueAt = openRequest(schedule, status.lastRequest);
+    const dueAt = openRunRequest(schedule, status.lastRequest);
     if (dueAt !== undefined && Date.parse(dueAt) <= nowMs) {
       claimOrSkip(status, { dueAt, manual: true }, RUN_REQUEST_LATE_MAX_MS, nowMs, restoredAt);
     }

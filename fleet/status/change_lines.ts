@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
-import type { DeviceChange } from "../devices/recent_changes.ts";
+import type { RecentChange } from "../devices/recent_changes.ts";
 import { age, counted } from "../display/format.ts";
 import { versionOf } from "../history/content.ts";
 import type { FleetView } from "./fleet_view.ts";
@@ -16,7 +16,7 @@ import type { FleetView } from "./fleet_view.ts";
  */
 export function changeLines(
   view: FleetView,
-  isMeant: (device: Device, changes: readonly DeviceChange[]) => boolean,
+  isMeant: (device: Device, changes: readonly RecentChange[]) => boolean,
   recentChanges = view.recentChanges,
 ): string[] {
   const sample = recentChanges.entries().filter(([name, changes]) => {
@@ -42,7 +42,7 @@ export function changeLines(
  * @param example A device that the finding names, which may not have installed anything of it
  */
 export function otherChangeLines(view: FleetView, subject: string, example?: string): string[] {
-  const titles = new Map<string, DeviceChange>();
+  const titles = new Map<string, RecentChange>();
   const lines = changeLines(view, ({ metadata, status }, changes) => {
     // An online device that has rolled the change back is not in trouble because of what else it has installed.
     const isSilentExample = metadata.name === example && status?.liveness !== "Online";
@@ -50,7 +50,7 @@ export function otherChangeLines(view: FleetView, subject: string, example?: str
     for (const change of isMeant ? changes : []) titles.set(change.title, change);
     return isMeant;
   }, changesFor(view, subject));
-  const isOwn = (change: DeviceChange) => change.subject === subject && !isReplaced(change, view);
+  const isOwn = (change: RecentChange) => change.subject === subject && !isReplaced(change, view);
   return titles.size === 1 && titles.values().every(isOwn) ? [] : lines;
 }
 
@@ -65,7 +65,7 @@ function changesFor({ changesBeforeHolds, recentChanges }: FleetView, subject: s
   return changesBeforeHolds.get(subject) ?? recentChanges;
 }
 
-function isReplaced({ subject, version }: DeviceChange, { deployments, releases }: FleetView): boolean {
+function isReplaced({ subject, version }: RecentChange, { deployments, releases }: FleetView): boolean {
   const [kind, name = ""] = subject.split("/");
   const resource = (kind === "release" ? releases : deployments).get(name);
   return resource === undefined || (version !== undefined && version !== versionOf(resource.spec));

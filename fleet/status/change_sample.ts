@@ -9,7 +9,7 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import { conditionOf } from "../resources/conditions.ts";
 import { foundReport, hasCrashed } from "../deployments/reports.ts";
 import { isSilent } from "../devices/health.ts";
-import { DeploymentPasts, type DeviceChange, readRecentChanges } from "../devices/recent_changes.ts";
+import { DeploymentPasts, readRecentChanges, type RecentChange } from "../devices/recent_changes.ts";
 import type { DeploymentOnDevice, FleetAccess } from "../ports/fleet_access.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
@@ -39,7 +39,7 @@ export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): 
     if (sampled.size === SAMPLED_DEVICES_MAX) break;
   }
   const changesBefore = async (resource?: StagedResource) => {
-    const changes = new Map<string, readonly DeviceChange[]>();
+    const changes = new Map<string, readonly RecentChange[]>();
     for (const [device, found] of sampled) {
       const suspects = suspectsOf(resource, device, found);
       const crashedAtMs = resource && heldAtMs(resource);
@@ -48,7 +48,7 @@ export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): 
     return changes;
   };
   // One device can hold several rollouts, and each of them at a time of its own.
-  const bySubject = new Map<string, ReadonlyMap<string, readonly DeviceChange[]>>();
+  const bySubject = new Map<string, ReadonlyMap<string, readonly RecentChange[]>>();
   for (const resource of troubled(view)) {
     const noun = resource.kind === "FleetDeployment" ? "deployment" : "release";
     bySubject.set(`${noun}/${resource.metadata.name}`, await changesBefore(resource));

@@ -14,7 +14,7 @@ import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "../ports/alarms.ts";
 import { type DeviceProblem, type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "../devices/health.ts";
-import type { DeviceChange } from "../devices/recent_changes.ts";
+import type { RecentChange } from "../devices/recent_changes.ts";
 import { NAMED_DEVICES_MAX } from "../display/format.ts";
 import { ReleaseCounts } from "../releases/release_counts.ts";
 import type { StagedKind } from "../ports/resource_store.ts";
@@ -67,7 +67,7 @@ export class FleetView {
   deadly: readonly { readonly kind: StagedKind; readonly record: RolloutHistoryRecord }[] = [];
 
   /** What a sample of the silent and crashing devices installed shortly before, by device. */
-  recentChanges: ReadonlyMap<string, readonly DeviceChange[]> = new Map();
+  recentChanges: ReadonlyMap<string, readonly RecentChange[]> = new Map();
   /** The same for each rollout that is held or may not work, by its subject. An online device's changes count from that hold. */
   changesBeforeHolds: ReadonlyMap<string, FleetView["recentChanges"]> = new Map();
 

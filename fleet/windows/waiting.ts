@@ -47,7 +47,7 @@ export interface WindowStanding extends DeploymentStanding {
 }
 
 /** The digests of a workload and its values. */
-export interface Content {
+export interface WorkloadDigests {
   readonly version: string;
   readonly values?: string | undefined;
 }
@@ -103,7 +103,11 @@ export function mayStillServe(view: WorkloadView): boolean {
 }
 
 /** Whether the device may switch to this content only in its window. */
-export function needsWindow(deployment: StagedDeployment, view: WorkloadView, { values, version }: Content): boolean {
+export function needsWindow(
+  deployment: StagedDeployment,
+  view: WorkloadView,
+  { values, version }: WorkloadDigests,
+): boolean {
   const { skipWindowFor, window } = deployment.resource.spec;
   const { entry, report } = view;
   if (window === undefined || isFirstInstall(view) || needsFix(deployment, view)) return false;

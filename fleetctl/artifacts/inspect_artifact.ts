@@ -27,7 +27,7 @@ import { type Fetcher, httpsFetcher, ociFetcher } from "../../lib/fetch/fetcher.
 import { type FetchOptions, openFetchRun, withRetries } from "../../lib/http/fetch_run.ts";
 import { RegistrySession } from "../../lib/oci/registry_session.ts";
 import { inputError } from "../../lib/program.ts";
-import type { Report } from "../render/terminal.ts";
+import type { ProgressReporter } from "../render/terminal.ts";
 
 /** Bytes read to detect an artifact's build type: an executable's header, or a script's first line. */
 export const ARTIFACT_HEAD_BYTES = 256;
@@ -59,7 +59,7 @@ export interface Inspection {
 
 interface InspectOptions {
   readonly fetching: FetchOptions;
-  readonly report: Report;
+  readonly report: ProgressReporter;
   readonly signal: AbortSignal;
 }
 

@@ -7,7 +7,7 @@ import type { ReleaseArtifact } from "../../contracts/releases/agent_release.ts"
 import { defined } from "../../contracts/core/defined.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { type OciReference, ociReferenceText } from "../../contracts/releases/oci_reference.ts";
-import { note, type Report, withProgress } from "../render/terminal.ts";
+import { note, type ProgressReporter, withProgress } from "../render/terminal.ts";
 import type { FleetctlWorld } from "../runner.ts";
 import { inspectArtifact, type Inspection } from "./inspect_artifact.ts";
 import { fetchOptions, pushArtifact, type PushResult } from "./push_artifact.ts";
@@ -37,7 +37,7 @@ export async function pushAgents(
   });
   const access = await registryAccess(flags, environment, reference.host);
   const force = options.force ?? false;
-  const push = (report: Report) => pushArtifact(reference, plan, { access, force, report, signal });
+  const push = (report: ProgressReporter) => pushArtifact(reference, plan, { access, force, report, signal });
   const result = await withProgress(terminal, `pushing to ${ociReferenceText(reference)}`, push);
   if (result.indexProblem !== undefined) {
     await note(
@@ -55,7 +55,7 @@ export function inspectAsDevice(
   { environment, signal, terminal }: FleetctlWorld,
 ): Promise<Inspection> {
   const fetching = fetchOptions(defined({ caFile: registryCaFile(options.registryCaFile, environment) }));
-  const inspect = (report: Report) => inspectArtifact(url, { fetching, report, signal });
+  const inspect = (report: ProgressReporter) => inspectArtifact(url, { fetching, report, signal });
   return withProgress(terminal, `fetching ${withoutQuery(url)}`, inspect);
 }
 

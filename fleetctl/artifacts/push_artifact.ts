@@ -22,7 +22,7 @@ import {
 import type { ServerRequest, WholeResponse } from "../../lib/http/request.ts";
 import { OCI_REDIRECTS_MAX, redirectTarget, referrersTag, RegistrySession } from "../../lib/oci/registry_session.ts";
 import { inputError } from "../../lib/program.ts";
-import type { Report } from "../render/terminal.ts";
+import type { ProgressReporter } from "../render/terminal.ts";
 import { type PushDocument, type PushPlan, type PushReferrer, withReferrer } from "./push_plan.ts";
 import type { RegistryAccess } from "./registry_access.ts";
 
@@ -59,7 +59,7 @@ interface PushOptions {
   readonly access: RegistryAccess;
   /** Whether to move a tag that points to another artifact. */
   readonly force: boolean;
-  readonly report: Report;
+  readonly report: ProgressReporter;
   readonly signal: AbortSignal;
 }
 

@@ -11,7 +11,7 @@ import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { rebootWarning, windowWarning } from "../../fleet/resources/old_operator.ts";
 import type { MalformedChange, ResourceOf, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { inputError } from "../../lib/program.ts";
-import type { OutputOptions, Target } from "../arguments.ts";
+import type { NamedResources, OutputOptions } from "../arguments.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { note, say, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
@@ -54,7 +54,7 @@ interface ReviewOptions extends ChangeOptions {
  */
 export async function reviewChange<K extends ResourceKind>(
   verb: string,
-  options: Target<K> & ReviewOptions,
+  options: NamedResources<K> & ReviewOptions,
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
   context: CommandContext,
 ): Promise<FleetImpact | undefined> {
@@ -91,7 +91,7 @@ export function effectiveStarts(impact: FleetImpact): readonly RolloutStart[] {
 
 /** @param change See {@link reviewChange} */
 export async function predictChange<K extends ResourceKind>(
-  { kind, names }: Target<K>,
+  { kind, names }: NamedResources<K>,
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
   context: CommandContext,
 ): Promise<FleetImpact> {

@@ -15,7 +15,7 @@ import { isPlacedOn } from "../../fleet/resources/placement.ts";
 import type { DesiredReason } from "../../fleet/releases/attempt.ts";
 import { isAvailable } from "../../fleet/releases/staged_release.ts";
 import { isCanary } from "../../fleet/rollout/target.ts";
-import { comingVersion, type DeviceChange, deviceChanges, obstacle, type Outlook } from "./outlook.ts";
+import { comingVersion, deviceChanges, obstacle, type Outlook, type OutlookChange } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { type Course, predictCourses, type RolloutStart } from "./rollout_preview.ts";
 import type { RolloutSources } from "./rollout_targets.ts";
@@ -86,7 +86,7 @@ export interface DeviceImpact {
   readonly before: string;
   readonly after: string;
   readonly wouldUpgrade: boolean;
-  readonly deployments: DeviceChange["deployments"];
+  readonly deployments: OutlookChange["deployments"];
 }
 
 /** Totals cover the whole fleet. Only the resources in `itemized` are listed individually. */
@@ -154,7 +154,7 @@ export function fleetImpact(
   return { groupsFrom: GROUPS_FROM, releases, deployments, devices, rollouts, ...totals };
 }
 
-function startsUpgrade({ was, will }: DeviceChange, courses: ReadonlyMap<string, Course>): boolean {
+function startsUpgrade({ was, will }: OutlookChange, courses: ReadonlyMap<string, Course>): boolean {
   const course = courses.get(qualifiedName("AgentRelease", will.release ?? ""));
   const version = comingVersion(will);
   if (version === undefined || course?.isStopped) return false;
@@ -162,7 +162,7 @@ function startsUpgrade({ was, will }: DeviceChange, courses: ReadonlyMap<string,
   return version !== comingVersion(was) || course?.isRenewed === true;
 }
 
-function changesContainers(change: DeviceChange, courses: ReadonlyMap<string, Course>): boolean {
+function changesContainers(change: OutlookChange, courses: ReadonlyMap<string, Course>): boolean {
   const { device, will, deployments: { changed, gained } } = change;
   const affected = [...will.deployments].filter(([name, { status }]) => {
     const course = courses.get(qualifiedName("FleetDeployment", name));
@@ -183,7 +183,7 @@ function outlookText({ desired, release, reason, upgradeTo }: Outlook): string {
 function countForRelease(
   impact: ReleaseImpact,
   release: AgentRelease | undefined,
-  { device, was, will }: DeviceChange,
+  { device, was, will }: OutlookChange,
 ): void {
   const wasTarget = was?.release === impact.release;
   if (will.desired.kind === "tie" && will.desired.names.includes(impact.release)) impact.tied++;
@@ -203,7 +203,7 @@ function countForRelease(
   else impact.others[will.reason] = (impact.others[will.reason] ?? 0) + 1;
 }
 
-function countForDeployment(impact: DeploymentImpact, change: DeviceChange): void {
+function countForDeployment(impact: DeploymentImpact, change: OutlookChange): void {
   const name = impact.deployment;
   if (change.deployments.lost.includes(name)) impact.lost++;
   if (!change.will.deployments.has(name)) return;

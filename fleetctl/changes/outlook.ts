@@ -33,7 +33,7 @@ export interface Outlook {
   readonly deployments: ReadonlyMap<string, FleetDeployment>;
 }
 
-export interface DeviceChange {
+export interface OutlookChange {
   readonly device: Device;
   /** Whether the change is to its own resource. */
   readonly isEdited: boolean;
@@ -46,7 +46,7 @@ export interface DeviceChange {
   readonly deployments: Readonly<Record<"gained" | "lost" | "changed", readonly string[]>>;
 }
 
-export function* deviceChanges(before: FleetState, after: FleetState, nowMs: number): Iterable<DeviceChange> {
+export function* deviceChanges(before: FleetState, after: FleetState, nowMs: number): Iterable<OutlookChange> {
   const [outlookBefore, outlookAfter] = [outlookIn(before, nowMs), outlookIn(after, nowMs)];
   const formerDevices = byName(ofKind(before, "Device"));
   const [retainedBefore, retainedAfter] = retainedAround(before, after, nowMs);
@@ -158,7 +158,7 @@ function compareDeployments(
 
 /** What would keep the device from acting on a change to this deployment. */
 export function obstacle(
-  { device, will }: Pick<DeviceChange, "device" | "will">,
+  { device, will }: Pick<OutlookChange, "device" | "will">,
   deployment: string,
 ): Unfitness | undefined {
   const { agentVersion, workloads } = device.status ?? {};

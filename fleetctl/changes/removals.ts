@@ -10,7 +10,7 @@ import type { ResourceKind } from "../../contracts/resources/resource.ts";
 import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { isUnreadable } from "../../fleet/stores/unreadable.ts";
-import type { Target } from "../arguments.ts";
+import type { NamedResources } from "../arguments.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { readNamed } from "./batch.ts";
@@ -61,7 +61,7 @@ export async function readSkippedDeployments(context: CommandContext): Promise<F
 
 /** @param change See {@link withChanged} */
 export async function countRemovals<K extends ResourceKind>(
-  { kind, names }: Target<K>,
+  { kind, names }: NamedResources<K>,
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
   context: CommandContext,
 ): Promise<number> {

@@ -17,7 +17,7 @@ import { sameJson } from "../../fleet/resources/same_json.ts";
 import { printable } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Paint } from "../render/terminal.ts";
-import type { DeviceChange } from "./outlook.ts";
+import type { OutlookChange } from "./outlook.ts";
 import { type FleetState, isEdited, keyOf } from "./plan.ts";
 import {
   type PredictedTarget,
@@ -78,7 +78,7 @@ export interface Course {
 interface CourseFacts {
   readonly before: FleetState;
   readonly after: FleetState;
-  readonly changes: readonly DeviceChange[];
+  readonly changes: readonly OutlookChange[];
   readonly itemized: readonly { readonly kind: ResourceKind; readonly name: string }[];
   readonly sources: RolloutSources;
   readonly nowMs: number;

@@ -23,7 +23,7 @@ import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../../
 import { versionOf } from "../../fleet/history/content.ts";
 import { changeOf, isStaged } from "../../fleet/kinds/staged.ts";
 import { grantedGroups, isPlacedOn } from "../../fleet/resources/placement.ts";
-import { type DeviceView, releaseVersion, targetOf } from "../../fleet/releases/staged_release.ts";
+import { type DeviceView, releaseVersion, rolloutTargetOf } from "../../fleet/releases/staged_release.ts";
 import type { StagedResource } from "../../fleet/ports/resource_store.ts";
 import type { Change } from "../../fleet/rollout/change.ts";
 import { isRolloutOf } from "../../fleet/rollout/rollout.ts";
@@ -32,7 +32,7 @@ import { sameJson } from "../../fleet/resources/same_json.ts";
 import type { SecretCatalog } from "../../fleet/secrets/catalog.ts";
 import { namedBy, sourceOf } from "../../fleet/secrets/device_values.ts";
 import { recoverInWindow, standingInWindow, type WindowStanding } from "../../fleet/windows/waiting.ts";
-import type { DeviceChange } from "./outlook.ts";
+import type { OutlookChange } from "./outlook.ts";
 import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
 import { readCatalog } from "./unset_secrets.ts";
 
@@ -141,7 +141,7 @@ export const UNREPORTED: DeviceStatus = {
  * Undefined for a device that would not be a target. A pause is ignored, so devices that wait only for the pause are
  * `due`.
  */
-type Predict = (change: DeviceChange) => PredictedTarget | undefined;
+type Predict = (change: OutlookChange) => PredictedTarget | undefined;
 
 export type PredictedTarget = Target & Pick<WindowStanding, "edit" | "values" | "wait">;
 
@@ -149,7 +149,7 @@ export function targetsOf(resource: StagedResource, source: RolloutSource, nowMs
   if (resource.kind === "FleetDeployment") return deploymentTargets(resource, source, nowMs);
   return ({ device: { metadata, status = UNREPORTED }, will: { reason, release } }) => {
     if (release !== resource.metadata.name) return undefined;
-    return targetOf(resource, source.stable, {
+    return rolloutTargetOf(resource, source.stable, {
       status: { ...status, desiredRelease: release, desiredReason: reason === "Paused" ? "Pending" : reason },
       metadata,
       reportRevision: undefined,

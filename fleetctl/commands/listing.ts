@@ -13,7 +13,7 @@ import { type KindDefinition, type Labels, LABELS_COLUMN, type ResourceRow } fro
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import type { MalformedChange, ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { getOrSalvage, isUnreadable } from "../../fleet/stores/unreadable.ts";
-import { type DevicesOptions, suggestion, type TableOptions, type Target } from "../arguments.ts";
+import { type DevicesOptions, type NamedResources, suggestion, type TableOptions } from "../arguments.ts";
 import { runBatch } from "../changes/batch.ts";
 import { byName } from "../changes/plan.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
@@ -29,7 +29,7 @@ export function isSelected(resource: Pick<Device, "metadata"> | undefined, selec
 
 /** Reads the named resources, or all of the kind if there are no names. @param onSkipped Takes the unreadable ones */
 export async function findResources(
-  { kind, names }: Target,
+  { kind, names }: NamedResources,
   context: CommandContext,
   onSkipped?: (change: MalformedChange) => void,
 ) {

@@ -13,7 +13,7 @@ import {
   HEALTH_TIMEOUT_MAX_S,
 } from "../../contracts/core/limits.ts";
 import type { Field } from "./field.ts";
-import { decimal, mebibytes, seconds, shellWords, truth } from "./units.ts";
+import { decimal, mebibytes, seconds, splitCommand, truth } from "./units.ts";
 
 /** Stacks add these to act on the host, which a rootless container cannot do. */
 const HOST_CAPABILITIES = ["SYS_BOOT", "SYS_MODULE", "SYS_NICE", "SYS_RAWIO", "SYS_TIME"];
@@ -44,7 +44,7 @@ export function programOf(service: Field) {
 }
 
 function commandOf(service: Field) {
-  const [entrypoint, command] = ["entrypoint", "command"].map((key) => wordsOf(service.get(key), shellWords));
+  const [entrypoint, command] = ["entrypoint", "command"].map((key) => wordsOf(service.get(key), splitCommand));
   // A manifest cannot empty the image's entrypoint, but using the command as the entrypoint has the same effect.
   if (entrypoint?.length === 0 && command?.length) return { entrypoint: command };
   if (!entrypoint?.length && (entrypoint ?? command)?.length === 0) {

@@ -51,7 +51,7 @@ const WORD_PART_REGEXP =
   /([ \t\r\n]+)|'([^']*)'|"((?:\\.|[^"\\])*)"|(\\.|`[^`]*`|\$\([^()]*\)|[^ \t\r\n'"\\;&|<>`()])|(.)/gs;
 
 /** Splits a command at spaces outside quotes. No shell runs it, so nothing is expanded. */
-export function shellWords(text: string): string[] {
+export function splitCommand(text: string): string[] {
   const words: string[] = [];
   let word: string | undefined;
   for (const [, space, single, double, plain = "", stray] of `${text} `.matchAll(WORD_PART_REGEXP)) {

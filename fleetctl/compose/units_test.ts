@@ -1,5 +1,5 @@
 import { assertEquals, assertThrows } from "@std/assert";
-import { fileMode, mebibytes, numericMode, seconds, shellWords } from "./units.ts";
+import { fileMode, mebibytes, numericMode, seconds, splitCommand } from "./units.ts";
 
 Deno.test("durations, sizes and modes are read in every notation, and rounded up", () => {
   assertEquals(["1m30s", "1.5h", "500ms", "2000ms", "0"].map(seconds), [90, 5_400, 1, 2, 0]);
@@ -12,7 +12,7 @@ Deno.test("durations, sizes and modes are read in every notation, and rounded up
 });
 
 Deno.test("shellWords() honours quotes, and refuses what only a shell could run", () => {
-  assertEquals(shellWords(String.raw` sh  -c 'a && b' --x="1 \"2\"" a\ b ""`), [
+  assertEquals(splitCommand(String.raw` sh  -c 'a && b' --x="1 \"2\"" a\ b ""`), [
     "sh",
     "-c",
     "a && b",
@@ -20,7 +20,7 @@ Deno.test("shellWords() honours quotes, and refuses what only a shell could run"
     "a b",
     "",
   ]);
-  assertEquals(shellWords(String.raw`"a\nb" 'a\nb' $(id -u)`), ["a\nb", "a\\nb", "$(id -u)"]);
-  assertThrows(() => shellWords("migrate && serve"), SyntaxError, "no shell runs it");
-  assertThrows(() => shellWords("echo 'open"), SyntaxError, "unclosed quote");
+  assertEquals(splitCommand(String.raw`"a\nb" 'a\nb' $(id -u)`), ["a\nb", "a\\nb", "$(id -u)"]);
+  assertThrows(() => splitCommand("migrate && serve"), SyntaxError, "no shell runs it");
+  assertThrows(() => splitCommand("echo 'open"), SyntaxError, "unclosed quote");
 });

@@ -23,12 +23,12 @@ import type { ServerConfig } from "./server_config.ts";
 
 const CALLOUT_SUBJECT = "$SYS.REQ.USER.AUTH";
 
-export type Login = Pick<BusOptions, "auth" | "deviceId">;
+export type CheckedLogin = Pick<BusOptions, "auth" | "deviceId">;
 
 interface ServerCheck {
   readonly want: ServerConfig;
   readonly encryptionKey: EncryptionKey;
-  readonly connect: (login: Login) => Promise<NatsBus>;
+  readonly connect: (login: CheckedLogin) => Promise<NatsBus>;
 }
 
 /** One line per difference. @throws {FleetError} `E_BUS_*` if the server cannot be reached */
@@ -73,7 +73,7 @@ export async function checkLogin(check: ServerCheck): Promise<string[]> {
   return bus === null ? [`${user} cannot log in`] : [];
 }
 
-function tryLogin({ connect }: ServerCheck, login: Login): Promise<NatsBus | null> {
+function tryLogin({ connect }: ServerCheck, login: CheckedLogin): Promise<NatsBus | null> {
   return connect(login).catch((error) => isFleetError(error, "E_BUS_AUTH") ? null : Promise.reject(error));
 }
 

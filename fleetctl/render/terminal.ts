@@ -151,7 +151,7 @@ const PACE: ProgressPace = { afterMs: PROGRESS_AFTER_MS, everyMs: 1_000, everyIn
 const CLEAR_LINE = "\r\u001b[K";
 
 /** Reports progress, such as `120 of 400 documents`. */
-export type Report = (detail: string) => void;
+export type ProgressReporter = (detail: string) => void;
 
 /** Lets `print` write whole lines without running into the progress line of a terminal. */
 type Aside = (print: () => unknown) => Promise<void>;
@@ -160,7 +160,7 @@ type Aside = (print: () => unknown) => Promise<void>;
 export async function withProgress<T>(
   terminal: Pick<Terminal, "err" | "errIsTerminal">,
   what: string,
-  work: (report: Report, aside: Aside) => Promise<T>,
+  work: (report: ProgressReporter, aside: Aside) => Promise<T>,
   pace: ProgressPace = PACE,
 ): Promise<T> {
   const startMs = performance.now();

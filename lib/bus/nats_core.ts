@@ -37,7 +37,7 @@ export interface ProtocolStream extends AsyncIterable<Uint8Array> {
   end(): void;
 }
 
-export type Login = Pick<ConnectionOptions, "authenticator" | "inboxPrefix" | "name">;
+export type LoginOptions = Pick<ConnectionOptions, "authenticator" | "inboxPrefix" | "name">;
 
 /** The package creates its transport without arguments, so the stream reaches it among the options. */
 interface StreamOptions extends ConnectionOptions {
@@ -94,7 +94,7 @@ class StreamTransport implements Transport {
  *
  * @throws the server's refusal, or a `ConnectionError` if the stream ends without one
  */
-export async function logIn(stream: ProtocolStream, login: Login): Promise<NatsConnection> {
+export async function logIn(stream: ProtocolStream, login: LoginOptions): Promise<NatsConnection> {
   // This applies to every connection in the process: the package has no narrower setting.
   setTransportFactory({ factory: () => new StreamTransport() });
   const options: StreamOptions = {

@@ -24,7 +24,7 @@ import { sendHeartbeats } from "./heartbeats.ts";
 import { fetchKeySet, IssuerKeys, saveKeys } from "./issuer_keys.ts";
 import { KeyLogins } from "./key_logins.ts";
 import {
-  type Answer,
+  type KeyAnswer,
   LOGIN_SUBJECT,
   type LoginRequest,
   openRequest,
@@ -33,7 +33,7 @@ import {
 } from "./login_protocol.ts";
 import { LoginQueue, type Waiting } from "./login_queue.ts";
 import { Registry } from "./registry.ts";
-import { type Verdict, verifyToken } from "./verify_token.ts";
+import { type LoginVerdict, verifyToken } from "./verify_token.ts";
 
 interface Login extends Waiting {
   readonly message: IncomingRequest;
@@ -55,7 +55,7 @@ const REGISTRY_WAIT_MS = 2_000;
  */
 const KEYS_ONLY_GROUP = "auth-callout-keys";
 
-const NO_REGISTRY: Verdict = { admitted: false, reason: "NoRegistry" };
+const NO_REGISTRY: LoginVerdict = { admitted: false, reason: "NoRegistry" };
 
 export class Callout implements Monitored {
   /** Requests by their result. */
@@ -224,7 +224,7 @@ export class Callout implements Monitored {
     this.#respond(login, request, verdict ?? NO_REGISTRY);
   }
 
-  #respond({ message }: Login, request: LoginRequest, verdict: Verdict | Answer): void {
+  #respond({ message }: Login, request: LoginRequest, verdict: LoginVerdict | KeyAnswer): void {
     const { client } = request;
     if ("answer" in verdict) {
       const { answer, key } = verdict;

@@ -8,7 +8,12 @@ import { errorText } from "../../contracts/core/errors.ts";
 import { DEVICES_ACCOUNT } from "../../fleet/logins/callout_settings.ts";
 import { type Eviction, type RevocationRecord, REVOCATIONS } from "../../fleet/logins/records.ts";
 import type { NatsSettings } from "../../lib/bus/nats_settings.ts";
-import { type Connection, type Connections, findConnections, kick } from "../../lib/bus/admin/server_connections.ts";
+import {
+  type ClientConnection,
+  type Connections,
+  findConnections,
+  kick,
+} from "../../lib/bus/admin/server_connections.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { WorkQueue } from "../runtime/work_queue.ts";
@@ -24,7 +29,7 @@ const PACING = { concurrency: 8, retry: { minMs: 100, maxMs: 2_000 }, sliceMs: I
 
 export interface Servers {
   find(deviceId: string): Promise<Connections>;
-  kick(connection: Connection): Promise<void>;
+  kick(connection: ClientConnection): Promise<void>;
 }
 
 /** Call it before the registry runs. Ends when the signal aborts, or the connection is closed for good. */
@@ -106,7 +111,7 @@ export class Evictions {
    * A device with a password is not kicked, because it would reconnect at once. If it stays connected, it at least
    * learns that it is retired.
    */
-  async #kick(deviceId: string, found: readonly Connection[]): Promise<void> {
+  async #kick(deviceId: string, found: readonly ClientConnection[]): Promise<void> {
     const admitted = found.filter(({ isFromCallout }) => isFromCallout);
     if (admitted.length === 0) return;
     this.#log.info("disconnecting a revoked device", { deviceId, connections: admitted.length });

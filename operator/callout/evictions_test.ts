@@ -1,15 +1,15 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { REVOCATIONS } from "../../fleet/logins/records.ts";
-import type { Connection } from "../../lib/bus/admin/server_connections.ts";
+import type { ClientConnection } from "../../lib/bus/admin/server_connections.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { Evictions } from "./evictions.ts";
 
-const LOGIN: Connection = { serverId: "a", cid: 1, isFromCallout: true };
+const LOGIN: ClientConnection = { serverId: "a", cid: 1, isFromCallout: true };
 
-async function revoked(...found: Connection[]) {
+async function revoked(...found: ClientConnection[]) {
   const bucket = await (await MemoryFleet.open()).bus.bucket(BUCKETS.logins);
   const record = { revokedAt: "2026-01-01T00:00:00.000Z" };
   await REVOCATIONS.write(bucket, "stolen", record);

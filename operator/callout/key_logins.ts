@@ -28,10 +28,10 @@ import { sameJson } from "../../fleet/resources/same_json.ts";
 import { isSignedBy } from "../../lib/bus/device_key.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { Answer, LoginRequest } from "./login_protocol.ts";
+import type { KeyAnswer, LoginRequest } from "./login_protocol.ts";
 import { claimedMembership, type Membership, type Receipts } from "./receipts.ts";
 import type { Registry } from "./registry.ts";
-import type { RefusalReason, Verdict } from "./verify_token.ts";
+import type { LoginVerdict, RefusalReason } from "./verify_token.ts";
 
 /** How long a login by key lasts, in s. The key itself never expires; this ends a revoked login that was not kicked. */
 const KEY_LOGIN_S = 12 * 3_600;
@@ -40,7 +40,7 @@ export const WAITING_PER_TOKEN_MAX = 1_000;
 
 type KeyRequest = Pick<LoginRequest, "client" | "key" | "nonce" | "signature" | "token">;
 
-const refuse = (reason: RefusalReason, subject?: string): Verdict => ({ admitted: false, reason, subject });
+const refuse = (reason: RefusalReason, subject?: string): LoginVerdict => ({ admitted: false, reason, subject });
 
 export class KeyLogins {
   readonly #registry: Registry;
@@ -66,7 +66,7 @@ export class KeyLogins {
   }
 
   /** @throws {FleetError} if the registry cannot be read or written */
-  async decide(request: KeyRequest): Promise<Verdict | Answer> {
+  async decide(request: KeyRequest): Promise<LoginVerdict | KeyAnswer> {
     const { key, nonce, signature } = request;
     const credential = parseCredential(request.token);
     if (credential === null || !accepts(publicKey, key)) return refuse("MalformedToken");

@@ -11,7 +11,7 @@ import { SHORT_TEXT_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { devicePermissions, type SubjectPermissions } from "../../contracts/subjects.ts";
 import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/logins/callout_settings.ts";
 import type { EncryptionKey, SigningKey } from "../../lib/bus/admin/callout_keys.ts";
-import type { Admission, Verdict } from "./verify_token.ts";
+import type { Admission, LoginVerdict } from "./verify_token.ts";
 
 /** Maximum size of an authorization request, in bytes: the longest login and a certificate chain, in Base64. */
 export const CALLOUT_REQUEST_MAX_BYTES = 64 * 1_024;
@@ -41,7 +41,7 @@ export interface LoginRequest {
 }
 
 /** For a device that has come to join, or to ask whether it is approved. */
-export interface Answer {
+export interface KeyAnswer {
   readonly key: string;
   readonly answer: JoinAnswer;
 }
@@ -115,7 +115,7 @@ function userClaims({ deviceId, expiresS }: Admission, nowS: number, random: num
 /** How long a device may stay to read an answer, in s. It allows for a server whose clock is ahead. */
 const ANSWER_STAY_S = 30;
 
-function answerClaims({ answer, key }: Answer, nowS: number): object {
+function answerClaims({ answer, key }: KeyAnswer, nowS: number): object {
   return {
     aud: JOINING_ACCOUNT,
     name: key,
@@ -128,7 +128,7 @@ function answerClaims({ answer, key }: Answer, nowS: number): object {
 export function sealAnswer(
   { encryption, signing }: CalloutKeys,
   { serverId, serverKey, userKey }: LoginRequest,
-  verdict: Verdict | Answer,
+  verdict: LoginVerdict | KeyAnswer,
   nowMs: number,
   random: number,
 ): Uint8Array {

@@ -53,7 +53,7 @@ interface Refusal {
   readonly subject?: string | undefined;
 }
 
-export type Verdict = Admission | Refusal;
+export type LoginVerdict = Admission | Refusal;
 
 const CLAIM_REASONS: Readonly<Record<string, RefusalReason>> = {
   iss: "WrongIssuer",
@@ -98,7 +98,7 @@ export async function verifyToken(
   keys: JWTVerifyGetKey,
   settings: TokenSettings,
   nowMs: number,
-): Promise<Verdict> {
+): Promise<LoginVerdict> {
   if (token === "") return refuse("NoToken");
   if (token.length > ACCESS_TOKEN_MAX_CHARS) return refuse("MalformedToken");
   const { algorithms = ["RS256"], audience, deviceIdClaim = "device_id", issuer, requiredClaim } = settings;

@@ -8,7 +8,7 @@ import type { Device, DeviceStatus } from "../../contracts/membership/device_res
 import type { DeviceView } from "../../fleet/releases/staged_release.ts";
 import type { DeviceRecord } from "../cache/fleet_cache.ts";
 
-export function viewOf(documents: DeviceRecord["documents"], device: Device, status: DeviceStatus): DeviceView {
+export function deviceViewOf(documents: DeviceRecord["documents"], device: Device, status: DeviceStatus): DeviceView {
   const { [BUCKETS.deviceInfo]: info, [BUCKETS.deviceHeartbeat]: beat, [BUCKETS.upgradeStatus]: report } = documents;
   const [id, intent] = [info?.value?.process, documents[BUCKETS.upgradeIntent]];
   return {

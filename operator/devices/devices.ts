@@ -40,7 +40,7 @@ import { WriteThrottle } from "../controller/status_write.ts";
 import type { DeviceAccess, Releases } from "../releases/releases.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS, type Priority } from "../runtime/work_queue.ts";
-import { viewOf } from "./device_view.ts";
+import { deviceViewOf } from "./device_view.ts";
 import { DocumentReader } from "./document_reader.ts";
 import { IntentWriter } from "./intent_writer.ts";
 import type { Joins } from "./joins.ts";
@@ -146,7 +146,7 @@ export class Devices implements DeviceAccess {
 
   #view(documents: DeviceRecord["documents"], device: Device, names: Groups["names"]): DeviceView {
     const { status } = this.#plan(documents, device, { names }, false);
-    return viewOf(documents, device, status);
+    return deviceViewOf(documents, device, status);
   }
 
   #onDevice({ key: id, resource, problem }: StoreEntry<"Device">): void {

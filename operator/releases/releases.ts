@@ -15,7 +15,12 @@ import {
 import { conditionOf } from "../../fleet/resources/conditions.ts";
 import { releaseRolloutCounts } from "../../fleet/releases/release_history.ts";
 import { targetState } from "../../fleet/releases/release_counts.ts";
-import { type DeviceView, releaseChange, releaseVersion, targetOf } from "../../fleet/releases/staged_release.ts";
+import {
+  type DeviceView,
+  releaseChange,
+  releaseVersion,
+  rolloutTargetOf,
+} from "../../fleet/releases/staged_release.ts";
 import type { Target, Targets } from "../../fleet/rollout/target.ts";
 import { stableFromHistory } from "../../fleet/rollout/migration.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
@@ -161,7 +166,7 @@ export class Releases {
 
   #target(release: AgentRelease, id: string, view: DeviceView | undefined): Target | undefined {
     const { fleet, time } = this.#context;
-    const target = targetOf(release, this.rollouts.stableOf(release) ?? [], view);
+    const target = rolloutTargetOf(release, this.rollouts.stableOf(release) ?? [], view);
     return target && targetAfterStep(target, id, fleet, time.nowMs());
   }
 

@@ -14,7 +14,7 @@ import { digestFile } from "../../lib/durable/sha256_stream.ts";
 /** Managed binaries that a repair report lists: more than a person reads, less than a socket message holds. */
 export const BINARIES_SHOWN_MAX = 200;
 
-export type Selection =
+export type SelectedBinary =
   | { readonly path: string; readonly problem?: undefined }
   | { readonly path?: undefined; readonly problem: string; readonly isMissing?: true };
 
@@ -22,7 +22,7 @@ export type Selection =
  * Resolves the agent's link to a managed path, or says what root must fix. The updater writes an absolute link, but
  * packages, images and people also create relative and chained ones.
  */
-export async function selectedBinary(fs: LinkedFileSystem, paths: ManagedPaths): Promise<Selection> {
+export async function selectedBinary(fs: LinkedFileSystem, paths: ManagedPaths): Promise<SelectedBinary> {
   const { agentLink, binariesDirectory } = paths;
   const wrong = (what: string) => ({
     problem: bounded(

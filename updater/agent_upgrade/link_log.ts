@@ -5,7 +5,7 @@
  */
 import type { UpdaterRecord } from "../../contracts/updater/journal.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { Selection } from "./binaries.ts";
+import type { SelectedBinary } from "./binaries.ts";
 
 export class LinkLog {
   readonly #log: Logger;
@@ -16,7 +16,7 @@ export class LinkLog {
     this.#log = log;
   }
 
-  see(selection: Selection, { history, transaction }: UpdaterRecord): void {
+  see(selection: SelectedBinary, { history, transaction }: UpdaterRecord): void {
     if (selection.problem === undefined) {
       this.#hasSeenAgent = true;
       if (this.#hasBlocked) this.#log.state("link", "the link no longer blocks upgrades");

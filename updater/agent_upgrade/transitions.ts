@@ -21,7 +21,7 @@ import {
 import { TRANSITIONS_MAX } from "../../contracts/core/limits.ts";
 import type { AttemptOutcome, DurablePhase } from "../../contracts/updater/updater_protocol.ts";
 import type { UpgradeReason } from "../../contracts/releases/upgrade_reasons.ts";
-import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
+import { applyRow, type Rows, type Timed, type TransitionResult } from "../machine/durable_machine.ts";
 
 /** Part of each event that ends a preparation, so that the count needs no journal write of its own. */
 interface Downloaded {
@@ -91,7 +91,7 @@ export type AgentEffect =
   /** Back off before a retry. */
   | { readonly kind: "Wait" };
 
-export type AgentOutcome = Outcome<UpdaterRecord, AgentEffect>;
+export type AgentOutcome = TransitionResult<UpdaterRecord, AgentEffect>;
 
 type EventOf<Kind extends AgentEvent["kind"]> = Timed<Extract<AgentEvent, { kind: Kind }>>;
 type Next = readonly [transaction: Transaction, effect?: AgentEffect];

@@ -16,7 +16,7 @@ import { Mutex } from "../../lib/mutex.ts";
 export type Timed<Event> = Event & { readonly atMs: number };
 
 /** The result of a transition. Returning the same record object means that there is nothing to persist. */
-export interface Outcome<State, Effect> {
+export interface TransitionResult<State, Effect> {
   readonly record: State;
   /** Runs once the record is durable. */
   readonly effect?: Effect | undefined;
@@ -63,7 +63,7 @@ export abstract class DurableMachine<State, Event, Effect> {
   }
 
   /** The transition table. Pure and total. */
-  protected abstract transition(record: State, event: Timed<Event>): Outcome<State, Effect>;
+  protected abstract transition(record: State, event: Timed<Event>): TransitionResult<State, Effect>;
 
   /** Makes `next` durable. If this throws, the current record stays and the effect does not run. */
   protected abstract persist(next: State): Promise<void>;
@@ -127,7 +127,7 @@ export abstract class DurableMachine<State, Event, Effect> {
    * @returns a function that starts the remaining effects in the background
    */
   protected async resume(
-    recovery: Outcome<State, Effect>,
+    recovery: TransitionResult<State, Effect>,
     isUrgent: (effect: Effect) => boolean = () => false,
   ): Promise<() => void> {
     let effect = await this.#commit(recovery);
@@ -184,12 +184,12 @@ export abstract class DurableMachine<State, Event, Effect> {
     return this.#commit(this.#outcomeOf(event), event);
   }
 
-  #outcomeOf(event: Event): Outcome<State, Effect> {
+  #outcomeOf(event: Event): TransitionResult<State, Effect> {
     return this.transition(this.#record, { ...event, atMs: this.#clock.nowMs() });
   }
 
   /** The only place where the record changes. It releases the effect only after the record is persisted. */
-  async #commit({ record, effect }: Outcome<State, Effect>, event?: Event): Promise<Effect | undefined> {
+  async #commit({ record, effect }: TransitionResult<State, Effect>, event?: Event): Promise<Effect | undefined> {
     const previous = this.#record;
     if (record === previous) return effect;
     await this.persist(record);

@@ -1,5 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { DurableMachine, type Outcome } from "./durable_machine.ts";
+import { DurableMachine, type TransitionResult } from "./durable_machine.ts";
 
 type SetTo = { readonly value: number };
 
@@ -28,7 +28,7 @@ class Countdown extends DurableMachine<number, SetTo, number> {
     return this.resume({ record: 2, effect: 2 }, (effect) => effect === 2);
   }
 
-  protected override transition(_: number, { value }: SetTo): Outcome<number, number> {
+  protected override transition(_: number, { value }: SetTo): TransitionResult<number, number> {
     return { record: value, effect: value > 0 ? value : undefined };
   }
 

@@ -30,7 +30,7 @@ import {
   type SystemUpgradeReason,
   type SystemUpgradeSummary,
 } from "../../contracts/updater/system_upgrade.ts";
-import { applyRow, type Outcome, type Rows, type Timed } from "../machine/durable_machine.ts";
+import { applyRow, type Rows, type Timed, type TransitionResult } from "../machine/durable_machine.ts";
 import type { FallbackState, PackageChange, UpgradeScope } from "./ports.ts";
 
 export type SystemEvent =
@@ -79,7 +79,7 @@ export type SystemEffect =
   /** The new kernel has booted, so those that apt marks as unused can be removed. */
   | { readonly kind: "RemoveOldKernels"; readonly attemptId: string };
 
-export type SystemOutcome = Outcome<Ledger, SystemEffect>;
+export type SystemOutcome = TransitionResult<Ledger, SystemEffect>;
 
 export interface BootFacts {
   readonly bootId: string;

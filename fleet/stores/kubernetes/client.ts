@@ -10,7 +10,7 @@ import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts"
 import { busyPauseMs, retryAfterMs } from "../../../lib/http/fetch_error.ts";
 import { bodyChunks, bodyJson } from "../../../lib/http/response_body.ts";
 import { type ClusterAccess, OR_KUBECTL_PROXY } from "./kubeconfig.ts";
-import { Login } from "./login.ts";
+import { KubernetesLogin } from "./login.ts";
 
 /** How long a request may take, retries included, in ms: the API server's own limit. */
 const KUBE_REQUEST_TIMEOUT_MS = 60_000;
@@ -89,7 +89,7 @@ export class KubeClient {
   readonly #timeoutMs: number;
   readonly #stallMs: number;
   readonly #closing = new AbortController();
-  readonly #login: Login;
+  readonly #login: KubernetesLogin;
 
   constructor(access: ClusterAccess, options: ClientOptions = {}) {
     this.namespace = access.namespace;
@@ -98,7 +98,7 @@ export class KubeClient {
     this.#server = access.server;
     this.#timeoutMs = options.requestTimeoutMs ?? KUBE_REQUEST_TIMEOUT_MS;
     this.#stallMs = options.watchStallMs ?? KUBE_WATCH_STALL_MS;
-    this.#login = new Login(access, this.clock, this.#closing.signal);
+    this.#login = new KubernetesLogin(access, this.clock, this.#closing.signal);
   }
 
   async request<T = KubeObject>(request: Request): Promise<T> {

@@ -16,7 +16,7 @@ const KUBE_LOGIN_REREAD_MS = 60_000;
 const KUBE_EXEC_TIMEOUT_MS = 300_000;
 
 /** What a request needs to be authenticated. */
-export interface Session {
+export interface KubernetesSession {
   readonly client: Deno.HttpClient;
   readonly headers: Readonly<Record<string, string>>;
 }
@@ -28,12 +28,12 @@ interface Credential {
   readonly expiresAtMs: number;
 }
 
-export class Login {
+export class KubernetesLogin {
   readonly #access: ClusterAccess;
   readonly #clock: Clock;
   readonly #closed: AbortSignal;
-  #session: Session | undefined;
-  #renewing: Promise<Session> | undefined;
+  #session: KubernetesSession | undefined;
+  #renewing: Promise<KubernetesSession> | undefined;
   #renewedAtMs = 0;
   #expiresAtMs = 0;
   /** The options of the session's client, which keeps its connections for as long as they do not change. */
@@ -47,7 +47,7 @@ export class Login {
   }
 
   /** Concurrent requests share one renewal. @throws {FleetError} `E_STORE_AUTH` */
-  async session(): Promise<Session> {
+  async session(): Promise<KubernetesSession> {
     const nowMs = this.#clock.nowMs();
     // If the session seems to begin in the future, the clock has been set back, so the session's end is unknown.
     if (this.#session !== undefined && this.#renewedAtMs <= nowMs && nowMs < this.#expiresAtMs) return this.#session;
@@ -55,11 +55,11 @@ export class Login {
   }
 
   /** Reports that the server did not accept a session. */
-  expire(session: Session): void {
+  expire(session: KubernetesSession): void {
     if (session === this.#session) this.#expiresAtMs = 0;
   }
 
-  async #renew(): Promise<Session> {
+  async #renew(): Promise<KubernetesSession> {
     const { authority, server } = this.#access;
     try {
       const ca = await readMaterial(authority);

@@ -1,11 +1,11 @@
 import { assertEquals } from "@std/assert";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
-import { Login } from "./login.ts";
+import { KubernetesLogin } from "./login.ts";
 
 Deno.test("a token is read again as soon as the clock has been set back", async () => {
   const [clock, closing, token] = [new FakeClock(), new AbortController(), { value: "first" }];
   using _ = { [Symbol.dispose]: () => closing.abort() };
-  const login = new Login({ server: "http://127.0.0.1", namespace: "fleet", token }, clock, closing.signal);
+  const login = new KubernetesLogin({ server: "http://127.0.0.1", namespace: "fleet", token }, clock, closing.signal);
   await login.session();
   token.value = "second";
   assertEquals((await login.session()).headers.authorization, "Bearer first");

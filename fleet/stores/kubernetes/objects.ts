@@ -50,7 +50,7 @@ export function resourceOf<K extends ResourceKind>(kind: K, object: KubeObject):
   }
 }
 
-export function changeOf<K extends ResourceKind>(
+export function storeChangeOf<K extends ResourceKind>(
   kind: K,
   object: KubeObject,
 ): Exclude<StoreChange<K>, { kind: "delete" }> {

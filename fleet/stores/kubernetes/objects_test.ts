@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { LABELS_MAX } from "../../../contracts/core/limits.ts";
-import { changeOf } from "./objects.ts";
+import { storeChangeOf } from "./objects.ts";
 
 Deno.test("a device with too many labels is unreadable, and keeps them for its correction", () => {
   const labels = Object.fromEntries(Array.from({ length: LABELS_MAX }, (_, index) => [`l${index}`, "x"]));
@@ -12,7 +12,7 @@ Deno.test("a device with too many labels is unreadable, and keeps them for its c
     creationTimestamp: "2026-06-01T00:00:00Z",
     labels,
   };
-  const change = changeOf("Device", { metadata });
+  const change = storeChangeOf("Device", { metadata });
   assert(change.kind === "malformed");
   assertEquals(change.remains?.metadata.labels, { ...labels, "device-id": "d1" });
 });

@@ -34,7 +34,7 @@ import {
 import { type ClientOptions, KubeClient, type KubeObject, transientError } from "./client.ts";
 import type { ClusterAccess } from "./kubeconfig.ts";
 import { type Claim, claimOf, NO_CLAIM, trimmedFields } from "./managed_fields.ts";
-import { changeOf, collectionPath, IMPLIED_SPECS, pluralOf, resourceOf } from "./objects.ts";
+import { collectionPath, IMPLIED_SPECS, pluralOf, resourceOf, storeChangeOf } from "./objects.ts";
 import { watchKind, type WatchOptions } from "./watch.ts";
 
 export interface KubernetesStoreOptions extends ClientOptions, WatchOptions {
@@ -69,7 +69,7 @@ export class KubernetesStore implements ResourceStore {
   ): Promise<ResourceOf[K][]> {
     const resources: ResourceOf[K][] = [];
     for await (const { items } of this.#pages(kind)) {
-      for (const change of items.map((object) => changeOf(kind, object))) {
+      for (const change of items.map((object) => storeChangeOf(kind, object))) {
         if (change.kind === "put") resources.push(change.resource);
         else if (onSkipped !== undefined) onSkipped(change);
         else this.#options.onMalformed?.(kind, change.name, change.problem);
@@ -91,7 +91,9 @@ export class KubernetesStore implements ResourceStore {
         throw transientError("E_STORE_BEHIND", `Cannot read every ${kind}: ${problem}`);
       }
       for (const object of items) {
-        if (unlisted.get(object.metadata.name) !== object.metadata.resourceVersion) onEvent(changeOf(kind, object));
+        if (unlisted.get(object.metadata.name) !== object.metadata.resourceVersion) {
+          onEvent(storeChangeOf(kind, object));
+        }
         unlisted.delete(object.metadata.name);
       }
     }

@@ -9,7 +9,7 @@ import { Backoff } from "../../../lib/async.ts";
 import type { StoreEvent } from "../../ports/resource_store.ts";
 import type { KubeClient, KubeEvent, KubeObject, KubePage } from "./client.ts";
 import { DeletionLedger, isContinuous, LEDGER_KINDS, type LedgerOptions } from "./deletion_ledger.ts";
-import { changeOf, collectionPath, pluralOf } from "./objects.ts";
+import { collectionPath, pluralOf, storeChangeOf } from "./objects.ts";
 
 /** How often the API server sends a bookmark to a watch that lasts, in ms. */
 const BOOKMARK_INTERVAL_MS = 60_000;
@@ -81,7 +81,7 @@ async function* listAndWatch<K extends ResourceKind>(
     for (const object of items) {
       ledger?.noteVersion(object);
       trail.note("ADDED", object);
-      yield changeOf(kind, object);
+      yield storeChangeOf(kind, object);
     }
   }
   for (const name of await ledger?.judgeAbsent(version) ?? []) yield { kind: "delete", name };
@@ -110,7 +110,7 @@ async function* listAndWatch<K extends ResourceKind>(
     } else {
       if (type === "ADDED") await ledger?.recordPresent(object);
       ledger?.noteVersion(object);
-      yield changeOf(kind, object);
+      yield storeChangeOf(kind, object);
     }
   }
 }

@@ -9,7 +9,7 @@ import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { runBatch } from "../../changes/batch.ts";
 import { retryOnConflict, writeOnce } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
-import { type Target, targetOf } from "../../arguments.ts";
+import { type NamedResources, namedResources } from "../../arguments.ts";
 import { addApprove } from "./device_approve.ts";
 import { addEnroll } from "./device_enroll.ts";
 import { addDeviceHolds } from "./device_hold.ts";
@@ -51,10 +51,10 @@ export function addDevice(root: Command, runner: CommandRunner): void {
   device.command("confirm").description("confirm that only one machine uses a device id now")
     .argument("<names...>", "device names")
     .addHelpText("after", CONFIRM_HELP)
-    .action((names: string[]) => runner.connected(confirmDeviceCommand, targetOf(root, "device", names)));
+    .action((names: string[]) => runner.connected(confirmDeviceCommand, namedResources(root, "device", names)));
 }
 
-async function confirmDeviceCommand({ names }: Target, context: CommandContext): Promise<ExitCode> {
+async function confirmDeviceCommand({ names }: NamedResources, context: CommandContext): Promise<ExitCode> {
   let exitCode: ExitCode = EXIT.ok;
   await runBatch({
     what: "confirming",

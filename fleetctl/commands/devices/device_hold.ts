@@ -43,7 +43,7 @@ Examples:
 No release, deployment or task targets a retired device. The device removes its containers when it next connects,
 and keeps its volumes. It can still log in until you run 'fleetctl device revoke'.`;
 
-export interface DeviceChange {
+export interface DeviceSpecEdit {
   readonly verb: string;
   readonly done: string;
   /** Whether to ask before it starts upgrades or removes containers. */
@@ -53,7 +53,7 @@ export interface DeviceChange {
   readonly notes?: (device: Device, fleet: FleetAccess) => string[] | Promise<string[]>;
 }
 
-const UNHOLD: DeviceChange = {
+const UNHOLD: DeviceSpecEdit = {
   verb: "Unhold",
   done: "hold ended",
   fields: ({ spec }) => spec.hold === undefined ? null : { hold: undefined },
@@ -62,7 +62,7 @@ const UNHOLD: DeviceChange = {
       .map((hold) => `still on hold ${holdText(hold)}; to end that, run 'fleet-updater unhold' there`),
 };
 
-const REINSTATE: DeviceChange = {
+const REINSTATE: DeviceSpecEdit = {
   verb: "Reinstate",
   done: "reinstated",
   asks: true,
@@ -74,7 +74,7 @@ const REINSTATE: DeviceChange = {
 
 export function addDeviceHolds(device: Command, runner: CommandRunner): void {
   const deviceName = (name: string) => checkedName(device, "Device", name);
-  const add = <Options>(name: string, help: string, change: (options: Options, nowMs: number) => DeviceChange) =>
+  const add = <Options>(name: string, help: string, change: (options: Options, nowMs: number) => DeviceSpecEdit) =>
     device.command(name).argument("<names...>", "device names").addHelpText("after", help)
       .action((names: string[], options: Options & ChangeOptions) =>
         runner.connected(
@@ -95,7 +95,7 @@ export function addDeviceHolds(device: Command, runner: CommandRunner): void {
   addChangeOptions(add("reinstate", RETIRE_HELP, () => REINSTATE)).description("undo a retirement");
 }
 
-function holding(options: HoldOptions, nowMs: number): DeviceChange {
+function holding(options: HoldOptions, nowMs: number): DeviceSpecEdit {
   const hold = holdFromOptions(options, nowMs);
   return {
     verb: "Hold",
@@ -117,7 +117,7 @@ function holding(options: HoldOptions, nowMs: number): DeviceChange {
 export function retiring(
   { reason, replacedBy }: { reason?: string; replacedBy?: string },
   nowMs: number,
-): DeviceChange {
+): DeviceSpecEdit {
   const given = defined({
     reason: reason === undefined ? undefined : reasonText(reason.trim(), "--reason"),
     replacedBy,
@@ -138,13 +138,13 @@ export function retiring(
   };
 }
 
-export function changed(device: Device, { fields }: DeviceChange): Device {
+export function changed(device: Device, { fields }: DeviceSpecEdit): Device {
   return { ...device, spec: defined({ ...device.spec, ...fields(device) }) as DeviceSpec };
 }
 
 async function reviewAndChange(
   options: ChangeOptions & { readonly names: readonly string[] },
-  change: DeviceChange,
+  change: DeviceSpecEdit,
   context: CommandContext,
 ): Promise<ExitCode> {
   if (change.asks) {
@@ -160,7 +160,7 @@ async function reviewAndChange(
 /** Writes the change to each device, and prints what came of it. */
 export async function changeDevices(
   names: readonly string[],
-  change: DeviceChange,
+  change: DeviceSpecEdit,
   context: CommandContext,
 ): Promise<ExitCode> {
   const { fleet, terminal } = context;

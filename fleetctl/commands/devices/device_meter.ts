@@ -5,10 +5,10 @@
  */
 import type { Command } from "commander";
 import { FleetError } from "../../../contracts/core/errors.ts";
-import { selectedTargetOf, type Selection, selectorOption, type Target } from "../../arguments.ts";
+import { type NamedResources, selectedTargetOf, type SelectionOptions, selectorOption } from "../../arguments.ts";
 import type { ExitCode } from "../../errors.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { changeDevices, type DeviceChange } from "./device_hold.ts";
+import { changeDevices, type DeviceSpecEdit } from "./device_hold.ts";
 import { findResources, isSelected } from "../listing.ts";
 
 const HELP = `
@@ -19,26 +19,26 @@ Examples:
 
 A metered device reports every 15 minutes while nothing changes. Changes still reach it within seconds.`;
 
-const METER: DeviceChange = {
+const METER: DeviceSpecEdit = {
   verb: "Meter",
   done: "metered",
   fields: ({ spec }) => spec.metered ? null : { metered: true },
 };
 
-const UNMETER: DeviceChange = {
+const UNMETER: DeviceSpecEdit = {
   verb: "Unmeter",
   done: "no longer metered",
   fields: ({ spec }) => spec.metered ? { metered: undefined } : null,
 };
 
 export function addMeter(device: Command, runner: CommandRunner): void {
-  const add = (name: string, change: DeviceChange) =>
+  const add = (name: string, change: DeviceSpecEdit) =>
     device.command(name).argument("[names...]", "device names")
       .addOption(selectorOption()).option("--all", "all devices")
       .addHelpText("after", HELP)
-      .action((names: string[], selection: Selection) =>
+      .action((names: string[], selection: SelectionOptions) =>
         runner.connected(
-          (target: Target & Selection, context) => changeSelected(target, change, context),
+          (target: NamedResources & SelectionOptions, context) => changeSelected(target, change, context),
           { ...selection, ...selectedTargetOf(device, "device", names, selection) },
         )
       );
@@ -47,8 +47,8 @@ export function addMeter(device: Command, runner: CommandRunner): void {
 }
 
 async function changeSelected(
-  target: Target & Selection,
-  change: DeviceChange,
+  target: NamedResources & SelectionOptions,
+  change: DeviceSpecEdit,
   context: CommandContext,
 ): Promise<ExitCode> {
   if (target.names.length > 0) return await changeDevices(target.names, change, context);

@@ -36,7 +36,7 @@ import {
   STILL_CONNECTED,
 } from "../../nats/backup.ts";
 import { expiryWarnings } from "../../nats/certificates.ts";
-import { checkLogin, checkServer, type Login } from "../../nats/check_server.ts";
+import { type CheckedLogin, checkLogin, checkServer } from "../../nats/check_server.ts";
 import { CA_FILE, readPlan, savedSecrets, seedFile } from "../../nats/control_files.ts";
 import { Folder } from "../../nats/folder.ts";
 import { deviceUrls } from "../../nats/plan.ts";
@@ -152,7 +152,7 @@ async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld):
   const timeoutMs = bounds.connectTimeoutMs ?? NATS_CONNECT_TIMEOUT_MS;
   let exitCode: ExitCode = EXIT.ok;
   for (const url of options.server ? parseServers(options.server, "--server").servers : deviceUrls(plan)) {
-    const connect = (login: Login) =>
+    const connect = (login: CheckedLogin) =>
       connectBus({ servers: [url], name: "fleetctl nats check", ...login, tls, bounds });
     const check = isWebSocketUrl(url) ? checkLogin : checkServer;
     let lines: string[];

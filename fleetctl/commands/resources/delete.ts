@@ -12,7 +12,7 @@ import { CONFLICT_RETRIES_MAX, type ResourceOf, type ResourceStore } from "../..
 import { shell } from "../../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";
-import { findKind, kindArgument, namedTargetOf, type Target } from "../../arguments.ts";
+import { findKind, kindArgument, type NamedResources, namedTargetOf } from "../../arguments.ts";
 import { runBatch } from "../../changes/batch.ts";
 import { reviewChange } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
@@ -69,7 +69,10 @@ function refuseKubectlOptions(root: Command, command: Command): void {
 }
 
 /** Not atomic: resources deleted before an error stay deleted. */
-export async function deleteCommand(options: Target & DeleteOptions, context: CommandContext): Promise<ExitCode> {
+export async function deleteCommand(
+  options: NamedResources & DeleteOptions,
+  context: CommandContext,
+): Promise<ExitCode> {
   const { fleet: { store }, terminal } = context;
   const { kind, names, dryRun, ignoreNotFound } = options;
   await reviewChange("Delete", options, afterDeletion, context);

@@ -16,7 +16,7 @@ import { EXIT, type ExitCode } from "../../errors.ts";
 import { renderDescription } from "../../render/description.ts";
 import { JSONPATH, jsonPrinter, yamlStream } from "../../render/output.ts";
 import { note, withProgress } from "../../render/terminal.ts";
-import { kindArgument, namedTargetOf, outputOption, type OutputOptions, type Target } from "../../arguments.ts";
+import { kindArgument, type NamedResources, namedTargetOf, outputOption, type OutputOptions } from "../../arguments.ts";
 import { idOfHost } from "../device_lookup.ts";
 import { notFound, tableLayout } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
@@ -39,7 +39,10 @@ export function addDescribe(root: Command, runner: CommandRunner): void {
     );
 }
 
-export async function describeCommand(options: Target & OutputOptions, context: CommandContext): Promise<ExitCode> {
+export async function describeCommand(
+  options: NamedResources & OutputOptions,
+  context: CommandContext,
+): Promise<ExitCode> {
   const { fleet, terminal } = context;
   const { kind, names, output } = options;
   const documents: unknown[] = [];

@@ -19,11 +19,11 @@ import { renderTable } from "../../render/table.ts";
 import { note } from "../../render/terminal.ts";
 import {
   kindArgument,
+  type NamedResources,
+  namedResources,
   outputOption,
   selectorOption,
   type TableOptions,
-  type Target,
-  targetOf,
 } from "../../arguments.ts";
 import {
   addDeviceFilters,
@@ -56,7 +56,7 @@ export function addGet(root: Command, runner: CommandRunner): void {
   const get = root.command("get").description(`list ${kindsText("plural")}`).addArgument(kindArgument());
   addListOptions(get, true).addHelpText("after", HELP)
     .action((kind: string, names: string[], options: GetOptions) => {
-      const query = { ...options, ...targetOf(root, kind, names) };
+      const query = { ...options, ...namedResources(root, kind, names) };
       return runList(root, query, runner);
     });
 }
@@ -70,7 +70,7 @@ export function addKindLists(root: Command, runner: CommandRunner): void {
     const list = noun.command("list").description(`list ${plural}; same as '${shell`fleetctl get ${plural}`}'`);
     addListOptions(list, kind === "Device")
       .action((names: string[], options: GetOptions) =>
-        runList(root, { ...options, ...targetOf(root, singular, names) }, runner)
+        runList(root, { ...options, ...namedResources(root, singular, names) }, runner)
       );
   }
 }
@@ -90,7 +90,7 @@ function addListOptions(command: Command, isForDevices: boolean): Command {
   );
 }
 
-function runList(root: Command, query: Target & GetOptions, runner: CommandRunner): Promise<void> {
+function runList(root: Command, query: NamedResources & GetOptions, runner: CommandRunner): Promise<void> {
   const filter = firstDeviceFilter(query);
   if (filter !== undefined && query.kind !== "Device") root.error(`${filter} is only for devices`);
   if (query.containers && (query.kind !== "Device" || query.output === "name")) {
@@ -100,13 +100,13 @@ function runList(root: Command, query: Target & GetOptions, runner: CommandRunne
 }
 
 /** Unlike `fleetctl watch`, it does not wait for a name to appear. */
-async function getAndWatch(options: Target & GetOptions, context: CommandContext, signal: AbortSignal) {
+async function getAndWatch(options: NamedResources & GetOptions, context: CommandContext, signal: AbortSignal) {
   const [missing] = options.names.length === 0 ? [] : (await findResources(options, context)).missing;
   if (missing !== undefined) return await notFound(options.kind, missing, context);
   return await watchCommand({ ...options, asGet: true, isWanted: deviceMatcher(options) }, context, signal);
 }
 
-export async function getCommand(options: Target & GetOptions, context: CommandContext): Promise<ExitCode> {
+export async function getCommand(options: NamedResources & GetOptions, context: CommandContext): Promise<ExitCode> {
   const { terminal } = context;
   const { kind, names, selector, output } = options;
   const { plural, emptyHint } = KINDS[kind];

@@ -15,10 +15,10 @@ import { inputError } from "../../../lib/program.ts";
 import {
   checked,
   kindArgument,
+  type NamedResources,
   selectedTargetOf,
-  type Selection,
+  type SelectionOptions,
   selectorOption,
-  type Target,
 } from "../../arguments.ts";
 import { runBatch } from "../../changes/batch.ts";
 import { reviewChange } from "../../changes/confirm.ts";
@@ -39,12 +39,12 @@ Releases, deployments and tasks select devices by label, so a new label can chan
 On a terminal, fleetctl asks before it starts upgrades or changes containers.
 As in kubectl, "not labeled" means that the resource already had the labels that you asked for.`;
 
-interface LabelFlags extends Selection, ChangeOptions {
+interface LabelFlags extends SelectionOptions, ChangeOptions {
   readonly overwrite?: boolean;
   readonly list?: boolean;
 }
 
-interface LabelOptions extends Target, LabelFlags {
+interface LabelOptions extends NamedResources, LabelFlags {
   /** Null removes the label. */
   readonly edits: ReadonlyMap<string, string | null>;
 }

@@ -23,12 +23,12 @@ import { type ResourceEvent, watchResources } from "../../../fleet/stores/store_
 import { onAbort } from "../../../lib/async.ts";
 import {
   kindArgument,
+  type NamedResources,
   parseSpanSeconds,
   selectedTargetOf,
-  type Selection,
+  type SelectionOptions,
   selectorOption,
   suggestion,
-  type Target,
 } from "../../arguments.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../../manifest/read_manifest.ts";
@@ -54,11 +54,11 @@ Examples:
   fleetctl wait devices -l site=lab --for 'jsonpath={.status.agentVersion}=1.5.0'
   fleetctl wait device/device-7 --for create`;
 
-interface WaitFlags extends Selection {
+interface WaitFlags extends SelectionOptions {
   readonly for: readonly Goal[];
 }
 
-interface WaitOptions extends Target, WaitFlags {
+interface WaitOptions extends NamedResources, WaitFlags {
   readonly timeoutS: number | undefined;
   /** Why the status does not show the result of a change that raises no generation. Undefined once it does */
   readonly whyOutdated?: (resource: Resource) => string | undefined;

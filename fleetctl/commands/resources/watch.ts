@@ -18,11 +18,11 @@ import { type Measure, type Place, placeColumns } from "../../render/table_layou
 import {
   kindArgument,
   type ListOptions,
+  type NamedResources,
+  namedResources,
   outputOption,
   selectorOption,
   type TableOptions,
-  type Target,
-  targetOf,
 } from "../../arguments.ts";
 import { isSelected, tableColumns, tableLayout, tableRows } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
@@ -40,7 +40,7 @@ export function addWatch(root: Command, runner: CommandRunner): void {
     .addOption(selectorOption()).addOption(outputOption(WATCH_FORMATS))
     .addHelpText("after", HELP)
     .action((kind: string, names: string[], options: ListOptions) =>
-      runner.untilInterrupted(watchCommand, { ...options, ...targetOf(root, kind, names) })
+      runner.untilInterrupted(watchCommand, { ...options, ...namedResources(root, kind, names) })
     );
 }
 
@@ -51,7 +51,7 @@ type Change<K extends ResourceKind = ResourceKind> =
   | { readonly event: "malformed"; readonly kind: K; readonly name: string; readonly problem: string }
   | { readonly event: "current" };
 
-interface WatchOptions extends Target, TableOptions {
+interface WatchOptions extends NamedResources, TableOptions {
   /** Prints as `get` does: tables without the time, and JSON resources instead of events. */
   readonly asGet?: boolean;
   readonly isWanted?: (device: Device) => boolean;
@@ -94,7 +94,7 @@ export async function watchCommand(
 }
 
 /** Reading a device's containers anew for each row would make the server create a consumer for each. */
-function withFollowedStatuses(context: CommandContext, { names }: Target, signal: AbortSignal): CommandContext {
+function withFollowedStatuses(context: CommandContext, { names }: NamedResources, signal: AbortSignal): CommandContext {
   const { fleet } = context;
   const deploymentStatuses = fleet.followDeploymentStatuses(names.length === 0 ? undefined : names, signal);
   return { ...context, fleet: { ...fleet, deploymentStatuses } };

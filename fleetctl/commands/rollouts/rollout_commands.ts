@@ -13,7 +13,7 @@ import { pendingRemoval, removalId } from "../../../fleet/deployments/removal.ts
 import type { ResourceStore, StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
 import { printable, printableJson } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
-import { checkedName, outputOption, type OutputOptions, type Target, targetOf } from "../../arguments.ts";
+import { checkedName, type NamedResources, namedResources, outputOption, type OutputOptions } from "../../arguments.ts";
 import { effectiveStarts, predictChange, reviewChange, withSpec } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { removalText } from "../../changes/preview.ts";
@@ -67,7 +67,12 @@ export function addRolloutCommands(parent: Command, kind: StagedKind, runner: Co
       .argument("<names...>", `${noun} names`)
       .addHelpText("after", `\nExamples:\n${example(change)} --dry-run  show the effect on devices\n${example(change)}`)
       .action((given: string[], options: ChangeOptions) =>
-        runner.connected(changeRolloutCommand, { ...options, names: targetOf(parent, noun, given).names, kind, change })
+        runner.connected(changeRolloutCommand, {
+          ...options,
+          names: namedResources(parent, noun, given).names,
+          kind,
+          change,
+        })
       );
   }
   const statusHelp = `
@@ -102,7 +107,7 @@ function revisionOf({ spec }: StagedResource): number {
 }
 
 export async function changeRolloutCommand(
-  options: ChangeOptions & Target<StagedKind> & { readonly change: RolloutChange },
+  options: ChangeOptions & NamedResources<StagedKind> & { readonly change: RolloutChange },
   context: CommandContext,
 ): Promise<ExitCode> {
   const { fleet: { store }, terminal } = context;

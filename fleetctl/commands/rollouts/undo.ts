@@ -14,7 +14,13 @@ import { imagesOf } from "../../../fleet/display/images.ts";
 import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";
 import { labelPairs } from "../../../fleet/resources/kind.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
-import { type Content, contentOf, contentText, isSameVersion, versionOf } from "../../../fleet/history/content.ts";
+import {
+  contentOf,
+  contentText,
+  isSameVersion,
+  type VersionContent,
+  versionOf,
+} from "../../../fleet/history/content.ts";
 import { STAGED } from "../../../fleet/kinds/staged.ts";
 import { type Destination, destinationOf, readWayBack } from "../../../fleet/history/way_back.ts";
 import type { StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
@@ -146,7 +152,7 @@ async function undoCommand(
 
 interface Choice {
   readonly generation: number;
-  readonly content: Content;
+  readonly content: VersionContent;
   readonly isGood: boolean;
 }
 
@@ -282,7 +288,7 @@ async function withContent(
   stable: readonly Destination[] = [],
 ): Promise<Omit<Choice, "isGood">> {
   const { kind, metadata, metadata: { name } } = resource;
-  const isWanted = (one: Content | undefined) =>
+  const isWanted = (one: VersionContent | undefined) =>
     one !== undefined && (own === undefined ? versionOf(one) === version : isSameVersion(one, own));
   if (isWanted(resource.spec)) return { generation, content: contentOf(resource.spec) };
   if (own !== undefined && (isListed || "podmanV0" in own)) return { generation, content: own };
@@ -336,7 +342,7 @@ function* managerWarnings(resource: StagedResource, contentNoun: string, namespa
   }
 }
 
-function destinationText(content: Content, generation: number): string {
+function destinationText(content: VersionContent, generation: number): string {
   return "podmanV0" in content
     ? `the workload of generation ${generation} (${imagesOf(content.podmanV0).join(", ")})`
     : `${contentText(content)} of generation ${generation}`;

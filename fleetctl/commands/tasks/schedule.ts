@@ -11,14 +11,19 @@ import { age } from "../../../fleet/display/format.ts";
 import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";
 import { placementWarnings } from "../../../fleet/resources/kind.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
-import { openRequest, openRunName, RUN_REQUEST_LATE_MAX_MS, runName } from "../../../fleet/schedules/schedule_plan.ts";
+import {
+  openRunName,
+  openRunRequest,
+  RUN_REQUEST_LATE_MAX_MS,
+  runName,
+} from "../../../fleet/schedules/schedule_plan.ts";
 import { readTicks, tickText } from "../../../fleet/schedules/ticks.ts";
 import { printableJson } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { indented } from "../../render/description.ts";
 import { note, say, withProgress } from "../../render/terminal.ts";
-import { checkedName, outputOption, type OutputOptions, type Target, targetOf } from "../../arguments.ts";
+import { checkedName, type NamedResources, namedResources, outputOption, type OutputOptions } from "../../arguments.ts";
 import { confirmTasks, warnOfGroupSource, warnOfOldOperator } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
@@ -68,13 +73,15 @@ export function addSchedule(root: Command, runner: CommandRunner): void {
       )
       .argument("<names...>", "schedule names")
       .addHelpText("after", EXAMPLES)
-      .action((names: string[]) => runner.connected(suspendCommand, { ...targetOf(root, "schedule", names), suspend }));
+      .action((names: string[]) =>
+        runner.connected(suspendCommand, { ...namedResources(root, "schedule", names), suspend })
+      );
   }
   addScheduleHistory(schedule, runner);
 }
 
 async function suspendCommand(
-  { names, suspend }: Target & { readonly suspend: boolean },
+  { names, suspend }: NamedResources & { readonly suspend: boolean },
   context: CommandContext,
 ): Promise<ExitCode> {
   const { fleet, terminal } = context;
@@ -133,7 +140,7 @@ async function whyNotNow(schedule: TaskSchedule, fleet: FleetAccess): Promise<st
   if (run === null ? status?.claim !== undefined : !isTerminalRun(run.status?.phase ?? "Planning")) {
     return `task ${open} is still active, and a schedule has one run at a time`;
   }
-  const requestedAt = openRequest(schedule, status?.lastRequest);
+  const requestedAt = openRunRequest(schedule, status?.lastRequest);
   if (requestedAt === undefined || fleet.nowMs() - Date.parse(requestedAt) > RUN_REQUEST_LATE_MAX_MS) return undefined;
   return `the run requested for ${requestedAt} has not started yet; is fleet-operator running?`;
 }

@@ -33,12 +33,12 @@ import {
   collect,
   type DevicesOptions,
   type ListOptions,
+  type NamedResources,
+  namedResources,
   outputOption,
   type OutputOptions,
   parseSpanSeconds,
   selectorOption,
-  type Target,
-  targetOf,
 } from "../../arguments.ts";
 import { confirmTasks, warnOfGroupSource, warnOfOldOperator } from "../../changes/confirm.ts";
 import { groupsOf, misspelledGroups } from "../../changes/misspelled_groups.ts";
@@ -97,7 +97,7 @@ export function addTask(root: Command, runner: CommandRunner): void {
   );
   addRun(task, runner);
   const addListing = (name: string) => task.command(name).argument("[names...]", "task names (default: all)");
-  const query = <T>(names: string[], options: T) => ({ ...options, ...targetOf(task, "task", names) });
+  const query = <T>(names: string[], options: T) => ({ ...options, ...namedResources(task, "task", names) });
   addListing("get").description("list tasks; same as 'fleetctl get tasks'")
     .addOption(selectorOption()).addOption(outputOption())
     .addHelpText("after", "\nExamples:\n  fleetctl task get upgrade-lab -o yaml")
@@ -191,7 +191,7 @@ function nameTaken(name: string): FleetError {
 
 /** A name can have several records, because it can be reused after a deletion. */
 export async function taskHistoryCommand(
-  { names, output }: OutputOptions & Pick<Target, "names">,
+  { names, output }: OutputOptions & Pick<NamedResources, "names">,
   { fleet, terminal }: CommandContext,
 ): Promise<ExitCode> {
   const { found, problem, unreadable } = await withProgress(terminal, "reading the history", () => fleet.taskHistory());

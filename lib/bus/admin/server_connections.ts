@@ -13,7 +13,7 @@ export const kickSubject = (serverId: string) => `$SYS.REQ.SERVER.${serverId}.KI
 const ANSWERS_WAIT_MS = 1_500;
 const CLUSTER_SERVERS_MIN = 3;
 
-export interface Connection {
+export interface ClientConnection {
   readonly serverId: string;
   readonly cid: number;
   /** False if the server's own configuration has the user. */
@@ -21,7 +21,7 @@ export interface Connection {
 }
 
 export interface Connections {
-  readonly found: readonly Connection[];
+  readonly found: readonly ClientConnection[];
   /** Whether every server has answered. */
   readonly isComplete: boolean;
 }
@@ -50,7 +50,7 @@ export function findConnections(core: BusCore, account: string, user: string): P
 }
 
 /** Ignores the answer, which is an error if the client has left already. Look again to see whether it is gone. */
-export async function kick(core: BusCore, { cid, serverId }: Connection): Promise<void> {
+export async function kick(core: BusCore, { cid, serverId }: ClientConnection): Promise<void> {
   const data = JSON.stringify({ cid });
   await core.request({ subject: kickSubject(serverId), what: "close a connection", data, timeoutMs: ANSWERS_WAIT_MS });
 }

@@ -15,9 +15,9 @@ import {
   dialAnnounced,
   type DialContext,
   type Dialed,
+  dialTargetOf,
   dialWebSocket,
   hostOf,
-  targetOf,
 } from "../transport/dial.ts";
 import { errors, isOlderVersion, logIn } from "../nats_core.ts";
 import type { ResolvedBusOptions } from "../nats_settings.ts";
@@ -74,8 +74,8 @@ export async function attemptConnection(server: PoolServer, attempt: AttemptOpti
 
 function dialServer({ announcedBy, url }: PoolServer, context: DialContext): Promise<Dialed> {
   if (isWebSocketUrl(url)) return dialWebSocket(url, context);
-  if (announcedBy === undefined) return dial(targetOf(url), context);
-  return dialAnnounced(targetOf(url), hostOf(announcedBy), context);
+  if (announcedBy === undefined) return dial(dialTargetOf(url), context);
+  return dialAnnounced(dialTargetOf(url), hostOf(announcedBy), context);
 }
 
 async function logInTo(

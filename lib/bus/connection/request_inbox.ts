@@ -15,7 +15,7 @@ export interface OutgoingRequest {
   readonly headers?: MsgHdrs | undefined;
 }
 
-export interface Outcome {
+export interface PendingRequest {
   readonly resolve: (answer: Msg) => void;
   readonly reject: (error: Error) => void;
 }
@@ -27,7 +27,7 @@ export class RequestInbox {
   readonly #nats: Pick<NatsConnection, "publish" | "subscribe">;
   readonly #inbox: string;
   /** By reply subject, oldest first. */
-  readonly #waiting = new Map<string, { readonly subject: string; readonly outcome: Outcome }>();
+  readonly #waiting = new Map<string, { readonly subject: string; readonly outcome: PendingRequest }>();
   #subscription: Subscription | undefined;
   #sent = 0;
 
@@ -37,7 +37,7 @@ export class RequestInbox {
   }
 
   /** @returns a function that forgets the request, for a caller that stops waiting */
-  send({ subject, data, headers }: OutgoingRequest, outcome: Outcome): () => void {
+  send({ subject, data, headers }: OutgoingRequest, outcome: PendingRequest): () => void {
     this.#subscription ??= this.#nats.subscribe(`${this.#inbox}.*`, {
       callback: (error, message) => error === null ? this.#onAnswer(message) : this.#onInboxDenied(error),
     });

@@ -263,7 +263,7 @@ async function connectDirectly(target: DialTarget, context: DialContext) {
 }
 
 /** The host and port of a `nats://` or `tls://` URL. */
-export function targetOf(url: string): DialTarget {
+export function dialTargetOf(url: string): DialTarget {
   return { hostname: hostOf(url), port: Number(new URL(url).port || NATS_DEFAULT_PORT), tlsName: "" };
 }
 

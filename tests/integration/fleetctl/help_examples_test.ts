@@ -12,7 +12,7 @@ import { API_VERSION, type ResourceKind } from "../../../contracts/resources/res
 import { logsSubject, restartSubject } from "../../../contracts/subjects.ts";
 import { CALLOUT_HEARTBEAT_KEY, KEYS, TOKENS } from "../../../fleet/logins/records.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { shellWords } from "../../../fleetctl/compose/units.ts";
+import { splitCommand } from "../../../fleetctl/compose/units.ts";
 import { openFleet } from "../../../fleetctl/connection/open_fleet.ts";
 import { resolveConnection } from "../../../fleetctl/connection/settings.ts";
 import { EXIT } from "../../../fleetctl/errors.ts";
@@ -286,11 +286,11 @@ async function openUser(plane: ControlPlane, { authority, caFile, directory, reg
         if (line === undefined || result.code !== EXIT.ok) continue;
         const names = result.out.split("\n").filter(Boolean);
         if (NOT_RUN.test(line)) {
-          const { kind, text } = await parseLine(shellWords(line).join(" "));
+          const { kind, text } = await parseLine(splitCommand(line).join(" "));
           return { code: kind === "usage" ? EXIT.usage : EXIT.ok, said: text };
         }
-        if (!xargs) result = await run(shellWords(line), result.out);
-        else if (names.length > 0) result = await run([...shellWords(line), ...names]);
+        if (!xargs) result = await run(splitCommand(line), result.out);
+        else if (names.length > 0) result = await run([...splitCommand(line), ...names]);
       }
       if (target !== undefined) await write(target, result.out);
       return result;

@@ -137,16 +137,16 @@ export function policyCommand(names: readonly string[]): CommandWords {
 }
 
 /** Which packages an upgrade covers. Its simulation, its download and the upgrade itself must agree on that. */
-export interface Selection {
+export interface PackageSelection {
   /** Keep back every package whose upgrade would remove another. */
   readonly isPartial: boolean;
   /** Packages to install as well. apt fails if it has no version of one to install. */
   readonly additions: readonly string[];
 }
 
-const EVERYTHING: Selection = { isPartial: false, additions: [] };
+const EVERYTHING: PackageSelection = { isPartial: false, additions: [] };
 
-function upgradeWords({ isPartial, additions }: Selection): CommandWords {
+function upgradeWords({ isPartial, additions }: PackageSelection): CommandWords {
   const packages = additions.map(native);
   // Even a plain upgrade would remove a package to fix broken dependencies.
   if (isPartial) return ["apt-get", "upgrade", "--with-new-pkgs", "--no-remove", ...packages, ...COMMON];
@@ -159,7 +159,7 @@ export function simulateCommand(selection = EVERYTHING): CommandWords {
 }
 
 /** Lists packages with unmet dependencies, and fails if there are any. Needs no lock. */
-export function checkCommand(): CommandWords {
+export function dependencyCheckCommand(): CommandWords {
   return ["apt-get", "check", ...COMMON, "-o", "APT::Get::Fix-Broken=false"];
 }
 

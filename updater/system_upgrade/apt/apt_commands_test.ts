@@ -4,10 +4,10 @@ import { parseKernels, removableKernels } from "../upgrade_plan.ts";
 import {
   APT_ENVIRONMENT,
   auditCommand,
-  checkCommand,
   cleanCommand,
   commandName,
   configureCommand,
+  dependencyCheckCommand,
   downloadCommand,
   fetchedFilesCommand,
   kernelsCommand,
@@ -25,7 +25,7 @@ import { parseSimulation } from "./parse_output.ts";
 const ALL: readonly CommandWords[] = [
   refreshCommand(),
   simulateCommand(),
-  checkCommand(),
+  dependencyCheckCommand(),
   listArchivesCommand(),
   downloadCommand(600),
   upgradeCommand(600, true),
@@ -106,7 +106,7 @@ Deno.test("planning, fetching and upgrading repair an interrupted run, but a che
     assertEquals(words.filter((word) => word.includes("Fix-Broken")), ["APT::Get::Fix-Broken=true"]);
   }
   // apt takes the last one.
-  assertEquals(checkCommand().at(-1), "APT::Get::Fix-Broken=false");
+  assertEquals(dependencyCheckCommand().at(-1), "APT::Get::Fix-Broken=false");
 });
 
 /** Runs a command with scripts in the place of programs, and gives its exit code and the lines that those wrote to `$LOG`. */

@@ -39,19 +39,19 @@ import { oldKernels, parseKernels, removableKernels, type UpgradePlan } from "..
 import {
   ARCHIVES,
   auditCommand,
-  checkCommand,
   cleanCommand,
   configureCommand,
+  dependencyCheckCommand,
   downloadCommand,
   indexFilesCommand,
   kernelsCommand,
   listArchivesCommand,
   LISTS,
+  type PackageSelection,
   policyCommand,
   refreshCommand,
   removeCommand,
   removeIndexFilesCommand,
-  type Selection,
   settleCommand,
   simulateCommand,
   unusedCommand,
@@ -177,7 +177,7 @@ export class AptPackageManager implements PackageManager {
   }
 
   /** The installer cannot run apt in an image, so it leaves the fleet's own packages to the first upgrade. */
-  async #select(signal: AbortSignal, { isPartial = false }: UpgradeScope = {}): Promise<Selection> {
+  async #select(signal: AbortSignal, { isPartial = false }: UpgradeScope = {}): Promise<PackageSelection> {
     const { command, fs, log } = this.#options;
     const exists = async (path: string) => await fs.stat(path) !== null;
     if (!await exists(FLEET_SOURCE)) return { isPartial, additions: [] };
@@ -220,7 +220,7 @@ export class AptPackageManager implements PackageManager {
    */
   async #checkBrokenRemovals({ removed }: UpgradePlan, signal: AbortSignal): Promise<StepResult<never> | undefined> {
     if (removed.length === 0) return undefined;
-    const run = await this.#options.command(checkCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
+    const run = await this.#options.command(dependencyCheckCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
     const unmet = parseUnmet(run.stdout);
     if (!run.succeeded && unmet.length === 0) return this.#failed("simulate", run, signal);
     const name = removed.find((one) => unmet.includes(one.name))?.name;
