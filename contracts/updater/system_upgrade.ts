@@ -100,7 +100,7 @@ export function isTerminalSystemPhase(phase: SystemUpgradePhase): boolean {
   return phase === "succeeded" || phase === "failed";
 }
 
-/** Reasons of a terminal phase; the list is closed. `docs/guides/system-upgrades.md` explains them. */
+/** Reasons of a terminal phase; the list is closed. `docs/troubleshooting/reasons.md` explains them. */
 export const SYSTEM_UPGRADE_REASONS = [
   // Succeeded.
   "Upgraded",

@@ -378,7 +378,7 @@ function failedSystemUpgrade({ device, systemUpgrades }: DeviceDetails): Advice 
   if (latest?.phase !== "failed") return undefined;
   const { error, reason = "Internal" } = latest;
   return advise("SystemUpgradeFailed", withCause(`The last system upgrade failed (${reason})`, error), [
-    SYSTEM_UPGRADE_STEPS[reason as SystemUpgradeReason] ?? `look up ${reason} in docs/guides/system-upgrades.md`,
+    SYSTEM_UPGRADE_STEPS[reason as SystemUpgradeReason] ?? `look up ${reason} in docs/troubleshooting/reasons.md`,
     ...reason === "ReadOnlyFileSystem" ? [`to read it: ${hostLogCommand(device.metadata.name, "kernel")}`] : [],
     `then start a new task: ${shell`fleetctl task run NAME --group GROUP -l device-id=${device.metadata.name}`}`,
   ]);

@@ -12,7 +12,7 @@ import type { TokenSettings } from "../../fleet/logins/callout_settings.ts";
 /** How far a token's `nbf` may lie ahead, in ms: the issuer's clock may differ from the callout's. */
 const TOKEN_CLOCK_TOLERANCE_MS = 60_000;
 
-/** `docs/guides/identity.md` says what to do about each. */
+/** `docs/troubleshooting/reasons.md` says what to do about each. */
 export const REFUSAL_REASONS = [
   "NoToken",
   "MalformedToken",
@@ -27,7 +27,7 @@ export const REFUSAL_REASONS = [
   "InvalidDeviceId",
 ] as const;
 
-/** The reasons for refusing a login by key. `docs/guides/joining.md` says what to do about each. */
+/** The reasons for refusing a login by key. `docs/troubleshooting/reasons.md` says what to do about each. */
 export const KEY_REFUSAL_REASONS = [
   "NoSignature",
   "UnknownJoinToken",

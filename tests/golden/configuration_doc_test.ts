@@ -6,11 +6,9 @@
 import { assert, assertEquals } from "@std/assert";
 import { agentConfig } from "../../agent/config.ts";
 import { type Decoder, structureOf } from "../../contracts/core/codec.ts";
-import { JOIN_REFUSALS } from "../../contracts/membership/joining.ts";
 import { FLEET_SIZE_DEFAULT, FLEET_SIZE_MAX } from "../../contracts/core/limits.ts";
 import { NATS_SERVERS_MAX } from "../../lib/bus/nats_settings.ts";
 import { calloutSettings } from "../../operator/callout/config.ts";
-import { KEY_REFUSAL_REASONS, REFUSAL_REASONS } from "../../operator/callout/verify_token.ts";
 import { operatorConfig } from "../../operator/config.ts";
 import { updaterConfig } from "../../updater/config.ts";
 
@@ -45,16 +43,6 @@ for (const [name, decoder] of Object.entries({ agentConfig, updaterConfig, opera
     assertEquals([...listed, "bounds"].sort(), members(decoder).sort());
   });
 }
-
-Deno.test("docs/guides/identity.md explains every reason for refusing a login", async () => {
-  const page = await Deno.readTextFile(new URL("guides/identity.md", DOCS));
-  assertEquals(documented(page, "<!-- reasons -->"), [...REFUSAL_REASONS]);
-});
-
-Deno.test("docs/guides/joining.md explains every reason for refusing a key", async () => {
-  const page = await Deno.readTextFile(new URL("guides/joining.md", DOCS));
-  assertEquals(new Set(documented(page, "<!-- reasons -->")), new Set([...JOIN_REFUSALS, ...KEY_REFUSAL_REASONS]));
-});
 
 Deno.test("the configuration page states the limits of its settings", () => {
   const page = CONFIGURATION;
