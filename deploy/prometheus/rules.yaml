@@ -1,4 +1,4 @@
-# Alerting rules for Harmony Fleet, for Prometheus 2.42 or newer. docs/guides/monitoring.md explains the metrics.
+# Alerting rules for Harmony Fleet, for Prometheus 2.42 or newer. docs/reference/metrics.md explains the metrics.
 #
 # Every ready operator reports the whole fleet, so the rules take the maximum before they add anything up.
 # keep_firing_for bridges the restart of a single operator, which reports nothing until it has read the fleet.
@@ -12,7 +12,7 @@ groups:
         annotations:
           summary: "No fleet-operator is answering, so nothing new starts and no other alert can fire"
           command: "systemctl status fleet-operator"
-          runbook: docs/troubleshooting/alerts.md#operatordown
+          runbook: docs/troubleshooting/status.md#operatordown
 
       - alert: HarmonyFleetNatsDown
         expr: max by (job) (harmony_fleet_nats_connected) == 0
@@ -21,7 +21,7 @@ groups:
         annotations:
           summary: "No operator can use NATS"
           command: "journalctl -u fleet-operator"
-          runbook: docs/troubleshooting/alerts.md#natsdown
+          runbook: docs/troubleshooting/status.md#natsdown
 
       - alert: HarmonyFleetOperatorNotReady
         expr: |
@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: "NATS is up, but no operator can read the fleet"
           command: "journalctl -u fleet-operator"
-          runbook: docs/troubleshooting/alerts.md#operatornotready
+          runbook: docs/troubleshooting/status.md#operatornotready
 
       - alert: HarmonyFleetRestoreHold
         expr: max by (job) (harmony_fleet_operator_on_hold) == 1
@@ -42,7 +42,7 @@ groups:
         annotations:
           summary: "NATS was restored, and the operators wait for 'fleetctl nats resume'"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#restorehold
+          runbook: docs/troubleshooting/status.md#restorehold
 
       - alert: HarmonyFleetOperatorStandingBy
         expr: |
@@ -54,7 +54,7 @@ groups:
         annotations:
           summary: "An operator stands by, because its store or settings are not the fleet's"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#operatorstandingby
+          runbook: docs/troubleshooting/status.md#operatorstandingby
 
       - alert: HarmonyFleetStoreLost
         expr: max by (job) (harmony_fleet_lost_resources) > 0
@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: "The store lacks devices or deployments that nobody deleted"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#storelost
+          runbook: docs/troubleshooting/status.md#storelost
 
       - alert: HarmonyFleetServerDiskFull
         expr: max by (job) (harmony_fleet_nats_disk_full) == 1
@@ -74,7 +74,7 @@ groups:
         annotations:
           summary: "The NATS server cannot write to its disk"
           command: "journalctl -u fleet-nats"
-          runbook: docs/troubleshooting/alerts.md#serverdiskfull
+          runbook: docs/troubleshooting/status.md#serverdiskfull
 
       - alert: HarmonyFleetCalloutDown
         expr: |
@@ -86,7 +86,7 @@ groups:
         annotations:
           summary: "No auth callout answers, so devices cannot log in"
           command: "journalctl -u fleet-callout"
-          runbook: docs/troubleshooting/alerts.md#calloutdown
+          runbook: docs/troubleshooting/status.md#calloutdown
 
       - alert: HarmonyFleetServerCertificateExpires
         expr: min by (job) (harmony_fleet_nats_certificate_expire_timestamp_seconds) - time() < 2 * 86400
@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: "A NATS server's certificate expires within 2 days"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#servercertificateexpires
+          runbook: docs/troubleshooting/status.md#servercertificateexpires
 
       - alert: HarmonyFleetServerCertificateExpiresSoon
         expr: min by (job) (harmony_fleet_nats_certificate_expire_timestamp_seconds) - time() >= 2 * 86400 < 14 * 86400
@@ -106,7 +106,7 @@ groups:
         annotations:
           summary: "A NATS server's certificate expires within 14 days"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#servercertificateexpiressoon
+          runbook: docs/troubleshooting/status.md#servercertificateexpires
 
       - alert: HarmonyFleetReplicaBehind
         expr: max by (job) (harmony_fleet_nats_lagging_servers{state="behind"}) > 0
@@ -116,7 +116,7 @@ groups:
         annotations:
           summary: "A NATS server does not catch up, and devices may read outdated state from it"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#replicabehind
+          runbook: docs/troubleshooting/status.md#replicabehind
 
       - alert: HarmonyFleetReplicaOffline
         expr: max by (job) (harmony_fleet_nats_lagging_servers{state="offline"}) > 0
@@ -126,7 +126,7 @@ groups:
         annotations:
           summary: "A server of the NATS cluster is offline"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#replicaoffline
+          runbook: docs/troubleshooting/status.md#replicaoffline
 
       - alert: HarmonyFleetDevicesSilent
         expr: |
@@ -142,7 +142,7 @@ groups:
         annotations:
           summary: "{{ $value }} devices are silent, and no single site explains it"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#devicessilent
+          runbook: docs/troubleshooting/status.md#devicessilent
 
       - alert: HarmonyFleetSiteSilent
         expr: max by (job) (harmony_fleet_silent_sites) > 0
@@ -151,7 +151,7 @@ groups:
         annotations:
           summary: "Most devices fell silent together at {{ $value }} of the sites"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#sitesilent
+          runbook: docs/troubleshooting/status.md#sitesilent
 
       - alert: HarmonyFleetReleaseDying
         expr: max by (job, release, reason) (harmony_fleet_release_held{reason=~"DevicesSilent|DevicesRestarting"})
@@ -160,7 +160,7 @@ groups:
         annotations:
           summary: "Devices go offline or keep crashing after installing release {{ $labels.release }} ({{ $labels.reason }})"
           command: "fleetctl release undo {{ $labels.release }}"
-          runbook: docs/troubleshooting/alerts.md#releasedying
+          runbook: docs/troubleshooting/status.md#dying-after-a-change
 
       - alert: HarmonyFleetRemovalPending
         expr: max by (job, resource) (harmony_fleet_unhealthy_resource{finding="RemovalPending"})
@@ -171,7 +171,7 @@ groups:
         annotations:
           summary: "An edit of {{ $labels.resource }} looks like a typo; devices remove it within an hour"
           command: "fleetctl describe {{ $labels.resource }}"
-          runbook: docs/troubleshooting/alerts.md#removalpending
+          runbook: docs/troubleshooting/status.md#removalpending
 
       - alert: HarmonyFleetDeploymentDying
         expr: max by (job, deployment, reason) (harmony_fleet_deployment_held{reason=~"DevicesSilent|DevicesRestarting"})
@@ -182,7 +182,7 @@ groups:
         annotations:
           summary: "Devices go offline or keep crashing after applying deployment {{ $labels.deployment }} ({{ $labels.reason }})"
           command: "fleetctl deployment undo {{ $labels.deployment }}"
-          runbook: docs/troubleshooting/alerts.md#deploymentdying
+          runbook: docs/troubleshooting/status.md#dying-after-a-change
 
       - alert: HarmonyFleetReleaseFailing
         expr: |
@@ -197,7 +197,7 @@ groups:
         annotations:
           summary: "Release {{ $labels.release }} failed on {{ $value }} devices in an hour and is still spreading"
           command: "fleetctl release pause {{ $labels.release }}"
-          runbook: docs/troubleshooting/alerts.md#releasefailing
+          runbook: docs/troubleshooting/status.md#releasefailing
 
       - alert: HarmonyFleetDevicesQuarantined
         expr: max by (job, release) (harmony_fleet_newly_quarantined_devices) >= 2
@@ -206,7 +206,7 @@ groups:
         annotations:
           summary: "{{ $value }} devices could not restore their previous agent within the last hour"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#devicesquarantined
+          runbook: docs/troubleshooting/status.md#devicesquarantined
 
       - alert: HarmonyFleetRebootsOverdue
         expr: max by (job, run) (harmony_fleet_run_devices{state="not_back"}) >= 5
@@ -215,7 +215,7 @@ groups:
         annotations:
           summary: "{{ $value }} devices of run {{ $labels.run }} did not finish their reboot"
           command: "fleetctl task devices {{ $labels.run }} --phase running"
-          runbook: docs/troubleshooting/alerts.md#rebootsoverdue
+          runbook: docs/troubleshooting/status.md#rebootsoverdue
 
       - alert: HarmonyFleetDeploymentFailing
         expr: |
@@ -227,7 +227,7 @@ groups:
         annotations:
           summary: "Deployment {{ $labels.deployment }} is unhealthy on {{ $value }} devices"
           command: "fleetctl deployment devices {{ $labels.deployment }} --phase unhealthy"
-          runbook: docs/troubleshooting/alerts.md#deploymentfailing
+          runbook: docs/troubleshooting/status.md#deploymentfailing
 
       - alert: HarmonyFleetBucketFull
         expr: max by (job, bucket) (harmony_fleet_bucket_bytes / harmony_fleet_bucket_limit_bytes) > 0.9
@@ -237,7 +237,7 @@ groups:
         annotations:
           summary: "Bucket {{ $labels.bucket }} is {{ $value | humanizePercentage }} full"
           command: "journalctl -u fleet-operator"
-          runbook: docs/troubleshooting/alerts.md#bucketfull
+          runbook: docs/troubleshooting/status.md#bucketfull
 
       - alert: HarmonyFleetCredentialsExpire
         expr: min by (job) (harmony_fleet_credentials_expire_timestamp_seconds) - time() < 2 * 86400
@@ -247,7 +247,7 @@ groups:
         annotations:
           summary: "A device's credential or certificate expires within 2 days"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#credentialsexpire
+          runbook: docs/troubleshooting/status.md#credentialsexpire
 
       - alert: HarmonyFleetCredentialsExpireSoon
         expr: min by (job) (harmony_fleet_credentials_expire_timestamp_seconds) - time() >= 2 * 86400 < 14 * 86400
@@ -257,7 +257,7 @@ groups:
         annotations:
           summary: "A device's credential or certificate expires within 14 days"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#credentialsexpiresoon
+          runbook: docs/troubleshooting/status.md#credentialsexpire
 
       - alert: HarmonyFleetReleaseHeld
         expr: max by (job, release, reason) (harmony_fleet_release_held{reason!~"DevicesSilent|DevicesRestarting"})
@@ -267,7 +267,7 @@ groups:
         annotations:
           summary: "Release {{ $labels.release }} has stopped by itself ({{ $labels.reason }})"
           command: "fleetctl describe release {{ $labels.release }}"
-          runbook: docs/troubleshooting/alerts.md#releaseheld
+          runbook: docs/troubleshooting/status.md#held-rollouts
 
       - alert: HarmonyFleetDeploymentHeld
         expr: max by (job, deployment, reason) (harmony_fleet_deployment_held{reason!~"DevicesSilent|DevicesRestarting"})
@@ -277,7 +277,7 @@ groups:
         annotations:
           summary: "Deployment {{ $labels.deployment }} has stopped by itself ({{ $labels.reason }})"
           command: "fleetctl describe deployment {{ $labels.deployment }}"
-          runbook: docs/troubleshooting/alerts.md#deploymentheld
+          runbook: docs/troubleshooting/status.md#held-rollouts
 
       - alert: HarmonyFleetReleaseStuck
         expr: |
@@ -294,7 +294,7 @@ groups:
         annotations:
           summary: "Online devices have waited an hour for release {{ $labels.release }}, and none is upgrading"
           command: "fleetctl release devices {{ $labels.release }} --phase pending"
-          runbook: docs/troubleshooting/alerts.md#releasestuck
+          runbook: docs/troubleshooting/status.md#releasestuck
 
       - alert: HarmonyFleetRunFailed
         expr: max by (job, run, reason) (harmony_fleet_run_failed)
@@ -303,7 +303,7 @@ groups:
         annotations:
           summary: "Run {{ $labels.run }} ended with {{ $labels.reason }}"
           command: "fleetctl describe task {{ $labels.run }}"
-          runbook: docs/troubleshooting/alerts.md#runfailed
+          runbook: docs/troubleshooting/status.md#runfailed
 
       - alert: HarmonyFleetCanaryUnavailable
         expr: max by (job, run) (harmony_fleet_run_unavailable_canaries) > 0
@@ -313,7 +313,7 @@ groups:
         annotations:
           summary: "Run {{ $labels.run }} waits for a canary that cannot start, and upgrades no other device"
           command: "fleetctl describe task {{ $labels.run }}"
-          runbook: docs/troubleshooting/alerts.md#canaryunavailable
+          runbook: docs/troubleshooting/status.md#canaryunavailable
 
       - alert: HarmonyFleetScheduleLate
         expr: time() - max by (job, schedule) (harmony_fleet_schedule_next_tick_timestamp_seconds) > 15 * 60
@@ -322,7 +322,7 @@ groups:
         annotations:
           summary: "No operator has handled the tick of schedule {{ $labels.schedule }}"
           command: "fleetctl describe schedule {{ $labels.schedule }}"
-          runbook: docs/troubleshooting/alerts.md#schedulelate
+          runbook: docs/troubleshooting/status.md#schedulelate
 
       - alert: HarmonyFleetTickSkipped
         expr: max by (job, schedule, reason) (harmony_fleet_schedule_skipped)
@@ -331,7 +331,7 @@ groups:
         annotations:
           summary: "Schedule {{ $labels.schedule }} skipped a run ({{ $labels.reason }})"
           command: "fleetctl describe schedule {{ $labels.schedule }}"
-          runbook: docs/troubleshooting/alerts.md#tickskipped
+          runbook: docs/troubleshooting/status.md#tickskipped
 
       # These two take whatever is not known to be healthy, including findings that a later version adds.
       - alert: HarmonyFleetDevicesUnhealthy
@@ -346,7 +346,7 @@ groups:
         annotations:
           summary: "{{ $value }} devices are not healthy ({{ $labels.finding }})"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#devicesunhealthy
+          runbook: docs/troubleshooting/status.md#problems-of-devices
 
       - alert: HarmonyFleetResourceUnhealthy
         expr: max by (job, resource, finding) (harmony_fleet_unhealthy_resource{finding!~"ReleaseHeld|DeploymentHeld|RunFailed|RemovalPending"})
@@ -356,7 +356,7 @@ groups:
         annotations:
           summary: "{{ $labels.resource }} is not healthy ({{ $labels.finding }})"
           command: "fleetctl describe {{ $labels.resource }}"
-          runbook: docs/troubleshooting/alerts.md#resourceunhealthy
+          runbook: docs/troubleshooting/status.md#problems-of-a-resource
 
       - alert: HarmonyFleetUnreadable
         expr: max by (job) (harmony_fleet_unreadable_resources) > 0
@@ -366,7 +366,7 @@ groups:
         annotations:
           summary: "An operator cannot read {{ $value }} resources"
           command: "fleetctl status"
-          runbook: docs/troubleshooting/alerts.md#unreadable
+          runbook: docs/troubleshooting/status.md#unreadable
 
       - alert: HarmonyFleetReconcileFailing
         expr: max by (job, queue) (harmony_fleet_reconcile_failing) > 0
@@ -376,4 +376,4 @@ groups:
         annotations:
           summary: "An operator keeps failing on keys of its {{ $labels.queue }} queue"
           command: "journalctl -u fleet-operator"
-          runbook: docs/troubleshooting/alerts.md#reconcilefailing
+          runbook: docs/troubleshooting/status.md#reconcilefailing

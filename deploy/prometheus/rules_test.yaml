@@ -131,7 +131,7 @@ tests:
             exp_annotations:
               summary: Release over failed on 3 devices in an hour and is still spreading
               command: fleetctl release pause over
-              runbook: docs/troubleshooting/alerts.md#releasefailing
+              runbook: docs/troubleshooting/status.md#releasefailing
 
   - name: dying devices page, and other holds open a ticket
     interval: 1m
@@ -152,7 +152,7 @@ tests:
             exp_annotations:
               summary: Devices go offline or keep crashing after installing release dead (DevicesSilent)
               command: fleetctl release undo dead
-              runbook: docs/troubleshooting/alerts.md#releasedying
+              runbook: docs/troubleshooting/status.md#dying-after-a-change
       - alertname: HarmonyFleetDeploymentDying
         eval_time: 5m
         exp_alerts:
@@ -160,7 +160,7 @@ tests:
             exp_annotations:
               summary: Devices go offline or keep crashing after applying deployment loop (DevicesRestarting)
               command: fleetctl deployment undo loop
-              runbook: docs/troubleshooting/alerts.md#deploymentdying
+              runbook: docs/troubleshooting/status.md#dying-after-a-change
 
   - name: a release is stuck only if nothing explains the wait
     interval: 1m

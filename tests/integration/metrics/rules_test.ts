@@ -31,14 +31,19 @@ testWith("amtool", "the Alertmanager example routes pages and tickets, and names
 });
 
 Deno.test("every alert links to its runbook, which states its severity", async () => {
-  const page = await Deno.readTextFile(new URL("../../../docs/troubleshooting/alerts.md", import.meta.url));
-  assertEquals(
-    Array.from(page.toLowerCase().matchAll(/^## (\w+)\n\n\*\*(\w+)/gm), ([, name, severity]) => `${name} ${severity}`),
-    Array.from(RULES, ([name, { labels }]) => `${name.toLowerCase()} ${labels.severity}`),
+  const path = "docs/troubleshooting/status.md";
+  const page = await Deno.readTextFile(new URL(`../../../${path}`, import.meta.url));
+  const documented = page.split(/^### /m).flatMap((section) => {
+    const [heading = ""] = section.split("\n");
+    const runbook = `${path}#${heading.toLowerCase().replaceAll(" ", "-")}`;
+    const alerts = section.matchAll(/`(\w+)` \((page|ticket)\)/g);
+    return Array.from(alerts, ([, name, severity]) => `${name} ${severity} ${runbook}`);
+  });
+  const rules = Array.from(
+    RULES,
+    ([name, { labels, annotations }]) => `${name} ${labels.severity} ${annotations.runbook}`,
   );
-  for (const [name, { annotations }] of RULES) {
-    assertEquals(annotations.runbook, `docs/troubleshooting/alerts.md#${name.toLowerCase()}`);
-  }
+  assertEquals(documented.sort(), rules.sort());
 });
 
 Deno.test("the rules use the thresholds of fleetctl status", () => {
