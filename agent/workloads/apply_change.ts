@@ -24,7 +24,7 @@ import {
 import { rehearsalOf, successorName } from "./container_labels.ts";
 import { type FormerIds, listOwn } from "./former_ids.ts";
 import { withMemoryNote } from "./out_of_memory.ts";
-import type { ChangePlan, Incoming, Outgoing } from "./plan_change.ts";
+import { type ChangePlan, type Incoming, type Outgoing, pullKeyOf } from "./plan_change.ts";
 import type { Problem } from "./plan_containers.ts";
 import { hasEnded, onlyRemoves, type SlotPlan } from "./plan_slots.ts";
 import { awaitedBy, presentIn } from "./start_order.ts";
@@ -64,11 +64,6 @@ export interface ChangeOptions extends ApplyOptions {
   readonly cancelled: AbortSignal;
   /** Aborts when the loop ends. It undoes such a switch too, or leaves it to the next loop. */
   readonly signal: AbortSignal;
-}
-
-/** The key under which a change pulls a slot's image. The workload in service may be pulling its own. */
-export function pullKeyOf({ key }: SlotPlan): string {
-  return `${key}_next`;
 }
 
 export function applyChange(change: ChangePlan, options: ChangeOptions): Promise<Applied> {

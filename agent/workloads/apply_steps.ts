@@ -13,7 +13,7 @@ import type { ContainerEngine } from "../podman/port.ts";
 import { containerSpec } from "./container_labels.ts";
 import type { ContainerSurvey } from "./container_survey.ts";
 import type { DeliveredSecrets } from "./delivered_secrets.ts";
-import type { ImagePuller } from "./images.ts";
+import type { ImagePuller } from "./image_puller.ts";
 import type { MutationGate } from "./mutation_gate.ts";
 import type { Problem } from "./plan_containers.ts";
 import type { SlotPlan, Step } from "./plan_slots.ts";

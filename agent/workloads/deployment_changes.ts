@@ -4,36 +4,30 @@
  *
  * @module
  */
-import { bounded } from "../../contracts/core/formats.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { EngineContainer } from "../podman/port.ts";
-import { applyChange, type ChangeOptions, pullKeyOf } from "./apply_change.ts";
+import { applyChange, type ChangeOptions } from "./apply_change.ts";
 import type { Applied } from "./apply_steps.ts";
 import type { Ownership } from "./container_labels.ts";
-import {
-  abandoned,
-  begun,
-  committed,
-  failedToGoBack,
-  type Observation,
-  observed,
-  stopping,
-} from "./deployment_record.ts";
-import { type DeploymentView, deploymentViews, type SlotFacts, withHealth } from "./deployment_view.ts";
+import { abandoned, begun, committed, stopping } from "./deployment_record.ts";
 import type { HeldState } from "./desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "./kept_workloads.ts";
-import { type ChangePlan, slotsAfter, wantsFreedPort } from "./plan_change.ts";
-import { type ContainerPlan, isRemoved, type Problem } from "./plan_containers.ts";
-import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
+import { type ChangePlan, wantsFreedPort } from "./plan_change.ts";
+import type { PassPlan, Trial } from "./plan_pass.ts";
+import type { RecordsPlan } from "./plan_records.ts";
+import type { SlotPlan } from "./plan_slots.ts";
 import type { Restarts } from "./restarts.ts";
 import { SlotHistory, type SlotHistoryOptions } from "./slot_history.ts";
+import { hasMissedWindow } from "./start_deadline.ts";
 
 /** Interval between checks of a workload that may still be rolled back, in ms. Each check sees one crash at most. */
 const WATCH_LOOK_MS = 10_000;
 
 interface DeploymentChangesOptions {
   readonly clock: Clock;
+  /** Change windows end by the server's clock. Default: the device's. */
+  readonly serverNowMs?: () => number;
   readonly log: Logger;
   readonly backoff: SlotHistoryOptions;
   readonly restarts: Pick<Restarts, "excuse">;
@@ -43,11 +37,7 @@ interface DeploymentChangesOptions {
   readonly onEnd: (ended: Promise<Applied>) => void;
 }
 
-/** A change whose new containers are being verified in the background. */
-export interface Trial {
-  readonly change: ChangePlan;
-  /** By slot: why the previous try failed. The result of this try is reported only once a whole workload runs again. */
-  readonly failures: ReadonlyMap<string, Problem | null>;
+interface RunningTrial extends Trial {
   readonly ended: Promise<unknown>;
   /** Restores the old workload. */
   readonly cancel: () => void;
@@ -57,8 +47,8 @@ export class DeploymentChanges {
   /** Failures of the slots that changes bring or drop. */
   readonly attempts: SlotHistory;
   readonly #options: DeploymentChangesOptions;
-  readonly #records = new Map<string, DeploymentRecord>();
-  readonly #trials = new Map<string, Trial>();
+  #records = new Map<string, DeploymentRecord>();
+  readonly #trials = new Map<string, RunningTrial>();
 
   constructor(options: DeploymentChangesOptions) {
     this.#options = options;
@@ -84,7 +74,7 @@ export class DeploymentChanges {
   }
 
   /** By deployment ID. */
-  get trials(): ReadonlyMap<string, Trial> {
+  get trials(): ReadonlyMap<string, RunningTrial> {
     return this.#trials;
   }
 
@@ -94,41 +84,24 @@ export class DeploymentChanges {
     return Math.min(this.attempts.nextDueMs(nowMs), isWatching ? nowMs + WATCH_LOOK_MS : Infinity);
   }
 
-  /**
-   * Takes over a plan's records, and cancels the trials of what is no longer desired.
-   *
-   * @param trials The trials that ran when the containers were listed; the plan is stale for their deployments
-   * @returns whether the records have changed so that they must be saved, and the containers planned again
-   */
-  observe(
-    held: HeldState,
-    plan: ContainerPlan,
-    trials: ReadonlyMap<string, Trial>,
-    restarts: Restarts,
-  ): boolean {
+  /** Takes over the planned records, and cancels the trials of what is no longer desired. */
+  follow({ cancelledTrials, changes, desired }: PassPlan, { records, rollbacks }: RecordsPlan): void {
     const { clock, log } = this.#options;
-    const slots = Map.groupBy(plan.slots, ({ owner }) => owner.deploymentId);
-    for (const [id, { cancel, change }] of trials) {
-      const { record, revision = change.revision } = plan.deployments.get(id) ?? {};
-      if (isRemoved(held, id) || revision !== change.revision && record?.switching?.next === undefined) cancel();
-    }
-    const removed = [...this.#records.keys()].filter((id) => !plan.deployments.has(id) && !trials.has(id));
-    for (const id of removed) this.#records.delete(id);
-    let isTakenBack = false;
-    for (const [id, { change, record, revision }] of plan.deployments) {
-      if (trials.has(id)) continue;
-      const kept = change?.isGoingBack && this.#failureOf(change) ? failedToGoBack(record, revision) : record;
-      const next = observed(kept, revision, observationOf(slots.get(id) ?? [], restarts), clock.monotonicMs());
-      this.#records.set(id, next);
-      if (next.takenBack === record.takenBack) continue;
-      isTakenBack = true;
-      if (next.takenBack) log.warn("rolling a workload back", { deployment: next.name, error: next.takenBack.error });
+    for (const id of cancelledTrials) this.#trials.get(id)?.cancel();
+    this.#records = new Map(records);
+    for (const { name, takenBack } of rollbacks) {
+      log.warn("rolling a workload back", { deployment: name, error: takenBack?.error });
     }
     // A rollback is forgotten only on proof that its change is no longer desired.
-    if (held.whole) this.attempts.observe(changesOf(plan, trials).flatMap(({ slots }) => slots), clock.monotonicMs());
-    // A record leaves the disk before its containers go, or a boot without NATS would bring them back. If the disk cannot
-    // be written, they go all the same, because their removal may be what frees it.
-    return isTakenBack || removed.length > 0;
+    if (desired.whole) this.attempts.observe(changes.flatMap(({ slots }) => slots), clock.monotonicMs());
+  }
+
+  /** Whether a change has missed its window. The answer changes with time, so it is not part of the plan. */
+  isTooLate(change: ChangePlan, { entries }: HeldState): boolean {
+    const { clock, serverNowMs } = this.#options;
+    const { deploymentId } = change;
+    const nowMs = serverNowMs?.() ?? clock.nowMs();
+    return hasMissedWindow(change, entries.get(deploymentId), this.#records.get(deploymentId), nowMs);
   }
 
   isDue({ isBlocked, isResumed, slots }: ChangePlan): boolean {
@@ -228,106 +201,8 @@ export class DeploymentChanges {
     log.state(`change ${slot.key}`, message, { ...fieldsOf(slot.owner), ...applied.failure }, "warn");
   }
 
-  /**
-   * The status of each deployment, with the containers of a change in place of those that they replace.
-   *
-   * @param serving What is known about the slots in service
-   */
-  views(
-    held: HeldState,
-    plan: ContainerPlan,
-    trials: ReadonlyMap<string, Trial>,
-    serving: SlotFacts,
-  ): DeploymentView[] {
-    const changes = new Map(changesOf(plan, trials).map((change) => [change.deploymentId, change]));
-    const changing = new Set([...changes.values()].flatMap(({ slots }) => slots));
-    // The device is rolling a workload back, and a newer change has arrived. The old failure must not count against the
-    // newer change.
-    const isTakenBack = (id: string) => {
-      const { takenBack } = this.#records.get(id) ?? {};
-      return takenBack !== undefined && takenBack.revision === plan.deployments.get(id)?.revision;
-    };
-    const shown = [...changes.values()].filter((change) => !change.isGoingBack || !isTakenBack(change.deploymentId));
-    const slots = slotsAfter(plan.slots, shown)
-      .filter(({ owner: { deploymentId } }) => held.entries.has(deploymentId) || isRemoved(held, deploymentId));
-    const replaced = new Map(plan.slots.map((slot) => [slot.key, slot]));
-    const failureOf = (slot: SlotPlan) => {
-      const { deploymentId } = slot.owner;
-      const [change, trial] = [changes.get(deploymentId), trials.get(deploymentId)];
-      // An earlier change has failed while a newer change waits for it. That failure must not count against the newer
-      // change.
-      if (change?.revision !== plan.deployments.get(deploymentId)?.revision) return null;
-      if (trial !== undefined) return trial.failures.get(slot.key) ?? null;
-      const old = replaced.get(slot.key);
-      const [ofNew, ofOld] = [this.attempts.failureOf(slot), old ? serving.failureOf(old) : null];
-      if (ofNew === null) return change?.isBlocked ? ofOld : null;
-      if (ofOld?.reason !== "StartFailed") return ofNew;
-      return {
-        ...ofNew,
-        error: bounded(`${ofNew.error}; the previous container also failed to start: ${ofOld.error}`),
-      };
-    };
-    const views = deploymentViews(held, { ...plan, slots }, {
-      ...serving,
-      predecessorOf: (slot) => changing.has(slot) ? replaced.get(slot.key) : undefined,
-      failureOf: (slot) => changing.has(slot) ? failureOf(slot) : serving.failureOf(slot),
-      restartsOf: (slot) => changing.has(slot) ? 0 : serving.restartsOf(slot),
-      tried: (slot) => changing.has(slot) ? trials.has(slot.owner.deploymentId) : serving.tried(slot),
-      pulling: (slot) => serving.pulling(changing.has(slot) ? { ...slot, key: pullKeyOf(slot) } : slot),
-    }).map((view) => isTakenBack(view.deploymentId) ? this.#amended(view, changes.get(view.deploymentId)) : view);
-    const inService = Map.groupBy(plan.slots, ({ owner }) => owner.deploymentId);
-    return views.map((view) => {
-      const id = view.deploymentId;
-      // A trial has stopped the previous containers, and the agent does not look at those of a refused entry.
-      const isKnown = held.entries.has(id) && !trials.has(id) && !plan.leftAlone.has(id);
-      return isKnown ? withHealth(view, inService.get(id) ?? [], serving) : view;
-    });
+  /** Whether the last attempt at a change has failed. */
+  hasFailed({ slots }: ChangePlan): boolean {
+    return slots.map((slot) => this.attempts.failureOf(slot)).some((failure) => failure !== null);
   }
-
-  #failureOf({ slots }: ChangePlan): Problem | undefined {
-    return slots.flatMap((slot) => this.attempts.failureOf(slot) ?? [])[0];
-  }
-
-  /** Reports a workload that was rolled back as failed, even if the previous workload runs well. */
-  #amended(view: DeploymentView, change: ChangePlan | undefined): DeploymentView {
-    const record = this.#records.get(view.deploymentId);
-    if (record?.takenBack === undefined) return view;
-    const { error } = record.takenBack;
-    if (change === undefined) {
-      const since = view.error === undefined ? "" : `, where ${view.error}`;
-      return {
-        ...view,
-        phase: "failed",
-        reason: "RolledBack",
-        error: bounded(`${error}; rolled back to the previous workload${since}`),
-      };
-    }
-    const failure = this.#failureOf(change);
-    const next = failure === undefined ? "rolling back to the previous workload" : `cannot roll back: ${failure.error}`;
-    return { ...view, phase: "failed", reason: "ContainerRestarts", error: bounded(`${error}; ${next}`) };
-  }
-}
-
-/** The changes that are under way or still to come. */
-export function changesOf(plan: ContainerPlan, trials: ReadonlyMap<string, Trial>): ChangePlan[] {
-  return [...plan.deployments].flatMap(([id, { change }]) => trials.get(id)?.change ?? change ?? []);
-}
-
-function observationOf(slots: readonly SlotPlan[], restarts: Restarts): Observation {
-  const present = slots.flatMap((slot) =>
-    slot.state.kind === "present" && slot.wanted
-      ? [{ ...slot, wanted: slot.wanted, container: slot.state.container, failedRunS: restarts.failedRunOf(slot) }]
-      : []
-  );
-  const isSettled = present.length === slots.length &&
-    slots.every(({ awaitsOthers, steps }) => steps.length === 0 && !awaitsOthers);
-  const isIll = slots.some((slot) => restarts.recentOf(slot) > 0) ||
-    present.some(({ container, wanted }) =>
-      hasEnded(container, wanted) ? !hasSucceeded(container) : wanted.healthCheck && container.health === "unhealthy"
-    );
-  const isWell = isSettled && slots.length > 0 && !slots.some((slot) => restarts.isInDoubt(slot)) &&
-    present.every(({ container, wanted }) =>
-      container.phase === "running" ? !wanted.healthCheck || container.health === "healthy" : hasSucceeded(container)
-    );
-  return { containers: present, isSettled, isHealthy: isIll ? false : isWell || undefined };
 }

@@ -223,14 +223,6 @@ function healthView({ health }: EngineContainer): SlotView {
   return { state: "failed", reason: "ContainerUnhealthy", error: "is running, but its health check fails" };
 }
 
-/** Whether a slot is only waiting for its container's first health check result. */
-export function awaitsHealth({ state, wanted }: SlotPlan): boolean {
-  if (wanted?.healthCheck === undefined || state.kind !== "present" || state.container.phase !== "running") {
-    return false;
-  }
-  return healthView(state.container).reason === "ContainerStarting";
-}
-
 function pausedOrBusy(state: string): SlotView {
   if (state !== "paused") return { state: "pending", reason: "ContainerBusy" };
   return { state: "failed", reason: "ContainerPaused", error: "was paused manually" };
@@ -245,4 +237,14 @@ export function viewsWithoutEngine(held: HeldState): DeploymentView[] {
     error: CONTAINERS_OFF,
     containers: [],
   }));
+}
+
+/** The status of a change that is too late. A failure of an earlier try stays in view. */
+export function missedView(view: DeploymentView, missed: string | undefined): DeploymentView {
+  if (missed === undefined || view.phase === "failed") return view;
+  // The old containers serve until the next window, which may be a week away.
+  const containers = view.containers.map((one) =>
+    one.state === "pending" && one.startedAt !== undefined ? { ...one, state: "running" as const } : one
+  );
+  return { ...view, phase: "pending", reason: "WaitingForWindow", missed, containers };
 }

@@ -5,12 +5,16 @@
  *
  * @module
  */
-import type { ContainerEngine } from "../podman/port.ts";
-import { largeLayerBytes } from "./apply_steps.ts";
-import type { ChangePlan } from "./plan_change.ts";
+import { type ApplyOptions, largeLayerBytes } from "./apply_steps.ts";
+import type { DeploymentChanges } from "./deployment_changes.ts";
+import type { FetchedImages } from "./images.ts";
+import { type ChangePlan, pullKeyOf } from "./plan_change.ts";
 import type { Problem } from "./plan_containers.ts";
+import type { PassPlan } from "./plan_pass.ts";
 import { hasEnded, type SlotPlan } from "./plan_slots.ts";
-import type { SlotHistory } from "./slot_history.ts";
+import type { Remedy, RequestedRestarts } from "./requested_restarts.ts";
+
+const NO_ROOM: Remedy = { recreate: true, why: "whose own files leave no room for a change" };
 
 interface Layer {
   readonly slot: SlotPlan;
@@ -29,9 +33,14 @@ function layersToFree(layers: readonly Layer[], missingBytes: number): Layer[] {
   return [];
 }
 
+interface FullLayersOptions {
+  readonly changes: Pick<DeploymentChanges, "attempts" | "isTooLate">;
+  readonly images: Pick<FetchedImages, "endWait">;
+  readonly restarter: Pick<RequestedRestarts, "restartSlot">;
+}
+
 export class FullLayers {
-  readonly #engine: Pick<ContainerEngine, "layerBytes">;
-  readonly #attempts: Pick<SlotHistory, "failureOf">;
+  readonly #options: FullLayersOptions;
   /** Measuring a layer reads all its folders, so it is done only once for each failure. */
   readonly #measured = new WeakSet<Problem>();
   /**
@@ -40,9 +49,23 @@ export class FullLayers {
    */
   readonly #served = new Map<string, string>();
 
-  constructor(engine: Pick<ContainerEngine, "layerBytes">, attempts: Pick<SlotHistory, "failureOf">) {
-    this.#engine = engine;
-    this.#attempts = attempts;
+  constructor(options: FullLayersOptions) {
+    this.#options = options;
+  }
+
+  /** Makes room for the first change that needs it. @returns whether it has tried to, which makes the listing stale */
+  async tend({ desired, pendingChanges, upkeep }: PassPlan, options: ApplyOptions): Promise<boolean> {
+    const { changes, restarter } = this.#options;
+    // Recreating interrupts the service, so it must keep to the change window too.
+    for (const change of pendingChanges.filter((change) => !changes.isTooLate(change, desired))) {
+      const full = await this.#inTheWayOf(change, upkeep, options);
+      if (full.length === 0) continue;
+      const results: boolean[] = [];
+      for (const slot of full) results.push(await restarter.restartSlot(slot, NO_ROOM, upkeep, options));
+      if (results.includes(true)) this.#retryAtOnce(change, options);
+      return true;
+    }
+    return false;
   }
 
   /**
@@ -50,8 +73,8 @@ export class FullLayers {
    *
    * @param serving The slots of the workloads in service
    */
-  async inTheWayOf(change: ChangePlan, serving: readonly SlotPlan[]): Promise<SlotPlan[]> {
-    const failures = change.slots.flatMap((slot) => this.#attempts.failureOf(slot) ?? []);
+  async #inTheWayOf(change: ChangePlan, serving: readonly SlotPlan[], { engine }: ApplyOptions): Promise<SlotPlan[]> {
+    const failures = change.slots.flatMap((slot) => this.#options.changes.attempts.failureOf(slot) ?? []);
     const failure = failures.find((one) => one.missingBytes !== undefined && !this.#measured.has(one));
     if (failure?.missingBytes === undefined || this.#served.get(change.deploymentId) === change.revision) return [];
     this.#measured.add(failure);
@@ -60,14 +83,20 @@ export class FullLayers {
       const slot = serving.find((one) => one.key === key);
       // A job that has ended would run again.
       if (slot?.wanted === undefined || hasEnded(container, slot.wanted)) continue;
-      const sizeBytes = await largeLayerBytes(container.id, this.#engine);
+      const sizeBytes = await largeLayerBytes(container.id, engine);
       if (sizeBytes > 0) layers.push({ slot, sizeBytes });
     }
     return layersToFree(layers, failure.missingBytes).map(({ slot }) => slot);
   }
 
-  /** Notes that containers have been recreated for a change. */
-  served({ deploymentId, revision }: ChangePlan): void {
+  /** Ends the waits that the lack of space has caused. */
+  #retryAtOnce({ deploymentId, incoming, revision }: ChangePlan, { puller }: ApplyOptions): void {
+    const { changes, images } = this.#options;
     this.#served.set(deploymentId, revision);
+    changes.attempts.renew({ hasNewLogin: false, renewed: [deploymentId] });
+    for (const slot of incoming) {
+      images.endWait(slot.wanted.image);
+      puller.forget(pullKeyOf(slot));
+    }
   }
 }

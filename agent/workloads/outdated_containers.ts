@@ -1,5 +1,5 @@
 /**
- * Finds the containers that a change of the device has left behind, and that a restart or a new container would fix:
+ * Restarts or recreates the containers that a change of the device has left behind:
  *
  * - Hardware was unplugged and is back. The kernel makes a new device node, and a container keeps the old, dead one.
  * - Podman was upgraded, and cannot start what its earlier version has created.
@@ -15,8 +15,9 @@ import type { EngineContainer } from "../podman/port.ts";
 import { rehearse } from "./apply_change.ts";
 import { type ApplyOptions, StepFailure } from "./apply_steps.ts";
 import type { Problem } from "./plan_containers.ts";
+import type { PassPlan } from "./plan_pass.ts";
 import { isAwaitedJob, type SlotPlan } from "./plan_slots.ts";
-import type { Remedy } from "./requested_restarts.ts";
+import type { Remedy, RequestedRestarts } from "./requested_restarts.ts";
 import type { SlotHistory } from "./slot_history.ts";
 
 /** The shortest time between two checks, in ms. Podman starts a process for each device node. */
@@ -37,7 +38,8 @@ const UNSTARTABLE: Remedy = {
 };
 const GATEWAY_MOVED: Remedy = { recreate: true, why: `whose ${HOST_GATEWAY} is from an earlier version of Podman` };
 
-type History = Pick<SlotHistory, "failureOf">;
+type Attempts = Pick<SlotHistory, "failureOf">;
+type Restarter = Pick<RequestedRestarts, "restartSlot">;
 
 /** What is known about a container for as long as something is wrong with it. */
 interface Trouble {
@@ -51,18 +53,29 @@ interface Trouble {
 
 export class OutdatedContainers {
   readonly #clock: Clock;
-  readonly #history: History;
+  readonly #attempts: Attempts;
+  readonly #restarter: Restarter;
   #nextCheckMs = 0;
   /** By container ID. */
   #troubles = new Map<string, Trouble>();
 
-  constructor(clock: Clock, history: History) {
+  constructor(clock: Clock, attempts: Attempts, restarter: Restarter) {
     this.#clock = clock;
-    this.#history = history;
+    this.#attempts = attempts;
+    this.#restarter = restarter;
+  }
+
+  /** @returns whether it has tried to restart or recreate a container, which makes the listing stale */
+  async tend({ trials, upkeep }: PassPlan, options: ApplyOptions): Promise<boolean> {
+    // A restart of any of its containers could fail a deployment's trial.
+    const slots = upkeep.filter(({ owner }) => !trials.has(owner.deploymentId));
+    const outdated = await this.#find(slots, options);
+    for (const [slot, remedy] of outdated) await this.#restarter.restartSlot(slot, remedy, slots, options);
+    return outdated.size > 0;
   }
 
   /** What Podman fails to tell is left for a later call. */
-  async find(slots: readonly SlotPlan[], options: ApplyOptions): Promise<Map<SlotPlan, Remedy>> {
+  async #find(slots: readonly SlotPlan[], options: ApplyOptions): Promise<Map<SlotPlan, Remedy>> {
     const found = new Map<SlotPlan, Remedy>();
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < this.#nextCheckMs) return found;
@@ -92,7 +105,7 @@ export class OutdatedContainers {
 
   /** The new container is of today's version, so this happens once for each upgrade of Podman. */
   async #remedyWhileDown(container: EngineContainer, slot: SlotPlan, { engine }: ApplyOptions) {
-    const failure = this.#history.failureOf(slot);
+    const failure = this.#attempts.failureOf(slot);
     if (failure?.reason !== "StartFailed") return undefined;
     if (namesTakenPort(failure.error) || failure.missingBytes !== undefined) return undefined;
     return await engine.isFromOtherVersion(container) ? UNSTARTABLE : undefined;
@@ -103,7 +116,7 @@ export class OutdatedContainers {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < trouble.notBeforeMs) return false;
     if (remedy !== UNSTARTABLE) return true;
-    const failure = this.#history.failureOf(slot);
+    const failure = this.#attempts.failureOf(slot);
     const isNew = failure !== trouble.failure;
     trouble.failure = failure;
     return isNew && nowMs - trouble.sinceMs >= FAILING_MIN_MS;

@@ -138,6 +138,11 @@ function awaitsUnchanged(incoming: readonly Incoming[], workload: Workload, serv
     .some((name) => unchanged.some(({ owner }) => owner.container === name));
 }
 
+/** The key under which a change pulls a slot's image. The workload in service may be pulling its own. */
+export function pullKeyOf({ key }: SlotPlan): string {
+  return `${key}_next`;
+}
+
 /** Whether a change only waits for a container that Podman is busy with. */
 export function awaitsContainer({ outgoing }: ChangePlan): boolean {
   return outgoing.some(({ container: { phase, state } }) => phase === "other" && state !== "paused");

@@ -1,6 +1,6 @@
 /**
- * Plans the steps that keep a deployment's containers those of one workload: started, repaired, under their names, and
- * with nothing left of another workload. Pure.
+ * Plans the upkeep: the steps that keep a deployment's containers those of one workload, started, repaired, under their
+ * names, and with nothing left of another workload. A slot is the place of one named container of a deployment. Pure.
  *
  * @module
  */
@@ -65,6 +65,15 @@ export interface DamageFacts {
   lacksImage(owner: Ownership): boolean;
   /** By container ID: whether an attempt to remove it has failed. */
   resistsRemoval(id: string): boolean;
+}
+
+/** The same facts with no container damaged, so that a plan repairs none. */
+export function withoutRepairs(facts: DamageFacts): DamageFacts {
+  const inspectionOf = (id: string) => {
+    const inspection = facts.inspectionOf(id);
+    return inspection && { ...inspection, damage: null };
+  };
+  return { ...facts, inspectionOf };
 }
 
 export interface Own extends Owned {

@@ -10,7 +10,7 @@ import { bounded } from "../../contracts/core/formats.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import type { HeldEntry, HeldState } from "./desired_state.ts";
-import type { ImagePuller } from "./images.ts";
+import type { ImagePuller } from "./image_puller.ts";
 
 /** The first pause after a failed download, in ms. It doubles each time. */
 const RETRY_MIN_MS = 60_000;

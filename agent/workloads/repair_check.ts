@@ -7,7 +7,7 @@
 import { errorText } from "../../contracts/core/errors.ts";
 import { engineError } from "../podman/engine_error.ts";
 import type { ContainerEngine } from "../podman/port.ts";
-import type { ImagePuller } from "./images.ts";
+import type { ImagePuller } from "./image_puller.ts";
 import type { SlotPlan } from "./plan_slots.ts";
 
 /**

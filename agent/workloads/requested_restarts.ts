@@ -5,7 +5,6 @@
  *
  * @module
  */
-import { defined } from "../../contracts/core/defined.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { bounded } from "../../contracts/core/formats.ts";
 import type { RestartAnswer, RestartTarget } from "../../contracts/history/restart.ts";
@@ -15,20 +14,18 @@ import type { Logger } from "../../lib/log.ts";
 import { applyRestart, type RestartOutcome } from "./apply_restart.ts";
 import type { ApplyOptions } from "./apply_steps.ts";
 import type { DeploymentChanges } from "./deployment_changes.ts";
-import type { DeploymentView } from "./deployment_view.ts";
 import { type ListingOptions, listOwn } from "./former_ids.ts";
 import { exitOf, planRestart, refusal, type RestartPlan, switchRefusal } from "./plan_restart.ts";
 import type { SlotPlan } from "./plan_slots.ts";
 import type { Restarts } from "./restarts.ts";
-
-/** The longest time that a restarted deployment stays `ready` while its containers are still starting, in ms. */
-const COMEBACK_MAX_MS = 60 * 60_000;
 
 interface RequestedRestartsOptions extends ListingOptions {
   readonly clock: Clock;
   readonly log: Logger;
   /** How long a restarted container must run to count as staying up. */
   readonly provenMs: number;
+  /** Called before containers of a deployment are stopped. */
+  readonly onRestart: (deploymentId: string) => void;
 }
 
 /** What the agent does to a container of its own accord. */
@@ -53,9 +50,6 @@ export class RequestedRestarts {
   readonly #restarts: Pick<Restarts, "excuse">;
   readonly #changes: Pick<DeploymentChanges, "noteStop" | "records">;
   #request: Request | undefined;
-  #shown: readonly DeploymentView[] = [];
-  /** By deployment ID: those that were ready before their restart, and have yet to come back. */
-  readonly #comebacks = new Map<string, { readonly entry: string; readonly untilMs: number }>();
 
   constructor(
     options: RequestedRestartsOptions,
@@ -164,33 +158,8 @@ export class RequestedRestarts {
   }
 
   async #excuse({ containers, deploymentId }: RestartPlan): Promise<void> {
-    const before = this.#shown.find((view) => view.deploymentId === deploymentId);
-    if (before?.phase === "ready") {
-      const untilMs = this.#options.clock.monotonicMs() + COMEBACK_MAX_MS;
-      this.#comebacks.set(deploymentId, { entry: entryOf(before), untilMs });
-    }
+    this.#options.onRestart(deploymentId);
     await this.#changes.noteStop(deploymentId, containers.map(({ container }) => container));
     for (const { container } of containers) this.#restarts.excuse(container.id);
   }
-
-  /**
-   * Keeps a deployment `ready` while its restarted containers wait for health checks or for each other. If the
-   * deployment left `ready` and came back, the operator would count a crash, and hold the rollout.
-   */
-  steadied(views: readonly DeploymentView[]): readonly DeploymentView[] {
-    const nowMs = this.#options.clock.monotonicMs();
-    for (const [id, { entry, untilMs }] of this.#comebacks) {
-      const view = views.find(({ deploymentId }) => deploymentId === id);
-      const isStarting = view?.phase === "progressing" || view?.phase === "pending";
-      if (!isStarting || entryOf(view) !== entry || nowMs >= untilMs) this.#comebacks.delete(id);
-    }
-    return this.#shown = views.map((view) =>
-      this.#comebacks.has(view.deploymentId) ? defined({ ...view, phase: "ready" as const, reason: undefined }) : view
-    );
-  }
-}
-
-/** Identifies the entry that a view is about. */
-function entryOf({ generation, revision, values, version }: DeploymentView): string {
-  return JSON.stringify([generation, version, revision, values]);
 }

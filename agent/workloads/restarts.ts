@@ -1,22 +1,16 @@
 /**
- * Counts the restarts of containers, slows down crash loops and restarts unhealthy containers.
- *
- * Podman restarts a container at once and without limit, several times a second if it fails at once. So the agent stops
- * such a container for a while, after which the plan starts it like any other that is down. None of this is in the
- * container's configuration, so it also applies to those of earlier agents.
+ * Counts the restarts of containers from one listing to the next, and tells which of them must back off.
  *
  * @module
  */
-import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import type { Logger } from "../../lib/log.ts";
-import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
+import type { EngineContainer } from "../podman/port.ts";
 import type { KeptRestarts } from "./kept_workloads.ts";
-import type { MutationGate } from "./mutation_gate.ts";
 import { shouldStart, type SlotPlan } from "./plan_slots.ts";
-import { RESTART_STABLE_MS } from "./slot_history.ts";
 
+/** How long a container must run after an unexpected restart to count as healthy again, in ms. */
+export const RESTART_STABLE_MS = 3 * 60_000;
 /** Restarts at most this far apart belong to one crash loop, in ms. A longer run may do useful work, and is not cut short. */
 const LOOP_GAP_MS = 10_000;
 /** Restarts that make a crash loop. */
@@ -28,12 +22,12 @@ const BACKOFF_MAX_MS = 5 * 60_000;
 /** The exit codes of a container that someone has stopped: by itself, by SIGKILL or by SIGTERM. */
 const STOPPED_EXIT_CODES = [0, 137, 143];
 
-interface RestartsOptions {
-  readonly engine: Pick<ContainerEngine, "start" | "stop">;
-  readonly gate: MutationGate;
-  readonly clock: Clock;
-  readonly log: Logger;
-  readonly onProgress: () => void;
+/** The pause that a crashing or unhealthy container gets before its next start or restart. */
+export interface ContainerBackoff {
+  readonly id: string;
+  /** False if the container runs, but fails its health check. */
+  readonly isLooping: boolean;
+  readonly backoffMs: number;
 }
 
 /** A container as one listing shows it. */
@@ -79,14 +73,14 @@ function startsBetween(
 }
 
 export class Restarts {
-  readonly #options: RestartsOptions;
+  readonly #clock: Clock;
   /** By container ID. */
   #watched = new Map<string, Watched>();
   /** By container ID: the totals of the previous agent process, until this one has taken them over. */
   readonly #earlier = new Map<string, KeptRestarts>();
 
-  constructor(options: RestartsOptions) {
-    this.#options = options;
+  constructor(clock: Clock) {
+    this.#clock = clock;
   }
 
   /** Restores what the previous agent process saved. */
@@ -125,11 +119,11 @@ export class Restarts {
     const total = earlier ? earlier.total + startsBetween(earlier, container).byPodman : container.restarts ?? 0;
     // Restarts before the agent first listed the container may be months old, so they do not count as recent.
     const calm = { recent: 0, burst: 0, isLooping: false, restartedMs: -Infinity, backoffs: 0, notBeforeMs: 0 };
-    return { look, firstSeenMs: this.#options.clock.monotonicMs(), total, ...calm };
+    return { look, firstSeenMs: this.#clock.monotonicMs(), total, ...calm };
   }
 
   #count(watched: Watched, look: Look): void {
-    const nowMs = this.#options.clock.monotonicMs();
+    const nowMs = this.#clock.monotonicMs();
     const starts = startsBetween(watched.look.container, look.container);
     // A restart is counted when the container exits, so the first start after a boot is not counted as a restart.
     const restarts = Math.max(0, starts.all - Number(watched.look.isDown) + Number(look.isDown));
@@ -148,46 +142,20 @@ export class Restarts {
     if (isWell && nowMs - watched.restartedMs >= RESTART_STABLE_MS) watched.recent = watched.backoffs = 0;
   }
 
-  /**
-   * Stops the containers that are in a crash loop, and restarts unhealthy ones that ask for it.
-   *
-   * @returns whether it changed a container, which makes the listing stale
-   */
-  async tend(slots: readonly SlotPlan[]): Promise<boolean> {
-    let changed = false;
-    for (const slot of slots) {
-      const watched = this.#of(slot);
-      if (watched === undefined) continue;
-      const { health, phase } = watched.look.container;
-      const isSick = slot.wanted?.healthCheck?.restart === true && phase === "running" && health === "unhealthy";
-      const isDue = isSick && watched.notBeforeMs <= this.#options.clock.monotonicMs();
-      if (watched.isLooping || isDue) changed = await this.#backOff(slot, watched) || changed;
-    }
-    return changed;
-  }
-
-  async #backOff({ key, owner: { container, deployment }, wanted }: SlotPlan, watched: Watched): Promise<boolean> {
-    const { clock, engine, gate, log, onProgress } = this.#options;
-    const { isLooping, look: { container: { id, startedAtS } } } = watched;
+  /** Begins a backoff if a slot's container is in a crash loop, or is unhealthy and asks to be restarted. */
+  beginBackoff(slot: SlotPlan): ContainerBackoff | undefined {
+    const watched = this.#of(slot);
+    if (watched === undefined) return undefined;
+    const nowMs = this.#clock.monotonicMs();
+    const { isLooping, look: { container: { health, id, phase, startedAtS } } } = watched;
+    const isSick = slot.wanted?.healthCheck?.restart === true && phase === "running" && health === "unhealthy";
+    const isDue = isSick && watched.notBeforeMs <= nowMs;
+    if (!isLooping && !isDue) return undefined;
     if (!isLooping) watched.failedRunS = startedAtS;
     const backoffMs = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** watched.backoffs++);
-    watched.notBeforeMs = clock.monotonicMs() + backoffMs;
+    watched.notBeforeMs = nowMs + backoffMs;
     watched.isLooping = false;
-    onProgress();
-    try {
-      const { admitted } = await gate.run(async () => {
-        await engine.stop(id, wanted?.restartPolicy === "on-failure" || wanted?.restartPolicy === "no");
-        if (!isLooping) await engine.start(id);
-      });
-      const message = isLooping ? "container keeps crashing, backing off" : "unhealthy container restarted";
-      if (admitted) log.state(`restarts ${key}`, message, { deployment, container, backoffMs }, "warn");
-      return admitted;
-    } catch (error) {
-      if (!isFleetError(error)) throw error;
-      const fields = { deployment, container, error: errorText(error) };
-      log.state(`restarts ${key}`, "cannot stop or restart the container", fields, "warn");
-      return false;
-    }
+    return { id, isLooping, backoffMs };
   }
 
   #of({ state }: SlotPlan): Watched | undefined {
@@ -205,7 +173,7 @@ export class Restarts {
   /** Whether a slot's container is down and must not be started yet. */
   isBackingOff(slot: SlotPlan): boolean {
     const watched = this.#of(slot);
-    return watched !== undefined && watched.look.isDown && watched.notBeforeMs > this.#options.clock.monotonicMs();
+    return watched !== undefined && watched.look.isDown && watched.notBeforeMs > this.#clock.monotonicMs();
   }
 
   /** Restarts since the container was last stable. */
@@ -216,7 +184,7 @@ export class Restarts {
   /** Whether a container has restarted before this agent saw it, and has not been watched for long enough to call it stable. */
   isInDoubt(slot: SlotPlan): boolean {
     const { firstSeenMs = 0, total = 0 } = this.#of(slot) ?? {};
-    return total > 0 && this.#options.clock.monotonicMs() - firstSeenMs < RESTART_STABLE_MS;
+    return total > 0 && this.#clock.monotonicMs() - firstSeenMs < RESTART_STABLE_MS;
   }
 
   /**
@@ -237,7 +205,7 @@ export class Restarts {
 
   /** When to look again, to catch a crash loop or to end a backoff; infinity if there is no need. */
   nextDueMs(): number {
-    const nowMs = this.#options.clock.monotonicMs();
+    const nowMs = this.#clock.monotonicMs();
     const due = [...this.#watched.values()].flatMap(({ notBeforeMs, restartedMs }) => [
       notBeforeMs,
       restartedMs + LOOP_GAP_MS * 0.4,

@@ -10,6 +10,7 @@ import type { Ownership } from "./container_labels.ts";
 import type { KeptRollback } from "./kept_workloads.ts";
 import type { Problem } from "./plan_containers.ts";
 import { slotKey, type SlotPlan } from "./plan_slots.ts";
+import { RESTART_STABLE_MS } from "./restarts.ts";
 
 /**
  * Number of early tries to replace a serving container with the same new one. Each failure costs seconds of downtime,
@@ -20,8 +21,6 @@ export const REPLACE_TRIES_MAX = 3;
 export const REPLACE_RETRY_MS = 60 * 60_000;
 /** Interval between later replacement tries, in ms: the agent never gives up. */
 const REPLACE_RETRY_LATE_MS = 24 * 60 * 60_000;
-/** How long a container must run after an unexpected restart to count as healthy again, in ms. */
-export const RESTART_STABLE_MS = 3 * 60_000;
 
 interface Rollback {
   /** The deployment's generation; a new one resets the count. */

@@ -5,7 +5,6 @@
  * @module
  */
 import { EXPIRED_START_BY } from "../../contracts/deployments/fleet_deployment.ts";
-import type { DeploymentView } from "./deployment_view.ts";
 import type { HeldEntry } from "./desired_state.ts";
 import type { DeploymentRecord } from "./kept_workloads.ts";
 import type { ChangePlan } from "./plan_change.ts";
@@ -23,14 +22,4 @@ export function hasMissedWindow(
   if (entry?.startBy === undefined || change.isGoingBack || change.isResumed) return false;
   if (entry.startBy === EXPIRED_START_BY) return record?.current?.wasHealthy !== false;
   return serverNowMs >= Date.parse(entry.startBy);
-}
-
-/** The status of a change that is too late. A failure of an earlier try stays in view. */
-export function missedView(view: DeploymentView, missed: string | undefined): DeploymentView {
-  if (missed === undefined || view.phase === "failed") return view;
-  // The old containers serve until the next window, which may be a week away.
-  const containers = view.containers.map((one) =>
-    one.state === "pending" && one.startedAt !== undefined ? { ...one, state: "running" as const } : one
-  );
-  return { ...view, phase: "pending", reason: "WaitingForWindow", missed, containers };
 }
