@@ -21,7 +21,7 @@ import { NOTHING_HELD } from "../workloads/desired_state.ts";
 import type { FormerIds } from "../workloads/former_ids.ts";
 import { KeptWorkloadsFile } from "../workloads/kept_workloads.ts";
 import { MutationGate } from "../workloads/mutation_gate.ts";
-import { WorkloadLoop } from "../workloads/workload_loop.ts";
+import { WorkloadLoop } from "../workloads/loop/workload_loop.ts";
 
 interface Ports {
   readonly client: Pick<UpdaterClient, "status">;

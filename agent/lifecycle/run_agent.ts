@@ -10,7 +10,7 @@ import { withDeadline } from "../../lib/deadline.ts";
 import type { AgentConfig } from "../config.ts";
 import { drain, writeLastDrain } from "./drain.ts";
 import type { DeviceFacts } from "../reporting/device_info.ts";
-import { serveRestarts } from "../workloads/restart_service.ts";
+import { serveRestarts } from "../workloads/loop/restart_service.ts";
 import type { AgentPorts, Session } from "./session.ts";
 import { ReadinessReporter, StartupError, startupErrorOf } from "./readiness.ts";
 import { runStartup, takeLock } from "./run_startup.ts";

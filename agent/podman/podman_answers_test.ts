@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { hasSucceeded } from "../workloads/plan_slots.ts";
+import { hasSucceeded } from "../workloads/plan/plan_slots.ts";
 import { cgroupInfo, containerOf, lacksMemoryController } from "./podman_answers.ts";
 
 const JOB = { Id: "1", Names: ["job"], State: "exited", StartedAt: 100, ExitCode: 0 };

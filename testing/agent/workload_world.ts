@@ -6,13 +6,13 @@
 import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../agent/config.ts";
 import type { ExposedBinds } from "../../agent/podman/exposed_binds.ts";
 import { Blockers } from "../../agent/reporting/heartbeat.ts";
-import type { DeploymentView } from "../../agent/workloads/deployment_view.ts";
+import type { DeploymentView } from "../../agent/workloads/report/deployment_view.ts";
 import { type HeldEntry, type HeldState, NOTHING_HELD } from "../../agent/workloads/desired_state.ts";
 import type { FormerIds } from "../../agent/workloads/former_ids.ts";
 import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/workloads/kept_workloads.ts";
 import { MutationGate } from "../../agent/workloads/mutation_gate.ts";
-import { plainState } from "../../agent/workloads/plain_workload.ts";
-import { WorkloadLoop } from "../../agent/workloads/workload_loop.ts";
+import { plainState } from "../../agent/workloads/desired/plain_workload.ts";
+import { WorkloadLoop } from "../../agent/workloads/loop/workload_loop.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../fakes/fake_clock.ts";

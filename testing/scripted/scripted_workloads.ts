@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { identityOf } from "../../agent/workloads/deployment_view.ts";
+import { identityOf } from "../../agent/workloads/report/deployment_view.ts";
 import {
   applySnapshot,
   type HeldEntry,

@@ -1,7 +1,7 @@
 /** Logs and restarts in the browser, with the agent's own services. The lab's `browser-alone` has a real container. */
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { LogService } from "../../../agent/logs/log_service.ts";
-import { serveRestarts } from "../../../agent/workloads/restart_service.ts";
+import { serveRestarts } from "../../../agent/workloads/loop/restart_service.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import type { RestartAnswer, RestartTarget } from "../../../contracts/history/restart.ts";
 import { systemClock } from "../../../lib/deadline.ts";

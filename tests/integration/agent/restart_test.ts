@@ -1,6 +1,6 @@
 /** `fleetctl restart` against a real server. `podman/fleet_podman_test.ts` covers real containers. */
 import { assertEquals, assertMatch } from "@std/assert";
-import { serveRestarts } from "../../../agent/workloads/restart_service.ts";
+import { serveRestarts } from "../../../agent/workloads/loop/restart_service.ts";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import type { RestartAnswer, RestartTarget } from "../../../contracts/history/restart.ts";
 import { answerPrefix, READ_ONLY_USER, restartSubject } from "../../../contracts/subjects.ts";

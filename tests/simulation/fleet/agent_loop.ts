@@ -6,12 +6,12 @@
  */
 import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../../agent/config.ts";
 import { Blockers } from "../../../agent/reporting/heartbeat.ts";
-import type { DeploymentView } from "../../../agent/workloads/deployment_view.ts";
+import type { DeploymentView } from "../../../agent/workloads/report/deployment_view.ts";
 import { applySnapshot, type HeldEntry, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
 import { NOTHING_KEPT } from "../../../agent/workloads/kept_workloads.ts";
 import { MutationGate } from "../../../agent/workloads/mutation_gate.ts";
-import { plainState } from "../../../agent/workloads/plain_workload.ts";
-import { WorkloadLoop } from "../../../agent/workloads/workload_loop.ts";
+import { plainState } from "../../../agent/workloads/desired/plain_workload.ts";
+import { WorkloadLoop } from "../../../agent/workloads/loop/workload_loop.ts";
 import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";

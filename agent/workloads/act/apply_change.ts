@@ -1,0 +1,339 @@
+/**
+ * Changes a whole deployment: fetches every image, checks that every container can be created, and then switches in one
+ * mutation, which ends with either the new workload or the old one running.
+ *
+ * @module
+ */
+import { containerContent, type ContentHealthCheck } from "../../../contracts/containers/container_content.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import { pause } from "../../../lib/async.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import type { EngineContainer } from "../../podman/port.ts";
+import {
+  type Applied,
+  type ApplyOptions,
+  applySteps,
+  blaming,
+  createContainer,
+  during,
+  fetchImages,
+  outcomeOf,
+  StepFailure,
+  WORKLOAD_SETTLE_MS,
+} from "./apply_steps.ts";
+import { rehearsalOf, successorName } from "../container_labels.ts";
+import { type FormerIds, listOwn } from "../former_ids.ts";
+import { withMemoryNote } from "../out_of_memory.ts";
+import { type ChangePlan, type Incoming, type Outgoing, pullKeyOf } from "../plan/plan_change.ts";
+import type { Problem } from "../plan/plan_containers.ts";
+import { hasEnded, onlyRemoves, type SlotPlan } from "../plan/plan_slots.ts";
+import { awaitedBy, presentIn } from "../plan/start_order.ts";
+
+/** Interval between checks of new containers during their trial, in ms. */
+const CONTAINER_LOOK_MS = 1_000;
+/** Longest wait of a new container for its dependencies, in ms. A job that hangs must not keep the service down. */
+const DEPENDENCY_WAIT_MS = 60 * 60_000;
+/** How often a container is stopped before its removal counts as failed: Podman may be restarting it just then. */
+const REMOVE_TRIES_MAX = 3;
+/**
+ * How many plans it takes to finish or undo a switch: one to remove, one to restore, and one in case a removal fails.
+ */
+const SETTLE_PLANS_MAX = 3;
+/** Admits the steps that are part of a switch, which the real gate has admitted as a whole. */
+const ADMITTED: ApplyOptions["gate"] = { run: async (mutation) => ({ admitted: true, value: await mutation() }) };
+
+export interface ChangeOptions extends ApplyOptions {
+  readonly deviceId: string;
+  readonly formerIds?: FormerIds | undefined;
+  readonly clock: Clock;
+  /** How long the new containers must run. */
+  readonly provenMs: number;
+  /** Whether the change window has closed. It is asked once the images are there, which may take hours. */
+  readonly isTooLate?: () => boolean;
+  /** Records that the switch begins. @returns whether the next agent would know what to restore */
+  begin(): Promise<boolean>;
+  /** Records the new workload as the one in service. */
+  commit(): Promise<void>;
+  /** Records that the old workload stays in service. */
+  abandon(outcome: Applied): Promise<void>;
+  /** Plans the upkeep of the workloads in service. */
+  replan(containers: readonly EngineContainer[]): readonly SlotPlan[];
+  /** Called when the new containers have started and only have to be verified. */
+  readonly onStarted: () => void;
+  /** Undoes a switch whose new containers have not started yet or are waiting for a health check or a job. */
+  readonly cancelled: AbortSignal;
+  /** Aborts when the loop ends. It undoes such a switch too, or leaves it to the next loop. */
+  readonly signal: AbortSignal;
+}
+
+export function applyChange(change: ChangePlan, options: ChangeOptions): Promise<Applied> {
+  const { gate, puller, signal } = options;
+  return outcomeOf(async () => {
+    const spared = new Set<Outgoing>();
+    if (!change.isResumed) {
+      if (!await fetchImages(change.incoming, options, pullKeyOf)) return { kind: "waiting" };
+      if (options.isTooLate?.()) return { kind: "waiting", hasImages: true };
+      for (const slot of change.incoming) {
+        if (!(await gate.run(() => blaming(slot.key, () => rehearse(slot, options)))).admitted) {
+          return { kind: "closed" };
+        }
+      }
+    }
+    for (const one of change.outgoing) {
+      const { rehearsal } = one;
+      if (rehearsal && !await succeeds(() => gate.run(() => rehearse(rehearsal, options)))) spared.add(one);
+    }
+    if (signal.aborted) return { kind: "closed" };
+    const mutation = await gate.run(() => switchWorkload(change, spared, options));
+    for (const slot of change.incoming) puller.forget(pullKeyOf(slot));
+    return mutation.admitted ? mutation.value : { kind: "closed" };
+  });
+}
+
+/**
+ * Creates and removes a container, so that a missing secret is found before any old container has stopped. A boot would
+ * not start this container.
+ */
+export async function rehearse(slot: SlotPlan, options: ApplyOptions): Promise<void> {
+  const wanted = slot.wanted && { ...slot.wanted, restartPolicy: "no" as const };
+  const rehearsal = { ...slot, owner: rehearsalOf(slot.owner), ...wanted && { wanted } };
+  const id = await createContainer(rehearsal, successorName(slot.owner), options);
+  await during("remove", () => options.engine.remove(id));
+}
+
+/**
+ * @param spared Old containers that could not be created again
+ * @throws {FleetError} if the engine is unreachable; the next pass resumes from what it finds
+ */
+async function switchWorkload(
+  change: ChangePlan,
+  spared: ReadonlySet<Outgoing>,
+  options: ChangeOptions,
+): Promise<Applied> {
+  const isRecorded = await options.begin();
+  const isRemoved = (one: Outgoing) =>
+    one.removal === "first" || one.removal === "early" && isRecorded && !spared.has(one);
+  // Whether the switch must continue after the agent stops. Undoing it would start the old program on data that may be
+  // half migrated, or bring back a workload that keeps crashing.
+  const mustGoOn = !change.workload.rollBack || change.isResumed || change.isGoingBack;
+  const outlivesLoop = mustGoOn && isRecorded &&
+    change.outgoing.every((one) => isRemoved(one) || one.removal === "last");
+  const undone = outlivesLoop ? options.cancelled : AbortSignal.any([options.cancelled, options.signal]);
+  const created = new Map<Incoming, string>();
+  let outcome: Applied = { kind: "closed" };
+  try {
+    if (await tryOut(change, isRemoved, created, undone, options)) outcome = { kind: "done" };
+    else if (!undone.aborted) return outcome;
+  } catch (error) {
+    if (!(error instanceof StepFailure)) throw error;
+    const { key, problem } = error;
+    // A failure to stop or remove an old container is not the new workload's fault, so it gets a quick retry. A
+    // rollback waits long.
+    outcome = problem.reason === "StopFailed" || problem.reason === "RemoveFailed"
+      ? { kind: "failed", key, failure: problem }
+      : {
+        kind: "rolled-back",
+        key,
+        failure: { ...problem, error: bounded(`rolled back to the previous container: ${problem.error}`) },
+      };
+  }
+  if (outcome.kind === "done") {
+    await options.commit();
+    await settle(change, options);
+    return outcome;
+  }
+  await options.abandon(outcome);
+  // All at once, to fit in a drain. Podman 3 fails to stop a container that never ran.
+  await all([...created.values()].map((id) => succeeds(() => during("stop", () => options.engine.stop(id)))));
+  const isDown = !await settle(change, options);
+  return isDown && outcome.kind === "rolled-back" ? { ...outcome, isDown } : outcome;
+}
+
+/**
+ * Finishes or undoes a switch, by the upkeep of its slots. What fails here, or has to wait for a health check or a job,
+ * is left to later passes.
+ *
+ * @returns false if every container that it tried to start has failed
+ */
+async function settle({ slots }: ChangePlan, options: ChangeOptions): Promise<boolean> {
+  const keys = new Set(slots.map(({ key }) => key));
+  const results: boolean[] = [];
+  for (let plans = 0; plans < SETTLE_PLANS_MAX + slots.length; plans++) {
+    const open = options.replan(await listOwn(options)).filter(({ key }) => keys.has(key));
+    const due = open.filter(({ steps }) => steps.length > 0);
+    const resultsBefore = results.length;
+    for (const slot of due) {
+      const applied = await applySteps(slot, { ...options, gate: ADMITTED });
+      if (applied.kind === "unreachable") throw applied.error;
+      if (onlyRemoves(slot) || slot.awaitsOthers) continue;
+      keys.delete(slot.key);
+      results.push(applied.kind !== "failed" || applied.failure.reason === "RemoveFailed");
+    }
+    const mayStartMore = results.length > resultsBefore && open.some(({ awaitsOthers }) => awaitsOthers);
+    if (!mayStartMore && !(due.some(onlyRemoves) && plans + 1 < SETTLE_PLANS_MAX)) break;
+  }
+  return results.length === 0 || results.includes(true);
+}
+
+/**
+ * Stops all old containers before it starts a new one, so that ports and volumes can move between them.
+ *
+ * @param created Receives the IDs of the new containers
+ * @returns false if it is to be undone, or the loop has ended before a health check had a result
+ */
+async function tryOut(
+  change: ChangePlan,
+  isRemoved: (one: Outgoing) => boolean,
+  created: Map<Incoming, string>,
+  undone: AbortSignal,
+  options: ChangeOptions,
+): Promise<boolean> {
+  const { hasTrial, incoming, outgoing } = change;
+  for (const slot of incoming) if (slot.started !== undefined) created.set(slot, slot.started.id);
+  await all(outgoing.map(({ container, key }) => blaming(key, () => stop(container, options))));
+  for (const { container, key } of outgoing.filter(isRemoved)) {
+    if (undone.aborted) return false;
+    await blaming(key, () => removeStopped(container, options));
+  }
+  const missing = incoming.filter(({ started }) => started === undefined);
+  for (const slot of missing) {
+    if (undone.aborted) return false;
+    created.set(slot, await blaming(slot.key, () => createContainer(slot, successorName(slot.owner), options)));
+  }
+  if (!hasTrial || incoming.length === 0) return true;
+  return await areProven(change, created, undone, options);
+}
+
+/** A container that has exited is stopped too. Otherwise Podman would restart it by its restart policy. */
+async function stop({ id, phase }: EngineContainer, { engine, onProgress }: ApplyOptions): Promise<void> {
+  const stopping = () => during("stop", () => engine.stop(id));
+  await (phase === "running" ? stopping() : succeeds(stopping));
+  onProgress();
+}
+
+/** @throws {StepFailure} */
+export async function removeStopped(container: EngineContainer, options: ApplyOptions): Promise<void> {
+  const removing = () => during("remove", () => options.engine.remove(container.id));
+  for (let tries = 1; tries < REMOVE_TRIES_MAX; tries++) {
+    options.onProgress();
+    if (await succeeds(removing)) return;
+    await stop(container, options);
+  }
+  await removing();
+}
+
+/** A new container that has been started. */
+interface Run {
+  /** When it was first listed, and how. */
+  readonly sinceMs: number;
+  readonly first: EngineContainer | undefined;
+}
+
+/**
+ * Starts each new container once its dependencies allow it, and waits until each has run for `provenMs` and passed its
+ * health check, if any, or has completed its job.
+ *
+ * @returns false if it is to be undone, or a signal aborted while it waited for a health check or a job
+ * @throws {StepFailure} if a container fails
+ */
+async function areProven(
+  change: ChangePlan,
+  created: ReadonlyMap<Incoming, string>,
+  undone: AbortSignal,
+  options: ChangeOptions,
+): Promise<boolean> {
+  const { clock, engine, onProgress, provenMs } = options;
+  const signal = AbortSignal.any([options.cancelled, options.signal]);
+  const runs = new Map<Incoming, Run>();
+  let due = [...created].filter(([{ started, wanted }]) => started !== undefined || !wanted.dependsOn?.length);
+  let lastStartMs = clock.monotonicMs();
+  while (true) {
+    for (const [{ key, started }, id] of due) {
+      if (undone.aborted) return false;
+      onProgress();
+      if (started === undefined) await blaming(key, () => during("start", () => engine.start(id)));
+      lastStartMs = clock.monotonicMs();
+    }
+    options.onStarted();
+    onProgress();
+    const containers = await listOwn(options);
+    const nowMs = clock.monotonicMs();
+    const listed = (slot: Incoming) => containers.find(({ id }) => id === created.get(slot));
+    for (const [slot] of due) runs.set(slot, { sinceMs: lastStartMs, first: listed(slot) });
+    const verdicts = [...runs].map(([slot, { first, sinceMs }]) => {
+      const verdict = verdictOn(slot, first, listed(slot), nowMs - sinceMs, provenMs);
+      if (typeof verdict === "boolean") return verdict;
+      throw new StepFailure({ ...verdict, error: withMemoryNote(verdict.error, listed(slot), slot.wanted) }, slot.key);
+    });
+    const waiting = [...created].filter(([slot]) => !runs.has(slot));
+    if (waiting.length === 0 && !verdicts.includes(false)) return true;
+    const own = waiting.length === 0 ? [] : [
+      ...presentIn(options.replan(containers)).filter(({ owner }) => owner.deploymentId === change.deploymentId),
+      ...runs.keys().flatMap((slot) => {
+        const container = listed(slot);
+        return container === undefined ? [] : [{ owner: slot.owner, container }];
+      }),
+    ];
+    const awaited = ({ wanted }: Incoming) => awaitedBy(wanted, change.workload, own);
+    due = waiting.filter(([slot]) => awaited(slot).length === 0);
+    if (due.length > 0) continue;
+    const [late] = waiting[0] ?? [];
+    if (late !== undefined && nowMs - lastStartMs > DEPENDENCY_WAIT_MS) {
+      throw new StepFailure(
+        { reason: "ContainerFailed", error: `waited an hour for ${awaited(late).join(", ")}` },
+        late.key,
+      );
+    }
+    if (nowMs - lastStartMs < provenMs) await clock.sleep(CONTAINER_LOOK_MS);
+    // A health check or a job can take longer than a drain allows.
+    else if (signal.aborted) return false;
+    else await pause(clock, WORKLOAD_SETTLE_MS, signal);
+  }
+}
+
+/** @returns whether a new container has passed its trial, or its problem */
+function verdictOn(
+  { wanted }: Incoming,
+  first: EngineContainer | undefined,
+  container: EngineContainer | undefined,
+  runsMs: number,
+  provenMs: number,
+): boolean | Problem {
+  if (container === undefined) return { reason: "ContainerFailed", error: "was removed right after starting" };
+  if (container.phase === "exited") {
+    if (hasEnded(container, wanted) && container.exitCode === 0) return true;
+    return { reason: "ContainerFailed", error: `exited with code ${container.exitCode} right after starting` };
+  }
+  if (container.startedAtS !== first?.startedAtS) {
+    return { reason: "ContainerRestarts", error: "exited right after starting and was restarted by Podman" };
+  }
+  if (runsMs < provenMs) return false;
+  if (container.phase !== "running") {
+    return { reason: "ContainerFailed", error: `is ${container.state} right after starting` };
+  }
+  const { healthCheck } = containerContent(wanted);
+  if (healthCheck === undefined || container.health === "healthy") return true;
+  if (container.health !== "unhealthy" && runsMs <= longestStartMs(healthCheck)) return false;
+  return { reason: "ContainerUnhealthy", error: "did not pass its first health check" };
+}
+
+/** The longest a health check can take to produce its first result. */
+function longestStartMs({ intervalS, retries, startPeriodS, timeoutS }: ContentHealthCheck): number {
+  return (startPeriodS + (retries + 1) * (intervalS + timeoutS)) * 1_000;
+}
+
+/** Like `Promise.all`, but leaves no call running behind a failed one. */
+async function all(calls: readonly Promise<unknown>[]): Promise<void> {
+  await Promise.allSettled(calls);
+  await Promise.all(calls);
+}
+
+async function succeeds(step: () => Promise<unknown>): Promise<boolean> {
+  try {
+    await step();
+    return true;
+  } catch (error) {
+    if (!(error instanceof StepFailure)) throw error;
+    return false;
+  }
+}

@@ -1,0 +1,132 @@
+/**
+ * Executes what is due of a plan: the upkeep of the workloads in service, and then the changes. A slot or a change that
+ * fails, or waits for an image or a backoff, holds up no other deployment.
+ *
+ * @module
+ */
+import type { Clock } from "../../../lib/deadline.ts";
+import type { Logger } from "../../../lib/log.ts";
+import type { ChangeOptions } from "./apply_change.ts";
+import { type Applied, type ApplyOptions, applySteps, fetchImages, outcomeOf } from "./apply_steps.ts";
+import type { DeploymentChanges } from "./deployment_changes.ts";
+import type { HeldState } from "../desired_state.ts";
+import type { FormerIds } from "../former_ids.ts";
+import type { MutationGate } from "../mutation_gate.ts";
+import { isRemoved } from "../plan/plan_containers.ts";
+import type { PassPlan } from "../plan/plan_pass.ts";
+import type { SlotPlan } from "../plan/plan_slots.ts";
+import type { PodmanOutage } from "../observe/podman_outage.ts";
+import type { Restarts } from "../observe/restart_counts.ts";
+import type { SlotHistory } from "./slot_attempts.ts";
+
+interface PlanOptions extends ApplyOptions, Pick<ChangeOptions, "provenMs" | "replan" | "signal"> {
+  readonly deviceId: string;
+  readonly formerIds?: FormerIds | undefined;
+  readonly gate: MutationGate;
+  readonly held: () => HeldState;
+  readonly outage: Pick<PodmanOutage, "isOngoing">;
+  readonly restarts: Pick<Restarts, "isBackingOff">;
+  readonly upkeepAttempts: SlotHistory;
+  readonly changes: DeploymentChanges;
+  readonly clock: Clock;
+  readonly log: Logger;
+  /** Told of the result of each slot and change. */
+  readonly onApplied: (applied: Applied) => void;
+}
+
+/** `stale`: the rest of the plan was dropped, because it is out of date or nothing can be changed now. */
+type PlanOutcome = "changed" | "unchanged" | "stale";
+
+export async function applyPlan(plan: PassPlan, options: PlanOptions): Promise<PlanOutcome> {
+  // The upkeep comes first. Its removals free names and ports, and it restores the service that a change falls back to.
+  const upkeep = await applyUpkeep(plan, options);
+  if (upkeep === "stale") return "stale";
+  const changes = await applyChanges(plan, upkeep.touched, options);
+  if (changes === "stale" || isStale(plan, options)) return "stale";
+  return upkeep.hasChanged ? "changed" : changes;
+}
+
+/** It is asked before each slot and change, since the one before may have taken minutes. */
+function isStale({ desired }: PassPlan, { gate, held, outage, signal }: PlanOptions): boolean {
+  return !gate.isOpen || signal.aborted || held() !== desired || outage.isOngoing;
+}
+
+interface UpkeepOutcome {
+  readonly hasChanged: boolean;
+  /** The IDs of the deployments whose containers may no longer be as listed. */
+  readonly touched: ReadonlySet<string>;
+}
+
+async function applyUpkeep(plan: PassPlan, options: PlanOptions): Promise<UpkeepOutcome | "stale"> {
+  const { changes, clock, onApplied, restarts, upkeepAttempts } = options;
+  const waits = (slot: SlotPlan) => restarts.isBackingOff(slot) || changes.awaitsPort(slot);
+  const due = plan.upkeep.filter((slot) => slot.steps.length > 0 && !waits(slot));
+  /** By the ID of a new deployment, which gets its first container only once it has all its images. */
+  const hasImages = new Map<string, boolean>();
+  const touched = new Set<string>();
+  let hasChanged = false;
+  for (const slot of due) {
+    if (isStale(plan, options)) return "stale";
+    const { deploymentId } = slot.owner;
+    const isNew = plan.deployments.get(deploymentId)?.isNew;
+    if (isNew && !hasImages.has(deploymentId)) hasImages.set(deploymentId, await fetchAll(deploymentId, plan, options));
+    if (hasImages.get(deploymentId) === false || upkeepAttempts.waits(slot, clock.monotonicMs())) continue;
+    const steps = isNew ? slot.steps.filter(({ kind }) => kind !== "pull") : slot.steps;
+    const applied = await applySteps({ ...slot, steps }, options);
+    onApplied(applied);
+    remember(slot, applied, options);
+    if (applied.kind !== "waiting") touched.add(deploymentId);
+    hasChanged ||= applied.kind === "done";
+  }
+  return { hasChanged, touched };
+}
+
+/** @returns whether a deployment has all its images */
+async function fetchAll(deploymentId: string, { upkeep }: PassPlan, options: PlanOptions): Promise<boolean> {
+  const { clock, onApplied, upkeepAttempts } = options;
+  const slots = upkeep.filter(({ owner }) => owner.deploymentId === deploymentId);
+  if (slots.some((slot) => upkeepAttempts.waits(slot, clock.monotonicMs()))) return false;
+  const applied = await outcomeOf(async () => ({ kind: await fetchImages(slots, options) ? "done" : "waiting" }));
+  onApplied(applied);
+  const failed = slots.find(({ key }) => applied.kind === "failed" && key === applied.key);
+  if (failed !== undefined) remember(failed, applied, options);
+  return applied.kind === "done";
+}
+
+function remember(slot: SlotPlan, applied: Applied, options: PlanOptions): void {
+  const { changes, clock, held, log, upkeepAttempts } = options;
+  const { container, deployment, deploymentId } = slot.owner;
+  const nowMs = clock.monotonicMs();
+  if (applied.kind === "done") {
+    upkeepAttempts.succeeded(slot, nowMs);
+    if (isRemoved(held(), deploymentId)) changes.attempts.retryStarts(nowMs);
+    const steps = slot.steps.map(({ kind }) => kind).join(" ");
+    log.state(`slot ${slot.key}`, "container changed", { deployment, container, steps });
+  }
+  if (applied.kind === "failed") {
+    upkeepAttempts.failed(slot, applied.failure, nowMs);
+    log.state(`slot ${slot.key}`, "cannot change the container", { deployment, container, ...applied.failure }, "warn");
+  }
+}
+
+async function applyChanges(plan: PassPlan, touched: ReadonlySet<string>, options: PlanOptions): Promise<PlanOutcome> {
+  const { changes, onApplied } = options;
+  let outcome: PlanOutcome = "unchanged";
+  for (const change of plan.pendingChanges) {
+    // It is asked for each change, since the one before may have begun a trial that holds a port.
+    if (!changes.isDue(change)) continue;
+    if (isStale(plan, options)) return "stale";
+    // The change was planned from containers that the upkeep has touched since, so it waits for the next listing.
+    if (touched.has(change.deploymentId)) {
+      outcome = "changed";
+      continue;
+    }
+    const isTooLate = () => changes.isTooLate(change, plan.desired);
+    const applied = await changes.apply(change, { ...options, isTooLate });
+    // A trial goes on in the background, and wakes the loop when it ends.
+    if (applied === null) continue;
+    onApplied(applied);
+    if (applied.kind === "done" || applied.kind === "rolled-back" || applied.kind === "failed") outcome = "changed";
+  }
+  return outcome;
+}

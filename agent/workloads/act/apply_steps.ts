@@ -1,0 +1,308 @@
+/**
+ * Executes the planned steps of one slot. Every step but a pull is a mutation that the gate must admit.
+ *
+ * @module
+ */
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import type { DeploymentReason } from "../../../contracts/deployments/fleet_deployment.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import { exposureText } from "../../../contracts/containers/workload_rules.ts";
+import { DiskFullError, engineError, ignoreRefusal } from "../../podman/engine_error.ts";
+import type { ExposedBinds } from "../../podman/exposed_binds.ts";
+import type { ContainerEngine } from "../../podman/port.ts";
+import { containerSpec } from "../container_labels.ts";
+import type { ContainerSurvey } from "../observe/container_survey.ts";
+import type { DeliveredSecrets } from "./delivered_secrets.ts";
+import type { ImagePuller } from "../images/image_puller.ts";
+import type { MutationGate } from "../mutation_gate.ts";
+import type { Problem } from "../plan/plan_containers.ts";
+import type { SlotPlan, Step } from "../plan/plan_slots.ts";
+import { canRepair } from "./repair_check.ts";
+
+/** Delay before checking containers after a change, in ms: most broken ones exit by then. */
+export const WORKLOAD_SETTLE_MS = 5_000;
+
+/**
+ * On a full disk, a container is removed for its space only if its own layer has this many bytes. Whatever else is
+ * filling the disk could take a smaller amount before the container has been created again.
+ */
+const LARGE_LAYER_BYTES = 64 * 1_024 * 1_024;
+
+export interface ApplyOptions {
+  readonly engine: ContainerEngine;
+  readonly exposedBinds: ExposedBinds;
+  readonly gate: Pick<MutationGate, "run">;
+  readonly puller: ImagePuller;
+  readonly secrets: Pick<DeliveredSecrets, "provide">;
+  readonly survey: Pick<ContainerSurvey, "created" | "refusedRemoval" | "volumesOf">;
+  /** The whole plan, since a repair depends on the other slots that hold the damaged layer. */
+  readonly slots?: readonly SlotPlan[];
+  readonly onProgress: () => void;
+}
+
+interface Failure {
+  readonly failure: Problem;
+  /** Among several slots, the one that failed. */
+  readonly key: string | undefined;
+}
+
+export type Applied =
+  | { readonly kind: "done" }
+  /** An image is being pulled, or the change has its images and waits for its next window. */
+  | { readonly kind: "waiting"; readonly hasImages?: true }
+  /** The gate closed or the signal aborted. Finished steps stay; an unfinished switch was undone or left to the next loop. */
+  | { readonly kind: "closed" }
+  /** A new container failed, and the old workload is running again unless it failed too. */
+  | Failure & { readonly kind: "rolled-back"; readonly isDown?: true }
+  | Failure & { readonly kind: "failed" }
+  /** The engine is unreachable, so the state of the containers is unknown. */
+  | { readonly kind: "unreachable"; readonly error: unknown };
+
+/** Executes a slot's steps in order until one fails or has to wait. */
+export function applySteps(slot: SlotPlan, options: ApplyOptions): Promise<Applied> {
+  const { gate, puller, onProgress } = options;
+  const created: Created = { id: null };
+  return outcomeOf(async () => {
+    for (const step of slot.steps) {
+      onProgress();
+      if (step.kind === "pull") {
+        if (!await fetchImage(slot, step, options)) return { kind: "waiting" };
+      } else if (!(await gate.run(() => mutate(slot, step, created, options))).admitted) return { kind: "closed" };
+    }
+    puller.forget(slot.key);
+    return { kind: "done" };
+  });
+}
+
+/** Turns the failure of a step, or of the engine, into a result. */
+export async function outcomeOf(work: () => Promise<Applied>): Promise<Applied> {
+  try {
+    return await work();
+  } catch (error) {
+    if (error instanceof StepFailure) return { kind: "failed", failure: error.problem, key: error.key };
+    if (isFleetError(error)) return { kind: "unreachable", error };
+    throw error;
+  }
+}
+
+/**
+ * Executes only the pulls of several slots, and fetches their secrets.
+ *
+ * @param pullKeyOf A slot's key for the puller
+ * @returns whether all images are on the device
+ */
+export async function fetchImages(
+  slots: readonly SlotPlan[],
+  options: ApplyOptions,
+  pullKeyOf = ({ key }: SlotPlan) => key,
+): Promise<boolean> {
+  let areThere = true;
+  for (const slot of slots) {
+    const { key, wanted } = slot;
+    if (wanted !== undefined) await blaming(key, () => during("create", () => options.secrets.provide(wanted)));
+    for (const step of slot.steps.filter((step) => step.kind === "pull")) {
+      options.onProgress();
+      if (!await blaming(slot.key, () => fetchImage({ ...slot, key: pullKeyOf(slot) }, step, options))) {
+        areThere = false;
+      }
+    }
+  }
+  return areThere;
+}
+
+/** @returns whether the image is on the device */
+async function fetchImage(slot: SlotPlan, step: Extract<Step, { kind: "pull" }>, options: ApplyOptions) {
+  let isThere = false;
+  try {
+    return isThere = await during("pull", () => isImageThere(slot, step, options));
+  } finally {
+    if (!isThere && step.meanwhile !== null) await serveMeanwhile(step.meanwhile, options);
+  }
+}
+
+async function isImageThere(
+  { imageId, key }: SlotPlan,
+  { image, policy, repairs }: Extract<Step, { kind: "pull" }>,
+  { engine, puller, slots = [] }: ApplyOptions,
+): Promise<boolean> {
+  if (imageId !== undefined && await engine.imageId(imageId) !== null) return true;
+  const state = puller.state(key, image);
+  if (state?.kind === "pulling") return false;
+  if (state?.kind === "failed") {
+    puller.forget(key);
+    if (policy !== "probe" || !isFleetError(state.error, "E_ENGINE_PULL")) throw state.error;
+    throw engineError("E_ENGINE_PULL", `Cannot repair a damaged image: ${state.error.message}`, state.error);
+  }
+  const isPulled = state?.kind === "done";
+  if ((isPulled || policy !== "always") && await engine.imageId(image) !== null) return true;
+  if (policy === "probe" && isPulled) return !repairs || await canRepair(key, repairs, slots, engine, puller);
+  if (policy === "never") {
+    throw engineError(
+      "E_ENGINE_NO_IMAGE",
+      `Cannot find ${image}: it is damaged or not on the device, and pullPolicy is never`,
+    );
+  }
+  // Someone pruned the image after the pull, the reference resolves differently, or a damaged layer is still in use.
+  if (isPulled) {
+    puller.forget(key);
+    throw engineError("E_ENGINE_NO_IMAGE", `Cannot find ${image}: it is damaged or missing after a successful pull`);
+  }
+  puller.want(key, image);
+  return false;
+}
+
+/** Restarts a container that awaits its repair, so that it serves during the pull. */
+async function serveMeanwhile(id: string, { engine, gate }: ApplyOptions): Promise<void> {
+  try {
+    await gate.run(() => during("start", () => engine.start(id)));
+  } catch (error) {
+    // The container may fail to start because of the damage that the repair will fix.
+    if (!(error instanceof StepFailure)) throw error;
+  }
+}
+
+/** The container that an earlier step created. */
+interface Created {
+  id: string | null;
+}
+
+async function mutate(
+  slot: SlotPlan,
+  step: Exclude<Step, { kind: "pull" }>,
+  created: Created,
+  options: ApplyOptions,
+): Promise<void> {
+  const { engine, survey } = options;
+  switch (step.kind) {
+    case "create":
+      created.id = await createContainer(slot, step.name, options);
+      return;
+    case "rename":
+      return await during("rename", () => engine.rename(step.id, step.name));
+    case "start":
+      return await during("start", () => engine.start(planned(step.id ?? created.id)));
+    case "stop":
+      // The upkeep stops a container only to remove it.
+      return await despiteFullDisk(step.id, engine, () => during("stop", () => engine.stop(step.id)));
+    case "remove":
+      return await during("remove", () => engine.remove(step.id)).catch((error) => {
+        if (error instanceof StepFailure) survey.refusedRemoval(step.id);
+        throw error;
+      });
+  }
+}
+
+/**
+ * Takes a step towards a container's removal, with the reserved space if that container has filled the disk. Nothing else
+ * may use that space, because only this removal gives it back.
+ */
+export async function despiteFullDisk(id: string, engine: ContainerEngine, step: () => Promise<void>): Promise<void> {
+  try {
+    await step();
+  } catch (error) {
+    if (!isDiskFull(error) || await largeLayerBytes(id, engine) === 0) throw error;
+    if (!await during("stop", () => engine.killOnFullDisk(id))) throw error;
+    await step();
+  }
+}
+
+/** The size of a container's own layer if that may be what fills a disk, and otherwise 0. Also 0 if Podman does not say. */
+export async function largeLayerBytes(id: string, engine: Pick<ContainerEngine, "layerBytes">): Promise<number> {
+  try {
+    const sizeBytes = await engine.layerBytes(id);
+    return sizeBytes >= LARGE_LAYER_BYTES ? sizeBytes : 0;
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    return 0;
+  }
+}
+
+export function isDiskFull(error: unknown): boolean {
+  return error instanceof StepFailure && error.problem.missingBytes !== undefined;
+}
+
+function planned<T>(value: T | null | undefined): T {
+  if (value === null || value === undefined) throw new Error("a step is planned for a container that does not exist");
+  return value;
+}
+
+/** Creates a container and returns its ID. @throws {StepFailure} also if a bind would expose a protected path */
+export async function createContainer(
+  { imageId, owner, wanted }: SlotPlan,
+  name: string,
+  { engine, exposedBinds, onProgress, secrets, survey }: ApplyOptions,
+): Promise<string> {
+  for (const { source, type } of wanted?.volumes ?? []) {
+    const exposed = type === "bind" ? await exposedBinds(source) : undefined;
+    if (exposed === undefined) continue;
+    throw new StepFailure({ reason: "InvalidWorkload", error: `volume ${exposureText(source, exposed)}` });
+  }
+  await during("create", () => secrets.provide(planned(wanted)));
+  const spec = containerSpec(planned(wanted), owner, name);
+  const create = (image: string) => engine.create({ ...spec, image, inheritedVolumes: survey.volumesOf(owner) });
+  const id = await during("create", () =>
+    create(imageId ?? spec.image).catch((error) => {
+      // Someone has removed the image that the container ran before, so the container is created from its tag instead.
+      if (imageId === undefined || !isFleetError(error, "E_ENGINE_NO_IMAGE")) throw error;
+      return create(spec.image);
+    }));
+  onProgress();
+  await survey.created(owner, id);
+  return id;
+}
+
+const REASONS = {
+  pull: "ImageUnavailable",
+  create: "CreateFailed",
+  rename: "RenameFailed",
+  start: "StartFailed",
+  stop: "StopFailed",
+  remove: "RemoveFailed",
+} as const satisfies Partial<Record<Step["kind"], DeploymentReason>>;
+
+/** Error codes whose reason does not depend on the step. */
+const CODE_REASONS: Readonly<Record<string, DeploymentReason>> = {
+  E_ENGINE_NO_IMAGE: "ImageUnavailable",
+  E_ENGINE_NAME_TAKEN: "NameTaken",
+  E_ENGINE_NO_SECRET: "SecretMissing",
+  E_ENGINE_NO_HARDWARE: "HardwareMissing",
+};
+
+/** A failure that affects only one deployment. */
+export class StepFailure extends Error {
+  readonly problem: Problem;
+  /** Among several slots, the one that failed. */
+  key: string | undefined;
+
+  constructor(problem: Problem, key?: string) {
+    super(problem.error);
+    this.problem = { ...problem, error: bounded(problem.error) };
+    this.key = key;
+  }
+}
+
+/** Names the slot in the failure of its step. */
+export async function blaming<T>(key: string, step: () => Promise<T>): Promise<T> {
+  try {
+    return await step();
+  } catch (error) {
+    if (error instanceof StepFailure) error.key = key;
+    throw error;
+  }
+}
+
+/**
+ * Makes one engine call and maps its error to a deployment reason.
+ *
+ * @throws {StepFailure} if the engine refuses or times out; other slots may still succeed
+ * @throws {FleetError} `E_ENGINE_UNREACHABLE`
+ */
+export async function during<T>(kind: keyof typeof REASONS, call: () => Promise<T>): Promise<T> {
+  try {
+    return await call();
+  } catch (error) {
+    ignoreRefusal(error);
+    const problem = { reason: CODE_REASONS[error.code] ?? REASONS[kind], error: errorText(error) };
+    throw new StepFailure(error instanceof DiskFullError ? { ...problem, missingBytes: error.missingBytes } : problem);
+  }
+}

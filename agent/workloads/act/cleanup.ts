@@ -1,0 +1,84 @@
+/**
+ * Frees the disk once a pass has no container to change: it limits logs, and removes what no workload needs. A failure
+ * waits for the next pass. It is not an outage, which would retry, log and send a heartbeat every few seconds.
+ *
+ * @module
+ */
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import type { Logger } from "../../../lib/log.ts";
+import type { ContainerEngine } from "../../podman/port.ts";
+import type { AnonymousVolumes } from "../observe/anonymous_volumes.ts";
+import type { Applied } from "./apply_steps.ts";
+import { LABELS } from "../container_labels.ts";
+import type { DeliveredSecrets } from "./delivered_secrets.ts";
+import type { DeploymentChanges } from "./deployment_changes.ts";
+import type { FormerIds } from "../former_ids.ts";
+import type { ImagePuller } from "../images/image_puller.ts";
+import type { FetchedImages } from "../images/fetched_images.ts";
+import type { PassPlan } from "../plan/plan_pass.ts";
+import { presentIn } from "../plan/start_order.ts";
+
+interface CleanupOptions {
+  readonly deviceId: string;
+  readonly formerIds?: FormerIds | undefined;
+  readonly engine: Pick<ContainerEngine, "limitLogs" | "networking" | "reserveSpace">;
+  readonly changes: Pick<DeploymentChanges, "records" | "trials">;
+  readonly images: Pick<FetchedImages, "discardDownloads" | "prune">;
+  readonly puller: Pick<ImagePuller, "isIdle">;
+  readonly secrets: Pick<DeliveredSecrets, "prune">;
+  readonly volumes: Pick<AnonymousVolumes, "prune">;
+  readonly log: Logger;
+}
+
+export class Cleanup {
+  readonly #options: CleanupOptions;
+  /** Whether an image or a network may have lost its last container. */
+  #mustPrune = true;
+
+  constructor(options: CleanupOptions) {
+    this.#options = options;
+  }
+
+  /** Notes the result of a slot or a change, which may have left something unused. */
+  note(applied: Applied): void {
+    this.#mustPrune ||= applied.kind !== "waiting";
+  }
+
+  async run(plan: PassPlan): Promise<void> {
+    const { changes, secrets } = this.#options;
+    await this.#limitLogs(plan);
+    await secrets.prune(plan.desired, changes.records.values(), plan.containers);
+    // The plan does not know of a trial that this pass has begun.
+    if (plan.mayPrune && changes.trials.size === 0) await this.#prune(plan);
+  }
+
+  async #limitLogs({ upkeep }: PassPlan): Promise<void> {
+    const { engine, log } = this.#options;
+    // A job that a repair has removed is listed without an ID.
+    const ids = presentIn(upkeep).map(({ container }) => container.id).filter((id) => id !== "");
+    await engine.limitLogs(ids).catch((error) => {
+      if (!isFleetError(error)) throw error;
+      log.state("log-limit", "cannot hold a container's log to its limit", { error: errorText(error) }, "warn");
+    });
+  }
+
+  async #prune({ containers }: PassPlan): Promise<void> {
+    const { deviceId, engine, formerIds, images, log, puller, volumes } = this.#options;
+    try {
+      if (this.#mustPrune) {
+        this.#mustPrune = false;
+        await images.prune(containers);
+        // Unused networks can be removed, because a workload that comes back gets a new network.
+        for (const id of [deviceId, ...formerIds?.ids ?? []]) await engine.networking.prune({ [LABELS.device]: id });
+      }
+      // These come last, so that their failure does not prevent the pruning of images.
+      if (puller.isIdle) await images.discardDownloads();
+      await volumes.prune();
+      await engine.reserveSpace();
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      this.#mustPrune = true;
+      log.state("images", "cannot remove an unused image, network or volume", { error: errorText(error) }, "warn");
+    }
+  }
+}

@@ -1,0 +1,169 @@
+/**
+ * Fetches delivered secrets into Podman, and removes them once no workload names them. Podman has the only copy on the
+ * device, so containers start without NATS. Registry logins stay in memory.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { decodeBytes, type Decoder } from "../../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import { deliveredLogin, deliveredSecret, registryOf } from "../../../contracts/containers/secrets.ts";
+import type { Logger } from "../../../lib/log.ts";
+import type { RegistryLogin } from "../../../lib/oci/registry_auth.ts";
+import { engineError } from "../../podman/engine_error.ts";
+import type { EngineContainer, SecretStore } from "../../podman/port.ts";
+import { ownershipOf } from "../container_labels.ts";
+import { belongsTo, workloadOf } from "../plan/deployment_record.ts";
+import type { HeldState } from "../desired_state.ts";
+import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
+import { deliveredVersion } from "../desired/plain_workload.ts";
+
+/** Reads the device's document of that version from `device-secrets`; null if there is none. @throws `E_BUS_*` */
+export type ReadDelivered = (version: string) => Promise<Uint8Array | null>;
+
+interface DeliveredSecretsOptions {
+  readonly deviceId: string;
+  readonly formerIds?: { readonly ids: readonly string[] } | undefined;
+  readonly engine: { readonly secretStore: SecretStore };
+  /** Absent without NATS. */
+  readonly readDelivered?: ReadDelivered;
+  readonly held: () => HeldState;
+  readonly log: Logger;
+  readonly onProgress: () => void;
+}
+
+export class DeliveredSecrets {
+  readonly #options: DeliveredSecretsOptions;
+  /** The delivered secrets in Podman, so that a pass with nothing to remove asks nothing. Undefined until listed. */
+  #stored: Set<string> | undefined;
+  /** By version. */
+  readonly #logins = new Map<string, RegistryLogin>();
+  #seen: HeldState["entries"] = new Map();
+
+  constructor(options: DeliveredSecretsOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * What has arrived since the last call with the same containers, and may cure a failure.
+   *
+   * @returns the IDs of the deployments with new values or a new revision, and whether any login is new
+   */
+  news({ entries }: HeldState): { readonly renewed: string[]; readonly hasNewLogin: boolean } {
+    const before = this.#seen;
+    this.#seen = entries;
+    const changed = (member: "logins" | "revision" | "values") =>
+      [...entries].filter(([id, entry]) => JSON.stringify(entry[member]) !== JSON.stringify(before.get(id)?.[member]))
+        .map(([id]) => id);
+    return {
+      renewed: [...changed("values"), ...changed("revision")].filter((id) => before.has(id)),
+      hasNewLogin: changed("logins").length > 0,
+    };
+  }
+
+  /** Gives Podman the container's delivered secrets that it lacks. @throws `E_ENGINE_*` */
+  async provide({ secrets = [] }: WorkloadContainer): Promise<void> {
+    const { deviceId, engine, onProgress } = this.#options;
+    let stored: Set<string> | undefined;
+    for (const { env, name } of secrets) {
+      const version = deliveredVersion(name, deviceId);
+      if (version === undefined || (stored ??= await this.#list()).has(name)) continue;
+      onProgress();
+      const value = await this.#fetch(version, name);
+      // Some runtimes would quote the value in their refusal.
+      if (env !== undefined && value.includes(0)) {
+        throw engineError("E_ENGINE_REFUSED", `Cannot set ${env}: the secret has a NUL byte; mount it as a file`);
+      }
+      // Recorded before the request, because a request that fails may still have created the secret.
+      stored.add(name);
+      await engine.secretStore.create(name, value);
+    }
+  }
+
+  async #fetch(version: string, name: string): Promise<Uint8Array> {
+    const missing = (why: string) => engineError("E_ENGINE_NO_SECRET", `Cannot fetch the secret ${name}: ${why}`);
+    const secret = await this.#read(version, deliveredSecret).catch((error) => {
+      throw isFleetError(error) ? missing(errorText(error)) : error;
+    });
+    if (secret === undefined) {
+      throw missing("the control plane does not have it; set it again with fleetctl secret set");
+    }
+    return Buffer.from(secret.base64, "base64");
+  }
+
+  /** The delivered login to an image's registry. One that cannot be fetched is left out: the pull may not need it. */
+  async loginFor(image: string): Promise<RegistryLogin | undefined> {
+    const { held, log } = this.#options;
+    const named = [...held().entries.values()].flatMap(({ logins = {} }) => Object.entries(logins));
+    for (const version of this.#logins.keys()) {
+      if (!named.some(([, one]) => one === version)) this.#logins.delete(version);
+    }
+    const [registry, version] = named.find(([host]) => host === registryOf(image)) ?? [];
+    if (version === undefined) return undefined;
+    try {
+      const login = this.#logins.has(version) ? undefined : await this.#read(version, deliveredLogin);
+      if (login !== undefined) this.#logins.set(version, { user: login.username, password: login.password });
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      log.state("login", "cannot fetch a registry login", { registry, error: errorText(error) }, "warn");
+    }
+    return this.#logins.get(version);
+  }
+
+  /** Undefined if it is missing or unreadable. A decoder's message could quote the value. */
+  async #read<T>(version: string, decoder: Decoder<T>): Promise<T | undefined> {
+    const bytes = await this.#options.readDelivered?.(version);
+    try {
+      return bytes ? decodeBytes(decoder, bytes, bytes.length) : undefined;
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      return undefined;
+    }
+  }
+
+  /** Removes the delivered secrets that no desired, running or retained workload names. A failure waits for the next call. */
+  async prune(held: HeldState, records: Iterable<DeploymentRecord>, containers: readonly EngineContainer[]) {
+    const { deviceId, engine, log } = this.#options;
+    if (!held.whole || this.#stored?.size === 0) return;
+    const needed = neededSecrets(deviceId, held, [...records], containers);
+    if (needed === undefined) return;
+    try {
+      const stored = this.#stored ?? await this.#list();
+      for (const name of stored.difference(needed)) {
+        await engine.secretStore.remove(name);
+        stored.delete(name);
+      }
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      log.state("secrets", "cannot remove an unused secret", { error: errorText(error) }, "warn");
+    }
+  }
+
+  async #list(): Promise<Set<string>> {
+    const { deviceId, engine, formerIds } = this.#options;
+    const ids = [deviceId, ...formerIds?.ids ?? []];
+    const names = await engine.secretStore.names();
+    return this.#stored = new Set(names.filter((name) => ids.some((id) => deliveredVersion(name, id) !== undefined)));
+  }
+}
+
+/**
+ * Undefined while a container belongs to no known workload, as after the loss of `workloads.json`. Podman would remove
+ * a secret that it uses, and looks up a variable's secret at every start.
+ */
+function neededSecrets(
+  deviceId: string,
+  held: HeldState,
+  records: readonly DeploymentRecord[],
+  containers: readonly EngineContainer[],
+): Set<string> | undefined {
+  const workloads: Workload[] = [
+    ...records.flatMap(({ current, previous, switching }) => [current, previous, switching?.next]),
+    ...held.entries.values().map(workloadOf),
+  ].filter((workload) => workload !== undefined);
+  const owners = containers.flatMap((container) => ownershipOf(deviceId, container) ?? []);
+  if (!owners.every((owner) => workloads.some((workload) => belongsTo(workload, { owner })))) return undefined;
+  const secrets = workloads.flatMap(({ containers }) => containers).flatMap(({ secrets = [] }) => secrets);
+  return new Set(secrets.map(({ name }) => name));
+}

@@ -1,0 +1,208 @@
+/**
+ * Keeps the deployments' records between passes, and runs their changes: it decides when one is due, follows its trial in
+ * the background, and remembers how it ended.
+ *
+ * @module
+ */
+import type { Clock } from "../../../lib/deadline.ts";
+import type { Logger } from "../../../lib/log.ts";
+import type { EngineContainer } from "../../podman/port.ts";
+import { applyChange, type ChangeOptions } from "./apply_change.ts";
+import type { Applied } from "./apply_steps.ts";
+import type { Ownership } from "../container_labels.ts";
+import { abandoned, begun, committed, stopping } from "../plan/deployment_record.ts";
+import type { HeldState } from "../desired_state.ts";
+import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "../kept_workloads.ts";
+import { type ChangePlan, wantsFreedPort } from "../plan/plan_change.ts";
+import type { PassPlan, Trial } from "../plan/plan_pass.ts";
+import type { RecordsPlan } from "../plan/plan_records.ts";
+import type { SlotPlan } from "../plan/plan_slots.ts";
+import type { Restarts } from "../observe/restart_counts.ts";
+import { SlotHistory, type SlotHistoryOptions } from "./slot_attempts.ts";
+import { hasMissedWindow } from "../plan/start_deadline.ts";
+
+/** Interval between checks of a workload that may still be rolled back, in ms. Each check sees one crash at most. */
+const WATCH_LOOK_MS = 10_000;
+
+interface DeploymentChangesOptions {
+  readonly clock: Clock;
+  /** Change windows end by the server's clock. Default: the device's. */
+  readonly serverNowMs?: () => number;
+  readonly log: Logger;
+  readonly backoff: SlotHistoryOptions;
+  readonly restarts: Pick<Restarts, "excuse">;
+  /** Saves {@link DeploymentChanges.kept}. @returns whether it is on the disk */
+  readonly save: () => Promise<boolean>;
+  /** Called when a trial in the background has ended. Rejects if it met a defect. */
+  readonly onEnd: (ended: Promise<Applied>) => void;
+}
+
+interface RunningTrial extends Trial {
+  readonly ended: Promise<unknown>;
+  /** Restores the old workload. */
+  readonly cancel: () => void;
+}
+
+export class DeploymentChanges {
+  /** Failures of the slots that changes bring or drop. */
+  readonly attempts: SlotHistory;
+  readonly #options: DeploymentChangesOptions;
+  #records = new Map<string, DeploymentRecord>();
+  readonly #trials = new Map<string, RunningTrial>();
+
+  constructor(options: DeploymentChangesOptions) {
+    this.#options = options;
+    this.attempts = new SlotHistory(options.backoff);
+  }
+
+  /** Restores what the previous agent process saved. */
+  restore({ deployments = [], refusals }: KeptWorkloads): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    this.attempts.restore(refusals, nowMs);
+    for (const record of restoredRecords(deployments, nowMs)) this.#records.set(record.deploymentId, record);
+  }
+
+  /** What to save for the next agent process. */
+  get kept(): Pick<KeptWorkloads, "deployments" | "refusals"> {
+    const deployments = recordsToKeep([...this.#records.values()], this.#options.clock.monotonicMs());
+    return { refusals: this.attempts.rollbacks, ...deployments.length > 0 && { deployments } };
+  }
+
+  /** By deployment ID. */
+  get records(): ReadonlyMap<string, DeploymentRecord> {
+    return this.#records;
+  }
+
+  /** By deployment ID. */
+  get trials(): ReadonlyMap<string, RunningTrial> {
+    return this.#trials;
+  }
+
+  /** When the next check or retry is due; infinity if there is none. */
+  nextDueMs(nowMs: number): number {
+    const isWatching = [...this.#records.values()].some(({ watch }) => watch !== undefined);
+    return Math.min(this.attempts.nextDueMs(nowMs), isWatching ? nowMs + WATCH_LOOK_MS : Infinity);
+  }
+
+  /** Takes over the planned records, and cancels the trials of what is no longer desired. */
+  follow({ cancelledTrials, changes, desired }: PassPlan, { records, rollbacks }: RecordsPlan): void {
+    const { clock, log } = this.#options;
+    for (const id of cancelledTrials) this.#trials.get(id)?.cancel();
+    this.#records = new Map(records);
+    for (const { name, takenBack } of rollbacks) {
+      log.warn("rolling a workload back", { deployment: name, error: takenBack?.error });
+    }
+    // A rollback is forgotten only on proof that its change is no longer desired.
+    if (desired.whole) this.attempts.observe(changes.flatMap(({ slots }) => slots), clock.monotonicMs());
+  }
+
+  /** Whether a change has missed its window. The answer changes with time, so it is not part of the plan. */
+  isTooLate(change: ChangePlan, { entries }: HeldState): boolean {
+    const { clock, serverNowMs } = this.#options;
+    const { deploymentId } = change;
+    const nowMs = serverNowMs?.() ?? clock.nowMs();
+    return hasMissedWindow(change, entries.get(deploymentId), this.#records.get(deploymentId), nowMs);
+  }
+
+  isDue({ isBlocked, isResumed, slots }: ChangePlan): boolean {
+    const nowMs = this.#options.clock.monotonicMs();
+    const waits = (slot: SlotPlan) =>
+      this.attempts.waits(slot, nowMs) || this.attempts.isRolledBack(slot.owner, nowMs) || this.awaitsPort(slot);
+    return isResumed || !isBlocked && !slots.some(waits);
+  }
+
+  /** Whether a slot would take a port that another deployment needs if its trial fails. */
+  awaitsPort(slot: SlotPlan): boolean {
+    return [...this.#trials].some(([id, { change }]) => id !== slot.owner.deploymentId && wantsFreedPort(slot, change));
+  }
+
+  /** @returns null if its trial continues in the background */
+  async apply(
+    change: ChangePlan,
+    options: Omit<ChangeOptions, "begin" | "commit" | "abandon" | "onStarted" | "cancelled">,
+  ): Promise<Applied | null> {
+    const { clock, onEnd, restarts } = this.#options;
+    const { deploymentId, outgoing, workload } = change;
+    const cancelling = new AbortController();
+    const started = Promise.withResolvers<null>();
+    const running = outgoing.map(({ container }) => container).filter(({ phase }) => phase === "running");
+    const failures = new Map(change.slots.map((slot) => [slot.key, this.attempts.failureOf(slot)]));
+    let isRemembered = false;
+    const applying = applyChange(change, {
+      ...options,
+      begin: () => {
+        // A rollback may start these very containers again before any pass has seen them down.
+        for (const { id } of running) restarts.excuse(id);
+        return this.#update(deploymentId, (record) => begun(record, workload, running));
+      },
+      commit: async () =>
+        void await this.#update(deploymentId, (record) => committed(record, workload, clock.monotonicMs())),
+      abandon: async (outcome) => {
+        // The failure is saved together with the abandoned switch. Otherwise the device would retry the failed workload
+        // at once after a power failure.
+        this.#remember(change, outcome);
+        isRemembered = true;
+        await this.#update(deploymentId, abandoned);
+      },
+      onStarted: () => started.resolve(null),
+      cancelled: cancelling.signal,
+    }).then((applied) => {
+      if (!isRemembered || applied.kind === "rolled-back" && applied.isDown) this.#remember(change, applied);
+      return applied;
+    });
+    const applied = await Promise.race([applying, started.promise]);
+    if (applied !== null) return applied;
+    const ended = applying.finally(() => this.#trials.delete(deploymentId));
+    this.#trials.set(deploymentId, {
+      change,
+      failures,
+      ended: ended.catch(() => {}),
+      cancel: () => cancelling.abort(),
+    });
+    onEnd(ended);
+    return null;
+  }
+
+  /** Records that containers are about to be stopped, so that the upkeep starts them again even if the agent dies. */
+  async noteStop(deploymentId: string, containers: readonly EngineContainer[]): Promise<void> {
+    await this.#update(deploymentId, (record) => stopping(record, containers));
+  }
+
+  /** @returns whether the record is on the disk */
+  async #update(deploymentId: string, change: (record: DeploymentRecord) => DeploymentRecord): Promise<boolean> {
+    const record = this.#records.get(deploymentId);
+    if (record === undefined) throw new Error("a deployment without a record is being changed");
+    this.#records.set(deploymentId, change(record));
+    return await this.#options.save() && (this.kept.deployments ?? []).some((one) => one.deploymentId === deploymentId);
+  }
+
+  #remember({ incoming, slots }: ChangePlan, applied: Applied): void {
+    const { clock, log } = this.#options;
+    const nowMs = clock.monotonicMs();
+    const fieldsOf = ({ container, deployment }: Ownership) => ({ deployment, container });
+    if (applied.kind === "waiting" && applied.hasImages) {
+      this.attempts.pullsProgressed(incoming, new Set(incoming.map(({ wanted }) => wanted.image)));
+    }
+    if (applied.kind === "done") {
+      this.attempts.retryStarts(nowMs);
+      for (const { key, owner, wanted } of slots) {
+        log.info("container changed", { ...fieldsOf(owner), steps: wanted === undefined ? "remove" : "replace" });
+        log.state(`change ${key}`, "change complete", fieldsOf(owner), "debug");
+      }
+    }
+    if (applied.kind !== "failed" && applied.kind !== "rolled-back") return;
+    const slot = slots.find(({ key }) => key === applied.key) ?? slots[0];
+    if (slot === undefined) return;
+    // If the old workload has failed to start too, a retry cannot interrupt any service, so it need not wait long.
+    const isRolledBack = applied.kind === "rolled-back" && !applied.isDown;
+    if (isRolledBack) this.attempts.rolledBack(slot, applied.failure, nowMs);
+    else this.attempts.failed(slot, applied.failure, nowMs);
+    const message = isRolledBack ? "new container failed, rolled back" : "cannot change the container";
+    log.state(`change ${slot.key}`, message, { ...fieldsOf(slot.owner), ...applied.failure }, "warn");
+  }
+
+  /** Whether the last attempt at a change has failed. */
+  hasFailed({ slots }: ChangePlan): boolean {
+    return slots.map((slot) => this.attempts.failureOf(slot)).some((failure) => failure !== null);
+  }
+}

@@ -1,0 +1,47 @@
+/**
+ * Checks that a repair can succeed before it removes a container. A damaged layer only goes with the last container
+ * that holds it, so each of them must be under repair too, with a registry that answers.
+ *
+ * @module
+ */
+import { errorText } from "../../../contracts/core/errors.ts";
+import { engineError } from "../../podman/engine_error.ts";
+import type { ContainerEngine } from "../../podman/port.ts";
+import type { ImagePuller } from "../images/image_puller.ts";
+import type { SlotPlan } from "../plan/plan_slots.ts";
+
+/**
+ * @param key The slot to repair, whose own registry has answered
+ * @returns false while another slot's registry has yet to answer
+ * @throws `E_ENGINE_*` if the repair cannot succeed now
+ */
+export async function canRepair(
+  key: string,
+  imageId: string,
+  slots: readonly SlotPlan[],
+  engine: Pick<ContainerEngine, "imagesSharingDamage" | "list">,
+  puller: ImagePuller,
+): Promise<boolean> {
+  const probes = new Map<string, string>();
+  const refuse = (why: string) => {
+    // The next attempt must ask the registries again.
+    for (const one of [key, ...probes.keys()]) puller.forget(one);
+    return engineError("E_ENGINE_NO_IMAGE", `Cannot repair a damaged image: ${why}`);
+  };
+  const images = await engine.imagesSharingDamage(imageId);
+  for (const holder of (await engine.list({})).filter((one) => images.includes(one.imageId))) {
+    const slot = slots.find(({ steps }) => steps.some((step) => step.kind === "remove" && step.id === holder.id));
+    if (slot?.key === key) continue;
+    const pull = slot?.steps.find((step) => step.kind === "pull");
+    if (slot === undefined || pull?.policy !== "probe") {
+      throw refuse(`the container ${holder.name} holds the same damaged layer`);
+    }
+    probes.set(slot.key, pull.image);
+  }
+  for (const [other, image] of probes) {
+    const state = puller.state(other, image);
+    if (state?.kind === "failed") throw refuse(errorText(state.error));
+    if (state === undefined) puller.want(other, image);
+  }
+  return [...probes].every(([other, image]) => puller.state(other, image)?.kind === "done");
+}

@@ -1,0 +1,242 @@
+/**
+ * Follows the device's desired state. The informer only signals that something changed; the state itself always comes
+ * from a complete snapshot. Both list the keys without their values, which come from the {@link EntryCache}.
+ *
+ * @module
+ */
+import { desiredStateFilter } from "../../../contracts/buckets.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { DESIRED_ENTRIES_MAX } from "../../../contracts/core/limits.ts";
+import { Backoff, WakeUp } from "../../../lib/async.ts";
+import { bucketSource } from "../../../lib/bus/bucket_source.ts";
+import { busError } from "../../../lib/bus/bus_error.ts";
+import { NOTICE_READS_MAX } from "../../../lib/bus/buckets/notice_follower.ts";
+import type { BusEntry, KvBucket } from "../../../lib/bus/port.ts";
+import { isSameWrite } from "../../../lib/bus/position.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import { Informer } from "../../../lib/informer.ts";
+import type { Logger } from "../../../lib/log.ts";
+import { LOOP_IDLE_MS, NATS_RETRY } from "../../config.ts";
+import type { Blockers } from "../../reporting/heartbeat.ts";
+import {
+  applySnapshot,
+  type DesiredChange,
+  type DesiredSnapshot,
+  type HeldState,
+  NOTHING_HELD,
+  readSnapshot,
+} from "../desired_state.ts";
+import { EntryCache, type EntryFolder } from "./entry_cache.ts";
+
+/** How many downloads of an entry must fail in a row before the device reports it. One or two failures are normal. */
+const FAILED_DOWNLOADS_REPORTED = 3;
+/** Listings in a row that may turn out to be outdated before a snapshot fails, and is retried after a pause. */
+const LISTINGS_MAX = 3;
+
+interface DesiredStateOptions {
+  readonly deviceId: string;
+  readonly bucket: KvBucket;
+  /** Where downloaded entries are kept. */
+  readonly folder: EntryFolder;
+  readonly blockers: Blockers;
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly onProgress: () => void;
+  /** Called after each snapshot that was applied. */
+  readonly onChange?: () => void;
+}
+
+/** Identifies a write, even across a recreated bucket. */
+function stampOf({ revision, receivedAtMs }: BusEntry): string {
+  return `${revision}@${receivedAtMs}`;
+}
+
+export class DesiredStateFollower {
+  readonly #options: DesiredStateOptions;
+  #held: HeldState = NOTHING_HELD;
+  #dirty = false;
+  #isTaking = false;
+  /** The last snapshot: its highest revision, and the stamp of each key. */
+  #taken: { readonly lastRevision: number; readonly stamps: ReadonlyMap<string, string> } | null = null;
+  /** The highest revision from the informer that no snapshot has reached yet; 0 for none. */
+  #awaitedRevision = 0;
+  #informer: Informer<BusEntry> | undefined;
+  #failedDownloads = 0;
+  readonly #wakeUp: WakeUp;
+  readonly #cache: EntryCache;
+  /** The bucket as snapshots and the informer read it. */
+  readonly #keys: KvBucket;
+
+  constructor(options: DesiredStateOptions) {
+    this.#options = options;
+    this.#wakeUp = new WakeUp(options.clock);
+    const { bucket, folder, log } = options;
+    this.#cache = new EntryCache({ ...folder, log, download: (key) => this.#download(key) });
+    this.#keys = bucket.withoutValues?.((key, announced) => this.#cache.read(key, announced)) ?? bucket;
+  }
+
+  get held(): HeldState {
+    return this.#held;
+  }
+
+  /** The server has lost data, so the keys are listed again. */
+  invalidate(): void {
+    this.#informer?.relist();
+  }
+
+  /**
+   * Takes one complete snapshot. Invalid content is reported and leaves the held state alone: a workload must never
+   * keep the agent from becoming READY.
+   *
+   * @returns what changed, or undefined if the content is invalid
+   * @throws {FleetError} `E_BUS_*` if the snapshot is incomplete
+   */
+  async take(): Promise<DesiredChange | undefined> {
+    const { blockers, deviceId, log } = this.#options;
+    const values = await this.#snapshot();
+    try {
+      const snapshot = readSnapshot(deviceId, values);
+      const change = applySnapshot(this.#held, snapshot);
+      this.#held = change.held;
+      this.#report(snapshot, change);
+      this.#options.onChange?.();
+      return change;
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      blockers.set("desired-state", errorText(error));
+      log.state("desired-state", "cannot apply the desired state", { error: errorText(error) }, "error");
+      return undefined;
+    }
+  }
+
+  /**
+   * A key can be written again between the listing and its download. The keys are then listed anew, so that the result is
+   * always the bucket's state at one revision. What has been downloaded by then is in the cache.
+   */
+  async #snapshot(): Promise<BusEntry[]> {
+    for (let listings = 0; listings < LISTINGS_MAX; listings++) {
+      const { downloads } = this.#cache;
+      const { lastRevision, listed } = await this.#list();
+      const entries = await this.#withValues(listed.values(), downloads);
+      if (entries === null) continue;
+      await this.#cache.keepOnly(new Set(listed.keys()), lastRevision);
+      this.#taken = { lastRevision, stamps: new Map(entries.map((entry) => [entry.key, stampOf(entry)])) };
+      return entries;
+    }
+    throw busError("E_BUS_SNAPSHOT_INCOMPLETE", "Cannot read the desired state: it keeps changing, or a server lags");
+  }
+
+  /** Keeps at most one entry more than a device may have, so that a broken bucket cannot exhaust memory. */
+  async #list(): Promise<{ listed: Map<string, BusEntry>; lastRevision: number }> {
+    const { deviceId, onProgress } = this.#options;
+    const listed = new Map<string, BusEntry>();
+    const { lastRevision } = await this.#keys.snapshot(desiredStateFilter(deviceId), (entry) => {
+      // A slow snapshot over a bad link still counts as progress.
+      onProgress();
+      if (entry.deleted) listed.delete(entry.key);
+      else if (listed.has(entry.key) || listed.size < DESIRED_ENTRIES_MAX + 2) listed.set(entry.key, entry);
+    });
+    return { listed, lastRevision };
+  }
+
+  /** @returns null if a key no longer holds the listed write */
+  async #withValues(listed: Iterable<BusEntry>, downloadsBefore: number): Promise<BusEntry[] | null> {
+    const entries: BusEntry[] = [];
+    for (const write of listed) {
+      const entry = write.value.length > 0 ? write : await this.#cache.read(write.key, write, downloadsBefore);
+      if (entry === null || !isSameWrite(entry, write)) return null;
+      entries.push(entry);
+      this.#options.onProgress();
+    }
+    return entries;
+  }
+
+  async #download(key: string): Promise<BusEntry | null> {
+    const { blockers, bucket } = this.#options;
+    try {
+      const entry = await (bucket.last?.(key) ?? bucket.get(key));
+      this.#failedDownloads = 0;
+      return entry;
+    } catch (error) {
+      if (++this.#failedDownloads >= FAILED_DOWNLOADS_REPORTED) {
+        blockers.set("desired-state", `a download keeps failing: ${errorText(error)}`);
+        // Only a complete snapshot clears this report, so the agent takes another snapshot.
+        this.#takeAgain();
+      }
+      throw error;
+    }
+  }
+
+  #takeAgain(): void {
+    this.#dirty = true;
+    this.#wakeUp.wake();
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    const { bucket, clock, deviceId, log } = this.#options;
+    // Each snapshot costs the server a consumer, so a listing that shows no change does not trigger a snapshot.
+    const changedIf = (differs: boolean) => {
+      if (differs || this.#isTaking) this.#takeAgain();
+    };
+    const source = bucketSource(bucket.name, () => this.#keys, desiredStateFilter(deviceId));
+    const informer = this.#informer = new Informer(source, {
+      cachedKeys: () => new Set(this.#taken?.stamps.keys()),
+      onPut: (entry) => {
+        const differs = this.#taken?.stamps.get(entry.key) !== stampOf(entry);
+        if (differs) this.#awaitedRevision = Math.max(this.#awaitedRevision, entry.revision);
+        changedIf(differs);
+      },
+      onDelete: (key) => changedIf(this.#taken?.stamps.has(key) === true),
+      onCurrent: () => changedIf(this.#taken === null),
+    }, { retry: NATS_RETRY, clock, log });
+    await Promise.all([informer.run(signal), this.#takeOnChange(signal)]);
+  }
+
+  async #takeOnChange(signal: AbortSignal): Promise<void> {
+    const { clock, log, onProgress } = this.#options;
+    const backoff = new Backoff(clock, NATS_RETRY);
+    let staleSnapshots = 0;
+    while (!signal.aborted) {
+      onProgress();
+      if (!this.#dirty) {
+        // The timeout only serves to report progress to the watchdog.
+        await this.#wakeUp.pause(LOOP_IDLE_MS, signal);
+        continue;
+      }
+      this.#dirty = false;
+      try {
+        this.#isTaking = true;
+        await this.take().finally(() => this.#isTaking = false);
+        if (this.#dirty) continue;
+        // A replica may lag behind the informer. The retries are bounded, because a recreated bucket looks the same.
+        if ((this.#taken?.lastRevision ?? 0) < this.#awaitedRevision && ++staleSnapshots < NOTICE_READS_MAX) {
+          this.#dirty = true;
+          await this.#wakeUp.pause(backoff.nextMs(), signal);
+        } else {
+          this.#awaitedRevision = staleSnapshots = 0;
+          backoff.reset();
+        }
+      } catch (error) {
+        if (!isFleetError(error)) throw error;
+        this.#dirty = true;
+        log.state("desired-state", "cannot read the desired state", { error: errorText(error) }, "warn");
+        await backoff.pause(signal);
+      }
+    }
+  }
+
+  #report({ unreadable }: DesiredSnapshot, { added, changed, held, incomplete, kept, removed }: DesiredChange): void {
+    const { blockers, log } = this.#options;
+    const [[token, error] = []] = unreadable;
+    const problems = [
+      ...(kept.length > 0 && incomplete !== undefined ? [`removing nothing because ${incomplete}`] : []),
+      ...(token === undefined ? [] : [`${unreadable.size} entries are unreadable, including ${token}: ${error}`]),
+    ];
+    blockers.set("desired-state", problems.length === 0 ? null : problems.join("; "));
+    const counts = { entries: held.entries.size, unreadable: unreadable.size };
+    log.state("desired-state", "desired state loaded", { ...counts, generation: held.generation, incomplete });
+    if (added.length + changed.length + removed.length + kept.length === 0) return;
+    const numbers = { added: added.length, changed: changed.length, removed: removed.length, kept: kept.length };
+    log.state("desired-change", "desired state changed", { ...counts, ...numbers, incomplete });
+  }
+}

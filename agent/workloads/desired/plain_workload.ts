@@ -1,0 +1,88 @@
+/**
+ * Turns the desired state into what it means on this device, before anything is planned. Pure.
+ *
+ * The device's ID and labels become ordinary variables, and a delivered secret becomes a secret of Podman whose name
+ * holds its version. A new value is thus a change like any other, with the same trial and the same rollback.
+ *
+ * @module
+ */
+import { defaultSecretTarget } from "../../../contracts/containers/container_conflicts.ts";
+import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
+import { missingLabel, whyUnfit } from "../../../contracts/deployments/device_fitness.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { entrySchemaOf } from "../../../contracts/deployments/fleet_deployment.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../../contracts/containers/secrets.ts";
+import type { HeldEntry, HeldState } from "../desired_state.ts";
+
+/** How much of a secret's own name fits: Podman 4 allows 64 characters. The version alone makes a name unique. */
+const NAME_KEPT_CHARS = 32;
+/** The end of a delivered secret's name: the device's mark, and the version. */
+const DELIVERED = /(\.fleet-[0-9a-f]{6}-)([0-9a-f]+)$/;
+
+/** @param support Undefined while it is unknown */
+export function plainState(held: HeldState, deviceId: string, support?: WorkloadSupport): HeldState {
+  const entries = [...held.entries].map(([token, entry]) =>
+    [token, { ...entry, workload: plainWorkload(entry, deviceId, support) }] as const
+  );
+  return { ...held, entries: new Map(entries) };
+}
+
+function plainWorkload(
+  { values = {}, workload }: HeldEntry,
+  deviceId: string,
+  support: WorkloadSupport | undefined,
+): HeldEntry["workload"] {
+  if (workload.kind !== "containers") return workload;
+  const podmanV0 = { containers: [...workload.containers] };
+  // Earlier agents did not check ports, and root may have allowed Podman's helpers to use low ports. So a workload that
+  // those agents could run is not refused for its ports.
+  const isEarlier = entrySchemaOf(podmanV0) < VALUES_ENTRY_SCHEMA;
+  const unfit = whyUnfit(support && isEarlier ? { ...support, lowestPort: 1 } : support, podmanV0) ??
+    missingLabel(values.labels, podmanV0);
+  if (unfit !== undefined) return { kind: "unusable", reason: unfit.reason, error: bounded(unfit.error) };
+  const containers: WorkloadContainer[] = [];
+  for (const { deviceEnv = {}, ...container } of workload.containers) {
+    const variables = Object.entries(deviceEnv).map(([variable, { default: fallback = "", from, label = "" }]) =>
+      [variable, from === "id" ? deviceId : own(values.labels, label) ?? fallback] as const
+    );
+    containers.push({
+      ...container,
+      ...variables.length > 0 && { env: { ...container.env, ...Object.fromEntries(variables) } },
+      ...container.secrets && { secrets: container.secrets.map((secret) => plainSecret(secret, deviceId, values)) },
+    });
+  }
+  return { kind: "containers", containers };
+}
+
+type UsedSecret = NonNullable<WorkloadContainer["secrets"]>[number];
+
+function plainSecret(secret: UsedSecret, deviceId: string, { secrets }: DeviceValues): UsedSecret {
+  const version = own(secrets, secret.name);
+  if (version === undefined) return secret;
+  const name = secret.name.slice(0, NAME_KEPT_CHARS) + markOf(deviceId) + version;
+  return secret.env === undefined
+    ? { ...secret, name, target: secret.target ?? defaultSecretTarget(secret.name) }
+    : { ...secret, name };
+}
+
+/** The version in the name of a Podman secret; undefined unless the secret was delivered to this device. */
+export function deliveredVersion(name: string, deviceId: string): string | undefined {
+  const [, mark, version] = DELIVERED.exec(name) ?? [];
+  return mark === markOf(deviceId) ? version : undefined;
+}
+
+/** Whether a container of this device names a secret that was delivered under an ID other than the current ID. */
+export function hasFormerSecret({ secrets = [] }: WorkloadContainer, deviceId: string): boolean {
+  return secrets.some(({ name }) => DELIVERED.test(name) && deliveredVersion(name, deviceId) === undefined);
+}
+
+/** As with containers, an agent leaves alone what was made for another device. */
+function markOf(deviceId: string): string {
+  return `.fleet-${sha256Hex(new TextEncoder().encode(deviceId)).slice(0, 6)}-`;
+}
+
+function own(values: Readonly<Record<string, string>> = {}, key: string): string | undefined {
+  return Object.hasOwn(values, key) ? values[key] : undefined;
+}

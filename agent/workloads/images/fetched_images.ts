@@ -1,0 +1,303 @@
+/**
+ * Pulls one image, and prunes the pulled images that fall out of use, or are in the way on a full disk.
+ *
+ * @module
+ */
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import type { RegistryLogin } from "../../../lib/oci/registry_auth.ts";
+import { FETCHED_IMAGES_MAX } from "../../config.ts";
+import { DiskFullError, LostDownloadError, pullFailure, RegistryLimitError } from "../../podman/engine_error.ts";
+import type { ContainerEngine, EngineContainer, PullOptions } from "../../podman/port.ts";
+import type { KeptImages } from "../plan/deployment_record.ts";
+import type { FetchedImage, UnfitImage } from "../kept_workloads.ts";
+import type { PullReports } from "./pull_reports.ts";
+
+/** The first wait before an image that did not fit is tried again, in ms. It doubles each time. */
+const FULL_RETRY_MIN_MS = 60 * 60_000;
+/** The first wait after a download that broke and cannot be resumed, in ms. It grows by {@link LOST_RETRY_FACTOR}. */
+const LOST_RETRY_MIN_MS = 60_000;
+/** At this rate a download that always breaks is tried seven times on the first day. */
+const LOST_RETRY_FACTOR = 4;
+/** The longest wait of either kind, in ms. */
+const DOWNLOAD_RETRY_MAX_MS = 24 * 60 * 60_000;
+/** Freed space that ends the wait, in bytes: more than a rotated log gives back. */
+const FULL_RETRY_FREED_BYTES = 64 * 1_024 * 1_024;
+/** Freed space that is worth another download once the wait is over, in bytes. */
+const FULL_RETRY_FREED_MIN_BYTES = 1_024 * 1_024;
+
+type ImageEngine = Pick<
+  ContainerEngine,
+  "discardDownloads" | "discardLayers" | "freeBytes" | "imageId" | "imagesSharingDamage" | "pull" | "removeImage"
+>;
+
+type LoginFor = (image: string) => Promise<RegistryLogin | undefined>;
+
+/** The images that the device has a use for. */
+interface Reserved {
+  /** The image references of the desired containers, each with its deployment's generation. */
+  readonly wanted: ReadonlyMap<string, number>;
+  /** Whether `wanted` is complete. */
+  readonly isAllKnown: boolean;
+  readonly kept: KeptImages;
+}
+
+/** A failed pull that is costly to repeat: it lost its download, or ran out of space with nothing left to remove. */
+interface Setback {
+  /** Undefined once the wait is over. The setback is then kept only so that the next wait is longer. */
+  readonly error: unknown;
+  readonly generation: number | undefined;
+  /** Null unless the disk was full. */
+  readonly freeBytes: number | null;
+  readonly waitMs: number;
+  readonly untilMs: number;
+}
+
+/** Whether Podman has had the layers and has run out of space, so that another try downloads them again. */
+function wasUnfit({ error }: Setback): boolean {
+  return error instanceof DiskFullError && error.missingBytes === 0;
+}
+
+/** @param freeBytes Null if unknown */
+function isOver(setback: Setback, nowMs: number, freeBytes: number | null): boolean {
+  const isDue = nowMs >= setback.untilMs;
+  if (setback.freeBytes === null || freeBytes === null) return isDue;
+  const freedBytes = freeBytes - setback.freeBytes;
+  if (freedBytes >= FULL_RETRY_FREED_BYTES) return true;
+  return isDue && (!wasUnfit(setback) || freedBytes >= FULL_RETRY_FREED_MIN_BYTES);
+}
+
+/** Tracks the images that the agent pulled. Other images are removed only if they hold a damaged layer. */
+export class FetchedImages {
+  readonly #engine: ImageEngine;
+  readonly #keep: number;
+  readonly #clock: Clock;
+  readonly #loginFor: LoginFor;
+  readonly #reports: PullReports;
+  readonly #save: () => Promise<unknown>;
+  /** By image reference. */
+  readonly #setbacks = new Map<string, Setback>();
+  /** The images whose pull has begun and has not succeeded. */
+  readonly #unfinished = new Set<string>();
+  /** By image reference: the registry that has refused its last try because of a limit. */
+  readonly #limitedBy = new Map<string, string>();
+  #reserved: Reserved = { wanted: new Map(), isAllKnown: false, kept: { needed: new Set(), spare: new Set() } };
+  /** Most recently used last. */
+  #images: readonly FetchedImage[] = [];
+
+  /**
+   * @param keep How many unused images to keep
+   * @param save Writes {@link images} to the disk
+   */
+  constructor(
+    engine: ImageEngine,
+    keep: number,
+    clock: Clock,
+    loginFor: LoginFor,
+    reports: PullReports,
+    save: () => Promise<unknown>,
+  ) {
+    this.#engine = engine;
+    this.#keep = keep;
+    this.#clock = clock;
+    this.#loginFor = loginFor;
+    this.#reports = reports;
+    this.#save = save;
+  }
+
+  /** Restores the lists that the previous agent process saved. */
+  restore(images: readonly FetchedImage[], unfit: readonly UnfitImage[]): void {
+    this.#images = images;
+    const wait = { waitMs: 0, untilMs: this.#clock.monotonicMs() };
+    for (const { freeBytes, generation, image } of unfit) {
+      const error = pullFailure(image, "no space left on device");
+      this.#setbacks.set(image, { ...wait, error, generation, freeBytes });
+    }
+  }
+
+  get unfitImages(): UnfitImage[] {
+    return [...this.#setbacks].flatMap(([image, setback]) => {
+      const { freeBytes, generation } = setback;
+      return wasUnfit(setback) && freeBytes !== null && generation ? [{ image, generation, freeBytes }] : [];
+    }).slice(0, DEVICE_CONTAINERS_MAX);
+  }
+
+  /** The registry whose limit keeps one of these images from arriving. */
+  limitOn(images: readonly string[]): string | undefined {
+    return images.map((image) => this.#limitedBy.get(image)).find((registry) => registry !== undefined);
+  }
+
+  get images(): FetchedImage[] {
+    return [...this.#images];
+  }
+
+  /** Notes what must not be removed. A deployment that has changed, as by `retry`, may pull again at once. */
+  reserve(reserved: Reserved): void {
+    this.#reserved = reserved;
+    for (const [image, { generation }] of this.#setbacks) {
+      const isUnknown = !reserved.isAllKnown && !reserved.wanted.has(image);
+      if (!isUnknown && reserved.wanted.get(image) !== generation) this.#setbacks.delete(image);
+    }
+    for (const image of this.#limitedBy.keys()) if (!reserved.wanted.has(image)) this.#limitedBy.delete(image);
+    for (const image of this.#unfinished) if (!reserved.wanted.has(image)) this.#unfinished.delete(image);
+    this.#reports.keep((image) => this.#unfinished.has(image));
+  }
+
+  /** Lets an image be pulled again at once, because space has been freed for it. */
+  endWait(image: string): void {
+    this.#setbacks.delete(image);
+  }
+
+  #isWanted(image: string): boolean {
+    return !this.#reserved.isAllKnown || this.#reserved.wanted.has(image);
+  }
+
+  /**
+   * Removes what pulls have left of images that are no longer wanted. It leaves that to an unfinished pull, which may
+   * share their layers. No pull may be running.
+   *
+   * @throws `E_ENGINE_*`, `E_FS_*`
+   */
+  async discardDownloads(): Promise<void> {
+    const isKept = (image: string) => this.#unfinished.size > 0 || this.#isWanted(image);
+    await this.#engine.discardDownloads(isKept, (id, image) => this.#adopt(id, image));
+  }
+
+  /** Saves at once, because an image that the agent forgets is never removed. */
+  async #adopt(id: string, image: string): Promise<void> {
+    if (this.#images.some((one) => one.id === id)) return;
+    this.#track(id, image);
+    await this.#save();
+  }
+
+  /**
+   * Pulls an image, and if it turns out to be damaged, removes it and pulls it again. It stays damaged while a container
+   * still uses the damaged layer. An intact image that was already on the device is not tracked.
+   *
+   * @throws `E_ENGINE_*`
+   */
+  async pull(image: string, signal: AbortSignal): Promise<void> {
+    this.#unfinished.add(image);
+    try {
+      await this.#pullIntact(image, signal);
+      this.#unfinished.delete(image);
+      this.#limitedBy.delete(image);
+    } catch (error) {
+      if (error instanceof RegistryLimitError && error.registry) this.#limitedBy.set(image, error.registry);
+      else if (!signal.aborted) this.#limitedBy.delete(image);
+      this.#reports.failed(image);
+      throw error;
+    }
+  }
+
+  async #pullIntact(image: string, signal: AbortSignal): Promise<void> {
+    const before = await this.#engine.imageId(image, signal);
+    const id = await this.#download(image, signal);
+    if (id === before) return;
+    this.#track(id, image);
+    if (await this.#engine.imageId(id, signal) !== null) return;
+    // Images share layers, and a damaged layer is removed only with the last image that has it.
+    for (const other of new Set([...await this.#engine.imagesSharingDamage(id), ...this.#images.map(({ id }) => id)])) {
+      if (await this.#engine.imageId(other, signal) === null) await this.#remove(other);
+    }
+    if (this.#images.every((one) => one.id !== id)) this.#track(await this.#download(image, signal), image);
+  }
+
+  async #download(image: string, signal: AbortSignal): Promise<string> {
+    await this.#throwIfWaiting(image);
+    const options: PullOptions = {
+      login: await this.#loginFor(image),
+      generation: this.#reserved.wanted.get(image),
+      onProgress: (progress) => this.#reports.progressed(image, progress),
+      isWanted: (other) => this.#isWanted(other),
+      makeRoom: () => this.#removeUnneeded(false),
+      onPulled: (id, pulled) => this.#adopt(id, pulled),
+    };
+    while (true) {
+      try {
+        const id = await this.#engine.pull(image, signal, options);
+        this.#setbacks.delete(image);
+        return id;
+      } catch (error) {
+        const isFull = isFleetError(error, "E_ENGINE_DISK_FULL");
+        if (isFull && await this.#makeRoom()) continue;
+        if (isFull || error instanceof LostDownloadError) await this.#setBack(image, error, isFull);
+        throw error;
+      }
+    }
+  }
+
+  async #setBack(image: string, error: unknown, isFull: boolean): Promise<void> {
+    const [minMs, factor] = isFull ? [FULL_RETRY_MIN_MS, 2] : [LOST_RETRY_MIN_MS, LOST_RETRY_FACTOR];
+    const lastMs = this.#setbacks.get(image)?.waitMs ?? 0;
+    const waitMs = Math.min(DOWNLOAD_RETRY_MAX_MS, Math.max(minMs, factor * lastMs));
+    const untilMs = this.#clock.monotonicMs() + waitMs;
+    const freeBytes = isFull ? await this.#giveSpaceBack(image) : null;
+    this.#setbacks.set(image, { error, generation: this.#reserved.wanted.get(image), freeBytes, waitMs, untilMs });
+  }
+
+  /** The containers need the space more than a pull that has to wait for hours. @returns the free bytes */
+  async #giveSpaceBack(image: string): Promise<number | null> {
+    await this.#engine.discardLayers(image).catch((error) => {
+      if (!isFleetError(error)) throw error;
+    });
+    return await this.#engine.freeBytes();
+  }
+
+  /** A wait that is over stays over, because the download now takes the space whose release has ended it. */
+  async #throwIfWaiting(image: string): Promise<void> {
+    const last = this.#setbacks.get(image);
+    if (last === undefined) return;
+    if (await this.#mustWait(last)) throw last.error;
+    this.#setbacks.set(image, { ...last, error: undefined, freeBytes: null, untilMs: -Infinity });
+    if (wasUnfit(last)) await this.#save();
+  }
+
+  async #mustWait(setback: Setback): Promise<boolean> {
+    const isFull = isFleetError(setback.error, "E_ENGINE_DISK_FULL");
+    if (isFull && await this.#makeRoom()) return false;
+    return !isOver(setback, this.#clock.monotonicMs(), isFull ? await this.#engine.freeBytes() : null);
+  }
+
+  /** Removes every unused image, or if there is none, the spare ones. @returns whether any has gone */
+  async #makeRoom(): Promise<boolean> {
+    return await this.#removeUnneeded(false) || await this.#removeUnneeded(true);
+  }
+
+  /** @returns whether any image has gone */
+  async #removeUnneeded(isSpare: boolean): Promise<boolean> {
+    const before = this.#images.length;
+    for (const { id, image } of this.#images) {
+      // Read for each image, since the workload loop goes on meanwhile.
+      const { kept, wanted } = this.#reserved;
+      if (wanted.has(image) || kept.needed.has(id) || kept.spare.has(id) !== isSpare) continue;
+      await this.#remove(id).catch((error) => {
+        if (!isFleetError(error)) throw error;
+      });
+    }
+    return this.#images.length < before;
+  }
+
+  #track(id: string, image: string): void {
+    const others = this.#images.filter((one) => one.id !== id)
+      .map((one) => one.image === image ? { ...one, image: "" } : one);
+    this.#images = [...others, { id, image }].slice(-FETCHED_IMAGES_MAX);
+  }
+
+  /** Removes unused images, except the most recently used ones and the spare ones. @throws `E_ENGINE_*` */
+  async prune(containers: readonly EngineContainer[]): Promise<void> {
+    const { kept, wanted } = this.#reserved;
+    const present = new Set(containers.map(({ imageId }) => imageId));
+    const isUsed = ({ id, image }: FetchedImage) => present.has(id) || wanted.has(image);
+    const unused = this.#images.filter((image) => !isUsed(image));
+    this.#images = [...unused, ...this.#images.filter(isUsed)];
+    const others = unused.filter(({ id }) => !kept.needed.has(id) && (this.#keep === 0 || !kept.spare.has(id)));
+    for (const { id } of others.slice(0, Math.max(0, unused.length - this.#keep))) await this.#remove(id);
+  }
+
+  /** Removal is refused if a container uses the image or it has another tag. */
+  async #remove(id: string): Promise<void> {
+    if (await this.#engine.removeImage(id)) this.#images = this.#images.filter((one) => one.id !== id);
+  }
+}

@@ -1,0 +1,106 @@
+/**
+ * Pulls images one at a time, outside the workload loop: a pull can take hours over a bad link, and must not delay
+ * other workloads. It changes no container, so it is simply aborted by a drain, or once no slot waits for it.
+ *
+ * @module
+ */
+import { onAbort } from "../../../lib/async.ts";
+import type { FetchedImages } from "./fetched_images.ts";
+
+type PullState =
+  | { readonly kind: "pulling" }
+  | { readonly kind: "done" }
+  | { readonly kind: "failed"; readonly error: unknown };
+
+interface PullRequest {
+  readonly image: string;
+  /** Whether no container waits for it yet. */
+  readonly isBackground: boolean;
+  state: PullState;
+}
+
+export class ImagePuller {
+  readonly #images: Pick<FetchedImages, "pull">;
+  readonly #onEnd: () => void;
+  readonly #requests = new Map<string, PullRequest>();
+  #requested = Promise.withResolvers<void>();
+  #running: { readonly image: string; readonly stop: AbortController } | null = null;
+
+  /** @param onEnd Called when a pull succeeds or fails */
+  constructor(images: Pick<FetchedImages, "pull">, onEnd: () => void) {
+    this.#images = images;
+    this.#onEnd = onEnd;
+  }
+
+  /** Undefined unless this image was requested for this slot. */
+  state(key: string, image: string): PullState | undefined {
+    const request = this.#requests.get(key);
+    return request?.image === image ? request.state : undefined;
+  }
+
+  want(key: string, image: string, { isBackground = false } = {}): void {
+    if (this.state(key, image)?.kind === "pulling") return;
+    this.#requests.set(key, { image, isBackground, state: { kind: "pulling" } });
+    this.#requested.resolve();
+    this.#abortUnwanted();
+  }
+
+  forget(key: string): void {
+    this.#requests.delete(key);
+    this.#abortUnwanted();
+  }
+
+  /** Whether no pull is running or waiting for its turn. */
+  get isIdle(): boolean {
+    return this.#running === null && [...this.#requests.values()].every(({ state }) => state.kind !== "pulling");
+  }
+
+  /** Forgets all other slots. */
+  keep(keys: ReadonlySet<string>): void {
+    for (const key of this.#requests.keys()) if (!keys.has(key)) this.#requests.delete(key);
+    this.#abortUnwanted();
+  }
+
+  #abortUnwanted(): void {
+    if (!this.#due().some(({ image }) => image === this.#running?.image)) this.#running?.stop.abort();
+  }
+
+  /** A background pull is interrupted by any other pull, and continues afterwards. */
+  #due(): PullRequest[] {
+    const open = [...this.#requests.values()].filter(({ state }) => state.kind === "pulling");
+    const urgent = open.filter(({ isBackground }) => !isBackground);
+    return urgent.length > 0 ? urgent : open;
+  }
+
+  #waitingFor(image: string): PullRequest[] {
+    return [...this.#requests.values()].filter((one) => one.image === image && one.state.kind === "pulling");
+  }
+
+  async run(signal: AbortSignal): Promise<void> {
+    using _ = onAbort(signal, () => this.#requested.resolve());
+    while (!signal.aborted) {
+      this.#requested = Promise.withResolvers();
+      const [next] = this.#due();
+      if (next === undefined) await this.#requested.promise;
+      else await this.#pull(next.image, signal);
+    }
+  }
+
+  async #pull(image: string, signal: AbortSignal): Promise<void> {
+    let state: PullState;
+    const stop = new AbortController();
+    using _ = onAbort(signal, () => stop.abort(signal.reason));
+    this.#running = { image, stop };
+    try {
+      await this.#images.pull(image, stop.signal);
+      state = { kind: "done" };
+    } catch (error) {
+      if (stop.signal.aborted) return;
+      state = { kind: "failed", error };
+    } finally {
+      this.#running = null;
+    }
+    for (const request of this.#waitingFor(image)) request.state = state;
+    this.#onEnd();
+  }
+}

@@ -1,0 +1,105 @@
+/**
+ * Downloads the images of workloads that wait for a change window. It changes no container, and gives way to every
+ * other pull.
+ *
+ * @module
+ */
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import type { DeploymentStatus } from "../../../contracts/deployments/fleet_deployment.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import type { ContainerEngine } from "../../podman/port.ts";
+import type { HeldEntry, HeldState } from "../desired_state.ts";
+import type { ImagePuller } from "./image_puller.ts";
+
+/** The first pause after a failed download, in ms. It doubles each time. */
+const RETRY_MIN_MS = 60_000;
+/** The longest pause, in ms. */
+const RETRY_MAX_MS = 60 * 60_000;
+
+interface Download {
+  readonly image: string;
+  readonly generation: number;
+  /** Whether a tag that the device has already may have moved. */
+  readonly isAlwaysPulled: boolean;
+  isDone: boolean;
+  error: string | undefined;
+  failures: number;
+  notBeforeMs: number;
+}
+
+export class Prefetch {
+  readonly #engine: Pick<ContainerEngine, "imageId">;
+  readonly #puller: ImagePuller;
+  readonly #clock: Clock;
+  /** By the key that the puller knows them by. */
+  #downloads = new Map<string, Download>();
+
+  constructor(engine: Pick<ContainerEngine, "imageId">, puller: ImagePuller, clock: Clock) {
+    this.#engine = engine;
+    this.#puller = puller;
+    this.#clock = clock;
+  }
+
+  get keys(): Iterable<string> {
+    return this.#downloads.keys();
+  }
+
+  /** The images that must not be pruned, each with its deployment's generation. */
+  get wanted(): [string, number][] {
+    return Array.from(this.#downloads.values(), ({ generation, image }) => [image, generation]);
+  }
+
+  /** Takes over the images that the entries name, and forgets all others. */
+  follow({ entries }: HeldState): void {
+    const before = this.#downloads;
+    this.#downloads = new Map();
+    for (const entry of entries.values()) {
+      for (const { image, pullPolicy } of entry.next?.images ?? []) {
+        const key = keyOf(entry, image);
+        const wish = { image, generation: entry.generation, isAlwaysPulled: pullPolicy === "always" };
+        const fresh = { ...wish, isDone: false, error: undefined, failures: 0, notBeforeMs: 0 };
+        this.#downloads.set(key, before.get(key) ?? fresh);
+      }
+    }
+  }
+
+  /** Notes the pulls that have ended, and asks for those that are due. */
+  async advance(): Promise<void> {
+    for (const [key, download] of this.#downloads) {
+      if (download.isDone || this.#clock.monotonicMs() < download.notBeforeMs) continue;
+      try {
+        download.isDone = await this.#isThere(key, download);
+      } catch (error) {
+        if (!isFleetError(error)) throw error;
+        this.#puller.forget(key);
+        download.error = bounded(errorText(error));
+        const pauseMs = Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** download.failures++);
+        download.notBeforeMs = this.#clock.monotonicMs() + pauseMs;
+      }
+    }
+  }
+
+  async #isThere(key: string, { image, isAlwaysPulled }: Download): Promise<boolean> {
+    const state = this.#puller.state(key, image);
+    if (state?.kind === "failed") throw state.error;
+    if (state !== undefined) return state.kind === "done";
+    if (!isAlwaysPulled && await this.#engine.imageId(image) !== null) return true;
+    this.#puller.want(key, image, { isBackground: true });
+    return false;
+  }
+
+  /** A failure stays in the report during the retries, so that each retry does not publish a new status. */
+  reportOn(entry: HeldEntry | undefined): DeploymentStatus["download"] {
+    if (entry?.next === undefined) return undefined;
+    const { images, version } = entry.next;
+    const open = images.map(({ image }) => this.#downloads.get(keyOf(entry, image))).filter((one) => !one?.isDone);
+    const error = open.find((one) => one?.error !== undefined)?.error;
+    if (error !== undefined) return { version, state: "failed", error };
+    return { version, state: open.length === 0 ? "done" : "pulling" };
+  }
+}
+
+function keyOf({ deploymentId, next }: HeldEntry, image: string): string {
+  return `${deploymentId} ${next?.version} ${image}`;
+}

@@ -1,0 +1,82 @@
+/**
+ * Decides when a deployment's status shows new figures of a pull. Each report costs about a kilobyte on the link that
+ * the pull needs, so they become rarer as it goes on.
+ *
+ * @module
+ */
+import type { Clock } from "../../../lib/deadline.ts";
+import type { PullProgress } from "../../podman/port.ts";
+
+/**
+ * Time from the first bytes to the first report, in ms, so a quick pull sends no report. It doubles with each report.
+ */
+export const PULL_REPORT_MIN_MS = 5_000;
+/** Longest time between two reports, in ms. */
+export const PULL_REPORT_MAX_MS = 5 * 60_000;
+
+interface Report {
+  latest: PullProgress;
+  shown?: PullProgress;
+  /** The pause that follows the next report. */
+  pauseMs: number;
+  dueMs: number;
+}
+
+export class PullReports {
+  readonly #clock: Clock;
+  readonly #onReport: () => void;
+  /** By image reference. */
+  readonly #reports = new Map<string, Report>();
+  #news = new Set<string>();
+
+  constructor(clock: Clock, onReport: () => void) {
+    this.#clock = clock;
+    this.#onReport = onReport;
+  }
+
+  /** The figures to show, also while a pull waits for its next try. */
+  of(image: string): PullProgress | undefined {
+    return this.#reports.get(image)?.shown;
+  }
+
+  progressed(image: string, latest: PullProgress): void {
+    const nowMs = this.#clock.monotonicMs();
+    const report = this.#reports.get(image) ??
+      { latest, pauseMs: 2 * PULL_REPORT_MIN_MS, dueMs: nowMs + PULL_REPORT_MIN_MS };
+    this.#reports.set(image, report);
+    report.latest = latest;
+    // The download is complete, so it is reported at once. Otherwise an older figure would show while Podman unpacks
+    // the image.
+    const isLast = report.shown !== undefined && latest.receivedBytes === latest.totalBytes;
+    if (nowMs < report.dueMs && !isLast) return;
+    report.shown = latest;
+    report.dueMs = nowMs + report.pauseMs;
+    report.pauseMs = Math.min(PULL_REPORT_MAX_MS, 2 * report.pauseMs);
+    this.#news.add(image);
+    this.#onReport();
+  }
+
+  /** The images that have got new figures since the last call. */
+  takeNews(): ReadonlySet<string> {
+    const news = this.#news;
+    this.#news = new Set();
+    return news;
+  }
+
+  /**
+   * A failure is reported anyway, so its report gets the latest figures. The first bytes of the next try are reported
+   * at once, and the pauses between reports start again from their minimum.
+   */
+  failed(image: string): void {
+    const report = this.#reports.get(image);
+    if (report === undefined) return;
+    report.shown = report.latest;
+    report.dueMs = 0;
+    report.pauseMs = PULL_REPORT_MIN_MS;
+  }
+
+  /** Forgets every image that does not match. */
+  keep(matches: (image: string) => boolean): void {
+    for (const image of this.#reports.keys()) if (!matches(image)) this.#reports.delete(image);
+  }
+}

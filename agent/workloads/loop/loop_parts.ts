@@ -1,0 +1,118 @@
+/**
+ * Creates the objects that remember something from one pass to the next, and connects them. `pass.ts` says in which
+ * order they are used.
+ *
+ * @module
+ */
+import type { Clock } from "../../../lib/deadline.ts";
+import type { Logger } from "../../../lib/log.ts";
+import type { ExposedBinds } from "../../podman/exposed_binds.ts";
+import type { ContainerEngine } from "../../podman/port.ts";
+import type { Blockers } from "../../reporting/heartbeat.ts";
+import { AnonymousVolumes } from "../observe/anonymous_volumes.ts";
+import type { Applied } from "../act/apply_steps.ts";
+import { Cleanup } from "../act/cleanup.ts";
+import { Comebacks } from "../report/comebacks.ts";
+import { ContainerSurvey } from "../observe/container_survey.ts";
+import { CrashLoops } from "../remedies/crash_loops.ts";
+import { DeliveredSecrets, type ReadDelivered } from "../act/delivered_secrets.ts";
+import { DeploymentChanges } from "../act/deployment_changes.ts";
+import type { HeldState } from "../desired_state.ts";
+import type { FormerIds } from "../former_ids.ts";
+import { FullLayers } from "../remedies/full_layers.ts";
+import { ImagePuller } from "../images/image_puller.ts";
+import { FetchedImages } from "../images/fetched_images.ts";
+import { InterruptedRuns } from "../observe/interrupted_runs.ts";
+import type { KeptWorkloadsStore } from "../kept_workloads.ts";
+import { LateDns } from "../remedies/late_dns.ts";
+import type { MutationGate } from "../mutation_gate.ts";
+import { OutdatedContainers } from "../remedies/outdated_containers.ts";
+import { PodmanOutage } from "../observe/podman_outage.ts";
+import { Prefetch } from "../images/prefetch.ts";
+import { PullReports } from "../images/pull_reports.ts";
+import { RequestedRestarts } from "../remedies/requested_restarts.ts";
+import { Restarts } from "../observe/restart_counts.ts";
+import { SlotHistory, type SlotHistoryOptions } from "../act/slot_attempts.ts";
+import type { StatusPublisher } from "../report/status_publisher.ts";
+
+export interface WorkloadLoopOptions {
+  readonly deviceId: string;
+  readonly bootId: string;
+  readonly formerIds?: FormerIds | undefined;
+  readonly engine: ContainerEngine;
+  readonly exposedBinds: ExposedBinds;
+  readonly gate: MutationGate;
+  readonly held: () => HeldState;
+  readonly readDelivered?: ReadDelivered;
+  /** Change windows end by the server's clock. Default: the device's. */
+  readonly serverNowMs?: () => number;
+  readonly statuses: Pick<StatusPublisher, "show">;
+  readonly blockers: Blockers;
+  readonly clock: Clock;
+  readonly log: Logger;
+  readonly backoff: SlotHistoryOptions;
+  /** Time between passes when nothing changes. */
+  readonly resyncMs: number;
+  readonly kept: KeptWorkloadsStore;
+  /** How many unused images to keep. */
+  readonly unusedImages: number;
+  /** How long new containers must run for a change to succeed. */
+  readonly provenMs: number;
+  readonly onProgress: () => void;
+}
+
+/** What the parts may ask of the loop. */
+interface LoopHooks {
+  /** Runs the next pass immediately. */
+  readonly wake: () => void;
+  /** Asks for a pass after a delay, in place of the one that an earlier call has asked for. */
+  readonly lookAgainIn: (delayMs: number) => void;
+  /** Writes `workloads.json`. @returns whether it is on the disk */
+  readonly save: () => Promise<boolean>;
+  /** Called when a trial in the background has ended. Rejects if it met a defect. */
+  readonly onTrialEnd: (ended: Promise<Applied>) => void;
+}
+
+/** The loop's options, hooks and objects together. Each user names the few that it needs in its own parameter type. */
+export type LoopParts = Readonly<ReturnType<typeof createParts>>;
+
+export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
+  const { backoff, bootId, clock, deviceId, engine, unusedImages } = options;
+  const { lookAgainIn, onTrialEnd, save, wake } = hooks;
+
+  const outage = new PodmanOutage({ ...options, lookAgainIn });
+  const interrupted = new InterruptedRuns(bootId);
+  const volumes = new AnonymousVolumes(engine, clock);
+  const survey = new ContainerSurvey(engine, deviceId, volumes);
+  const restarts = new Restarts(clock);
+  const observing = { outage, interrupted, volumes, survey, restarts };
+
+  const secrets = new DeliveredSecrets(options);
+  const pullReports = new PullReports(clock, wake);
+  const images = new FetchedImages(engine, unusedImages, clock, (image) => secrets.loginFor(image), pullReports, save);
+  const puller = new ImagePuller(images, wake);
+  const prefetch = new Prefetch(engine, puller, clock);
+  const fetching = { secrets, pullReports, images, puller, prefetch };
+
+  const upkeepAttempts = new SlotHistory(backoff);
+  const changes = new DeploymentChanges({ ...options, restarts, save, onEnd: onTrialEnd });
+  const cleanup = new Cleanup({ ...options, changes, images, puller, secrets, volumes });
+  const onApplied = (applied: Applied) => {
+    cleanup.note(applied);
+    if (applied.kind === "unreachable") outage.failed(applied.error);
+  };
+  const acting = { upkeepAttempts, changes, cleanup, onApplied };
+
+  const comebacks = new Comebacks(clock);
+  const onRestart = (deploymentId: string) => comebacks.expect(deploymentId);
+  const requestedRestarts = new RequestedRestarts({ ...options, onRestart }, restarts, changes);
+  const remedies = {
+    requestedRestarts,
+    fullLayers: new FullLayers({ changes, images, restarter: requestedRestarts }),
+    crashLoops: new CrashLoops(options, restarts),
+    lateDns: new LateDns(options, restarts),
+    outdated: new OutdatedContainers(clock, upkeepAttempts, requestedRestarts),
+  };
+
+  return { ...options, lookAgainIn, save, ...observing, ...fetching, ...acting, ...remedies, comebacks };
+}

@@ -1,0 +1,152 @@
+/**
+ * One pass of the container loop: observe, plan, act, report. This file holds the order of the steps, with the reason
+ * wherever the order matters. Each step's work is in the folder of its name.
+ *
+ * One rule shapes the rest: a plan is only as good as its listing. So a pass ends once it has changed containers, and
+ * the next pass lists them again. Only a pass that has changed nothing reaches the last report and the cleanup.
+ *
+ * @module
+ */
+import type { EngineContainer } from "../../podman/port.ts";
+import { applyPlan } from "../act/apply_plan.ts";
+import { WORKLOAD_SETTLE_MS } from "../act/apply_steps.ts";
+import { keptImages } from "../plan/deployment_record.ts";
+import { listContainers } from "../observe/list_containers.ts";
+import type { LoopParts } from "./loop_parts.ts";
+import { planContainers } from "../plan/plan_containers.ts";
+import { type Observed, type PassPlan, planPass } from "../plan/plan_pass.ts";
+import { planRecords } from "../plan/plan_records.ts";
+import { type DamageFacts, type SlotPlan, withoutRepairs } from "../plan/plan_slots.ts";
+import { report } from "../report/report_plan.ts";
+
+/** Whether the next pass follows at once, or when something wakes the loop or a timer ends. */
+type NextPass = "at-once" | "when-due";
+
+export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<NextPass> {
+  const observed = await observe(parts, signal);
+  if (observed === null) return "when-due";
+
+  const plan = planPass(parts.deviceId, observed);
+  const { mustReplan } = remember(plan, parts);
+  if (mustReplan) return "at-once";
+
+  const outcome = await act(plan, parts, signal);
+  if (outcome === "changed") return "at-once";
+  // A new desired state needs a new plan now. A closed gate or an outage would only stop that plan too.
+  if (outcome === "stale") return parts.held() === plan.desired ? "when-due" : "at-once";
+
+  // The report comes before the cleanup, which can be slow and changes no status.
+  report(plan, parts);
+  await parts.cleanup.run(plan);
+  return "when-due";
+}
+
+/** Gathers everything that the plan is made from. @returns null if the containers cannot be listed */
+async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed | null> {
+  const { changes, held, save, secrets, upkeepAttempts } = parts;
+  // The trials are copied before the listing. One that ends meanwhile may leave half of its work in that listing, so
+  // the plan must still keep away from its containers.
+  const trials = new Map(changes.trials);
+  const containers = await listContainers(parts, signal);
+  if (containers === null) return null;
+  // The listing may have found new volumes. They go to the disk before the plan may remove their container.
+  const isSaved = await save();
+  // The desired state is read after the last wait, so that the plan starts from the newest one.
+  const desired = held();
+  // A new secret, login or revision may cure a failure. The failure is forgotten before the plan, which asks for it.
+  const news = secrets.news(desired);
+  upkeepAttempts.renew(news);
+  changes.attempts.renew(news);
+  return { desired, containers, trials, records: changes.records, damage: damageFacts(parts), isSaved };
+}
+
+function damageFacts({ changes, survey }: LoopParts): DamageFacts {
+  return {
+    inspectionOf: (id) => survey.inspectionOf(id),
+    endedJobOf: (key) => survey.endedJobOf(key),
+    lacksImage: (owner) => changes.attempts.lacksImage(owner),
+    resistsRemoval: (id) => survey.resistsRemoval(id),
+  };
+}
+
+/**
+ * Updates what the loop knows across passes: backoffs, restart counts and the deployments' records. Nothing waits
+ * between {@link planPass} and the end of this function, so no trial can write a record that this would overwrite.
+ */
+function remember(plan: PassPlan, { changes, clock, restarts, upkeepAttempts }: LoopParts): { mustReplan: boolean } {
+  const nowMs = clock.monotonicMs();
+  upkeepAttempts.observe(plan.upkeep, nowMs);
+  // Restarts are counted before the records are planned, which judge a workload's health by these counts.
+  restarts.observe(plan.upkeep, plan.containers);
+  const records = planRecords(plan, changes.records, {
+    restarts,
+    hasFailed: (change) => changes.hasFailed(change),
+    nowMs,
+  });
+  changes.follow(plan, records);
+  return records;
+}
+
+async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promise<"changed" | "unchanged" | "stale"> {
+  // Images are reserved before any step asks for a pull, because a pull on a full disk removes those that are not.
+  await steerPulls(plan, parts);
+  releaseUnwanted(plan, parts);
+  // Room is made before the status is shown, so that a lack of space which the agent can fix holds no rollout.
+  if (await parts.fullLayers.tend(plan, parts)) return "changed";
+  // What was found is shown before it is changed. The steps below may take minutes, and a device whose every pass
+  // changes something would otherwise never report. A restart also needs to know whether its deployment was ready.
+  report(plan, parts);
+  // Remedies come before the plan's steps, which could otherwise keep them waiting for many passes.
+  if (await applyRemedy(plan, parts)) return "changed";
+  const replan = (containers: readonly EngineContainer[]) => upkeepDuringChange(containers, parts);
+  const outcome = await applyPlan(plan, { ...parts, slots: plan.upkeep, replan, signal });
+  // A stale plan keeps the retry time that an outage may have set.
+  if (outcome === "stale") return outcome;
+  // Podman tells nobody when a new container exits or becomes healthy, so the loop looks again soon.
+  if (outcome === "changed" || plan.isSettling) parts.lookAgainIn(WORKLOAD_SETTLE_MS);
+  return outcome;
+}
+
+/** Tells the background downloads which images are still wanted, and starts those ahead of a change window. */
+async function steerPulls(plan: PassPlan, parts: LoopParts): Promise<void> {
+  const { changes, images, prefetch, puller, pullReports, upkeepAttempts } = parts;
+  // The prefetch goes first, because its keys and images count as wanted below.
+  prefetch.follow(plan.desired);
+  puller.keep(new Set([...plan.pullKeys, ...prefetch.keys]));
+  const arriving = pullReports.takeNews();
+  upkeepAttempts.pullsProgressed(plan.upkeep, arriving);
+  changes.attempts.pullsProgressed(plan.changes.flatMap(({ incoming }) => incoming), arriving);
+  images.reserve({
+    isAllKnown: plan.isAllKnown,
+    wanted: new Map([...prefetch.wanted, ...plan.wantedImages]),
+    kept: keptImages([...changes.records.values()]),
+  });
+  await prefetch.advance();
+}
+
+/** Starts the wait of the volumes whose deployment has left, and forgets the ended jobs of slots that are gone. */
+function releaseUnwanted(plan: PassPlan, { survey, volumes }: LoopParts): void {
+  if (plan.isAllKnown) volumes.follow(plan.desired.entries);
+  if (plan.mayPrune) survey.keep([...plan.upkeep, ...plan.changes.flatMap(({ slots }) => slots)]);
+}
+
+/**
+ * Restarts containers that match their workload, and still need help. The first remedy that acts ends the pass. A
+ * person's request goes first, because it is refused unless it begins in time.
+ *
+ * @returns whether a container may have changed
+ */
+async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
+  const { changes, crashLoops, lateDns, outdated, requestedRestarts } = parts;
+  if (await requestedRestarts.tend(plan.upkeep, parts)) return true;
+  if (await crashLoops.tend(plan.upkeep)) return true;
+  if (await lateDns.tend(plan.containers, changes.records)) return true;
+  return await outdated.tend(plan, parts);
+}
+
+/** Plans from a listing that a change has made itself. Nothing was saved since that listing, so it plans no repair. */
+function upkeepDuringChange(listed: readonly EngineContainer[], parts: LoopParts): readonly SlotPlan[] {
+  const { changes, deviceId, held, interrupted } = parts;
+  const damage = withoutRepairs(damageFacts(parts));
+  return planContainers(deviceId, held(), interrupted.marked(listed), changes.records, damage).slots;
+}

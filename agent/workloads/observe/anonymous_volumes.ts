@@ -1,0 +1,107 @@
+/**
+ * Remembers the anonymous volumes of the agent's containers, which Podman creates for an image's `VOLUME`. A volume
+ * belongs to the names of its deployment and container, so it passes from each container to the next.
+ *
+ * A deployment may leave the device by mistake, such as through a mistyped label. So its volumes wait for a deployment
+ * of the same name, and are deleted only if none comes. The wait counts the time for which the agent has run, because
+ * a wrong clock must not delete data.
+ *
+ * @module
+ */
+import { accepts } from "../../../contracts/core/codec.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import type { AnonymousVolume, ContainerEngine } from "../../podman/port.ts";
+import type { Ownership } from "../container_labels.ts";
+import type { HeldState } from "../desired_state.ts";
+import { KEPT_VOLUMES_MAX, type KeptVolume, keptVolume } from "../kept_workloads.ts";
+import { slotKey } from "../plan/plan_slots.ts";
+
+/** How long the volumes of a deployment that has left the device wait for its return, in hours. */
+const VOLUMES_WAIT_HOURS = 30 * 24;
+const HOUR_MS = 60 * 60_000;
+
+interface Remembered extends Omit<KeptVolume, "isSpared" | "leftHours"> {
+  /** When it is deleted, on the monotonic clock. Undefined while its deployment is on the device. */
+  readonly endsMs?: number | undefined;
+}
+
+/** Older agents saved no deployment's name, so their volumes are known by the deployment's ID alone. */
+function isOfDeployment(volume: Remembered, deploymentId: string, name: string): boolean {
+  return volume.deployment === name || volume.slot.startsWith(slotKey(deploymentId, ""));
+}
+
+function isOfContainer(volume: Remembered, { container, deployment, deploymentId }: Ownership): boolean {
+  return isOfDeployment(volume, deploymentId, deployment) && volume.slot.endsWith(slotKey("", container));
+}
+
+export class AnonymousVolumes {
+  readonly #engine: Pick<ContainerEngine, "removeVolume">;
+  readonly #clock: Clock;
+  /** Newest last. */
+  #volumes: readonly Remembered[] = [];
+
+  constructor(engine: Pick<ContainerEngine, "removeVolume">, clock: Clock) {
+    this.#engine = engine;
+    this.#clock = clock;
+  }
+
+  /** Restores what the previous agent process saved. */
+  restore(volumes: readonly KeptVolume[]): void {
+    const nowMs = this.#clock.monotonicMs();
+    this.#volumes = volumes.map(({ isSpared, leftHours = VOLUMES_WAIT_HOURS, ...volume }) =>
+      isSpared ? { ...volume, endsMs: nowMs + leftHours * HOUR_MS } : volume
+    );
+  }
+
+  /** What to save for the next agent process. */
+  get kept(): KeptVolume[] {
+    const nowMs = this.#clock.monotonicMs();
+    return this.#volumes.map(({ endsMs, ...volume }): KeptVolume => {
+      if (endsMs === undefined) return volume;
+      return { ...volume, isSpared: true, leftHours: Math.max(0, Math.ceil((endsMs - nowMs) / HOUR_MS)) };
+    }).filter((volume) => accepts(keptVolume, volume));
+  }
+
+  /** Notes the volumes of a container that exists. */
+  remember(owner: Ownership, volumes: readonly AnonymousVolume[]): void {
+    const slot = slotKey(owner.deploymentId, owner.container);
+    for (const { name, target } of volumes) {
+      const volume = { slot, deployment: owner.deployment, name, target };
+      const index = this.#volumes.findLastIndex((known) => known.target === target && isOfContainer(known, owner));
+      // A known volume keeps its place, so that the saved file does not change with the order of Podman's list.
+      this.#volumes = index < 0
+        ? [...this.#volumes, volume].slice(-KEPT_VOLUMES_MAX)
+        : this.#volumes.with(index, volume);
+    }
+  }
+
+  /** The volumes that the next container of these names inherits. */
+  of(owner: Ownership): AnonymousVolume[] {
+    const own = this.#volumes.filter((volume) => isOfContainer(volume, owner));
+    return [...new Map(own.map(({ name, target }) => [target, { name, target }])).values()];
+  }
+
+  /**
+   * Begins the wait for the volumes of deployments that have left, and ends it for those that have returned. A
+   * deployment that stays keeps even the volumes that no container has, because an undo may bring back any container.
+   *
+   * @param entries All of the device's deployments
+   */
+  follow(entries: HeldState["entries"]): void {
+    const endsMs = this.#clock.monotonicMs() + VOLUMES_WAIT_HOURS * HOUR_MS;
+    this.#volumes = this.#volumes.map((volume) => {
+      const isWanted = entries.values().some(({ deploymentId, name }) => isOfDeployment(volume, deploymentId, name));
+      return defined({ ...volume, endsMs: isWanted ? undefined : volume.endsMs ?? endsMs });
+    });
+  }
+
+  /** Deletes the volumes whose wait has ended. @throws `E_ENGINE_*` */
+  async prune(): Promise<void> {
+    const nowMs = this.#clock.monotonicMs();
+    for (const expired of this.#volumes.filter(({ endsMs = Infinity }) => endsMs <= nowMs)) {
+      await this.#engine.removeVolume(expired.name);
+      this.#volumes = this.#volumes.filter((volume) => volume !== expired);
+    }
+  }
+}

@@ -1,0 +1,36 @@
+/**
+ * Asks Podman for the agent's containers, and adds what its list does not show.
+ *
+ * @module
+ */
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import type { EngineContainer } from "../../podman/port.ts";
+import type { ContainerSurvey } from "./container_survey.ts";
+import { type ListingOptions, listOwn } from "../former_ids.ts";
+import type { InterruptedRuns } from "./interrupted_runs.ts";
+import type { PodmanOutage } from "./podman_outage.ts";
+
+interface ListingParts extends ListingOptions {
+  readonly interrupted: Pick<InterruptedRuns, "marked">;
+  readonly survey: Pick<ContainerSurvey, "update">;
+  readonly outage: Pick<PodmanOutage, "end" | "failed">;
+  readonly onProgress: () => void;
+}
+
+/** @returns null if Podman does not answer, or the signal has aborted */
+export async function listContainers(parts: ListingParts, signal: AbortSignal): Promise<EngineContainer[] | null> {
+  const { interrupted, onProgress, outage, survey } = parts;
+  try {
+    const listed = await listOwn(parts, signal);
+    // Interrupted runs are marked before the survey, which would otherwise remember one as a finished job.
+    const containers = interrupted.marked(listed);
+    await survey.update(containers, onProgress, signal);
+    outage.end();
+    return containers;
+  } catch (error) {
+    if (signal.aborted) return null;
+    if (!isFleetError(error)) throw error;
+    outage.failed(error);
+    return null;
+  }
+}

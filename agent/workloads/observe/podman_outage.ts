@@ -1,0 +1,47 @@
+/**
+ * Tracks whether Podman answers. While it does not, containers and their statuses stay as they are, and the heartbeat
+ * says why.
+ *
+ * @module
+ */
+import { errorText } from "../../../contracts/core/errors.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import type { Logger } from "../../../lib/log.ts";
+import { WORKLOAD_RETRY_MIN_MS } from "../../config.ts";
+import type { Blockers } from "../../reporting/heartbeat.ts";
+
+interface PodmanOutageOptions {
+  readonly blockers: Blockers;
+  readonly log: Logger;
+  /** Asks for another pass after a delay. */
+  readonly lookAgainIn: (delayMs: number) => void;
+}
+
+export class PodmanOutage {
+  readonly #options: PodmanOutageOptions;
+  /** How often Podman could not be reached since the last listing. */
+  #failures = 0;
+
+  constructor(options: PodmanOutageOptions) {
+    this.#options = options;
+  }
+
+  get isOngoing(): boolean {
+    return this.#failures > 0;
+  }
+
+  failed(error: unknown): void {
+    const { blockers, log, lookAgainIn } = this.#options;
+    lookAgainIn(WORKLOAD_RETRY_MIN_MS * 2 ** this.#failures++);
+    blockers.set("podman", bounded(errorText(error)));
+    log.state("podman", "Podman is unreachable", { error: errorText(error) }, "warn");
+  }
+
+  /** Only a whole listing ends an outage, because the state of the containers is unknown until then. */
+  end(): void {
+    const { blockers, log } = this.#options;
+    this.#failures = 0;
+    blockers.set("podman", null);
+    log.state("podman", "Podman is reachable", {}, "debug");
+  }
+}

@@ -1,0 +1,216 @@
+/**
+ * Counts the restarts of containers from one listing to the next, and tells which of them must back off.
+ *
+ * @module
+ */
+import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import type { EngineContainer } from "../../podman/port.ts";
+import type { KeptRestarts } from "../kept_workloads.ts";
+import { shouldStart, type SlotPlan } from "../plan/plan_slots.ts";
+
+/** How long a container must run after an unexpected restart to count as healthy again, in ms. */
+export const RESTART_STABLE_MS = 3 * 60_000;
+/** Restarts at most this far apart belong to one crash loop, in ms. A longer run may do useful work, and is not cut short. */
+const LOOP_GAP_MS = 10_000;
+/** Restarts that make a crash loop. */
+const LOOP_RESTARTS_MIN = 3;
+/** The first backoff, in ms. It doubles until the container is stable. */
+const BACKOFF_MIN_MS = 10_000;
+/** The longest backoff, in ms. */
+const BACKOFF_MAX_MS = 5 * 60_000;
+/** The exit codes of a container that someone has stopped: by itself, by SIGKILL or by SIGTERM. */
+const STOPPED_EXIT_CODES = [0, 137, 143];
+
+/** The pause that a crashing or unhealthy container gets before its next start or restart. */
+export interface ContainerBackoff {
+  readonly id: string;
+  /** False if the container runs, but fails its health check. */
+  readonly isLooping: boolean;
+  readonly backoffMs: number;
+}
+
+/** A container as one listing shows it. */
+interface Look {
+  readonly container: EngineContainer;
+  /** Whether it waits to be started. */
+  readonly isDown: boolean;
+}
+
+interface Watched {
+  look: Look;
+  readonly firstSeenMs: number;
+  /** The start time of the last run that failed, though Podman did not restart it. */
+  failedRunS?: number;
+  /** The start time of the last run that the agent has stopped through no fault of the container. */
+  excusedRunS?: number;
+  total: number;
+  /** Restarts since it was last stable. */
+  recent: number;
+  /** Restarts in close succession. */
+  burst: number;
+  /** Whether the last listing showed Podman restarting the container in a loop. */
+  isLooping: boolean;
+  /** When a restart was last seen. */
+  restartedMs: number;
+  backoffs: number;
+  /** Until then a container that is down stays down, and an unhealthy one is not restarted. */
+  notBeforeMs: number;
+}
+
+/**
+ * How often a container was started between two listings, and how often by Podman. Any other start resets Podman's
+ * count.
+ */
+function startsBetween(
+  before: Pick<EngineContainer, "restarts" | "startedAtS">,
+  now: EngineContainer,
+): { all: number; byPodman: number } {
+  const [was, is] = [before.restarts ?? 0, now.restarts ?? 0];
+  if (is > was) return { all: is - was, byPodman: is - was };
+  if (now.startedAtS === before.startedAtS) return { all: 0, byPodman: 0 };
+  return is < was ? { all: is + 1, byPodman: is } : { all: 1, byPodman: 0 };
+}
+
+export class Restarts {
+  readonly #clock: Clock;
+  /** By container ID. */
+  #watched = new Map<string, Watched>();
+  /** By container ID: the totals of the previous agent process, until this one has taken them over. */
+  readonly #earlier = new Map<string, KeptRestarts>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Restores what the previous agent process saved. */
+  restore(kept: readonly KeptRestarts[]): void {
+    for (const one of kept) this.#earlier.set(one.id, one);
+  }
+
+  /** What to save for the next agent process. */
+  get kept(): KeptRestarts[] {
+    const seen = [...this.#watched.values()].filter(({ total }) => total > 0)
+      .map(({ look: { container: { id, restarts = 0, startedAtS } }, total }) => ({ id, total, restarts, startedAtS }));
+    return [...seen, ...this.#earlier.values()].slice(0, DEVICE_CONTAINERS_MAX);
+  }
+
+  /** Counts what has happened to the containers in service since the last listing, and forgets all others. */
+  observe(slots: readonly SlotPlan[], listed: readonly EngineContainer[]): void {
+    const watched = new Map<string, Watched>();
+    for (const { state, wanted } of slots) {
+      if (state.kind !== "present" || wanted === undefined) continue;
+      const { container } = state;
+      const known = this.#watched.get(container.id);
+      const isExcused = container.phase === "exited" && container.startedAtS === known?.excusedRunS;
+      const look = { container, isDown: isExcused || shouldStart(container, wanted) };
+      if (known !== undefined) this.#count(known, look);
+      watched.set(container.id, known ?? this.#firstSeen(look));
+    }
+    this.#watched = watched;
+    for (const id of this.#earlier.keys()) {
+      if (watched.has(id) || listed.every((container) => container.id !== id)) this.#earlier.delete(id);
+    }
+  }
+
+  #firstSeen(look: Look): Watched {
+    const { container } = look;
+    const earlier = this.#earlier.get(container.id);
+    const total = earlier ? earlier.total + startsBetween(earlier, container).byPodman : container.restarts ?? 0;
+    // Restarts before the agent first listed the container may be months old, so they do not count as recent.
+    const calm = { recent: 0, burst: 0, isLooping: false, restartedMs: -Infinity, backoffs: 0, notBeforeMs: 0 };
+    return { look, firstSeenMs: this.#clock.monotonicMs(), total, ...calm };
+  }
+
+  #count(watched: Watched, look: Look): void {
+    const nowMs = this.#clock.monotonicMs();
+    const starts = startsBetween(watched.look.container, look.container);
+    // A restart is counted when the container exits, so the first start after a boot is not counted as a restart.
+    const restarts = Math.max(0, starts.all - Number(watched.look.isDown) + Number(look.isDown));
+    const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
+    const { exitCode, startedAtS } = look.container;
+    if (look.isDown && restarts > 0 && !STOPPED_EXIT_CODES.includes(exitCode)) watched.failedRunS = startedAtS;
+    watched.look = look;
+    watched.total += restarts;
+    watched.recent += restarts;
+    // After a long gap, the new restarts may have been far apart too, so they count as one.
+    watched.burst = isClose ? watched.burst + restarts : Math.min(1, restarts);
+    // A loop must show in two listings, so that a container that has recovered since the first listing keeps running.
+    watched.isLooping = isClose && starts.byPodman > 0 && watched.burst >= LOOP_RESTARTS_MIN;
+    if (watched.recent > 0 && restarts + starts.all > 0) watched.restartedMs = nowMs;
+    const isWell = !look.isDown && look.container.health !== "unhealthy";
+    if (isWell && nowMs - watched.restartedMs >= RESTART_STABLE_MS) watched.recent = watched.backoffs = 0;
+  }
+
+  /** Begins a backoff if a slot's container is in a crash loop, or is unhealthy and asks to be restarted. */
+  beginBackoff(slot: SlotPlan): ContainerBackoff | undefined {
+    const watched = this.#of(slot);
+    if (watched === undefined) return undefined;
+    const nowMs = this.#clock.monotonicMs();
+    const { isLooping, look: { container: { health, id, phase, startedAtS } } } = watched;
+    const isSick = slot.wanted?.healthCheck?.restart === true && phase === "running" && health === "unhealthy";
+    const isDue = isSick && watched.notBeforeMs <= nowMs;
+    if (!isLooping && !isDue) return undefined;
+    if (!isLooping) watched.failedRunS = startedAtS;
+    const backoffMs = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** watched.backoffs++);
+    watched.notBeforeMs = nowMs + backoffMs;
+    watched.isLooping = false;
+    return { id, isLooping, backoffMs };
+  }
+
+  #of({ state }: SlotPlan): Watched | undefined {
+    return state.kind === "present" ? this.#watched.get(state.container.id) : undefined;
+  }
+
+  /** Does not count the next start of a container, which the agent is about to stop through no fault of its own. */
+  excuse(id: string): void {
+    const watched = this.#watched.get(id);
+    if (watched === undefined) return;
+    watched.look = { ...watched.look, isDown: true };
+    watched.excusedRunS = watched.look.container.startedAtS;
+  }
+
+  /** Whether a slot's container is down and must not be started yet. */
+  isBackingOff(slot: SlotPlan): boolean {
+    const watched = this.#of(slot);
+    return watched !== undefined && watched.look.isDown && watched.notBeforeMs > this.#clock.monotonicMs();
+  }
+
+  /** Restarts since the container was last stable. */
+  recentOf(slot: SlotPlan): number {
+    return this.#of(slot)?.recent ?? 0;
+  }
+
+  /** Whether a container has restarted before this agent saw it, and has not been watched for long enough to call it stable. */
+  isInDoubt(slot: SlotPlan): boolean {
+    const { firstSeenMs = 0, total = 0 } = this.#of(slot) ?? {};
+    return total > 0 && this.#clock.monotonicMs() - firstSeenMs < RESTART_STABLE_MS;
+  }
+
+  /**
+   * The start time of the last run that was unhealthy or crashed, after which the agent had to start the container
+   * again.
+   */
+  failedRunOf(slot: SlotPlan): number | undefined {
+    return this.#of(slot)?.failedRunS;
+  }
+
+  /**
+   * All restarts of the container. Some may be missing if an earlier agent process crashed or lost power before saving
+   * them.
+   */
+  totalOf(slot: SlotPlan): number {
+    return this.#of(slot)?.total ?? 0;
+  }
+
+  /** When to look again, to catch a crash loop or to end a backoff; infinity if there is no need. */
+  nextDueMs(): number {
+    const nowMs = this.#clock.monotonicMs();
+    const due = [...this.#watched.values()].flatMap(({ notBeforeMs, restartedMs }) => [
+      notBeforeMs,
+      restartedMs + LOOP_GAP_MS * 0.4,
+      restartedMs + LOOP_GAP_MS * 0.8,
+    ]);
+    return Math.min(Infinity, ...due.filter((dueMs) => dueMs > nowMs));
+  }
+}

@@ -1,0 +1,253 @@
+/**
+ * What a device remembers about a deployment: the workload in service, the one before it, and a change under way. Pure.
+ *
+ * A workload that is not in service is kept as its specification and image IDs, never as containers, because Podman
+ * starts every container with the restart policy `always` at boot, even a stopped one.
+ *
+ * @module
+ */
+import { containerContent, rollsBack, sameContainers } from "../../../contracts/containers/container_content.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { canonicalDigest } from "../../../contracts/core/digest.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import type { EngineContainer } from "../../podman/port.ts";
+import { isRehearsal, matchesSpec, type Ownership, podmanName, specDigests } from "../container_labels.ts";
+import type { HeldEntry } from "../desired_state.ts";
+import { type DeploymentRecord, STOPPED_MAX, type Workload } from "../kept_workloads.ts";
+import { withMemoryNote } from "../out_of_memory.ts";
+import { hasFormerSecret } from "../desired/plain_workload.ts";
+
+/** How long after a change the device rolls back a workload that keeps crashing, in ms. */
+export const WATCH_MS = 10 * 60_000;
+/** How many crashes of one container within that time cause the rollback. */
+const WATCH_CRASHES_MAX = 3;
+
+/** One of the agent's containers. */
+export interface Owned {
+  readonly owner: Ownership;
+  readonly container: EngineContainer;
+}
+
+/** Undefined if the entry is unusable. */
+export function workloadOf({ generation, revision = 1, rollBack, schema, workload }: HeldEntry): Workload | undefined {
+  if (workload.kind !== "containers") return undefined;
+  const containers = [...workload.containers];
+  return { schema, generation, revision, rollBack: rollsBack(workload, rollBack), containers };
+}
+
+/** Identifies a workload's content and revision. */
+export function revisionOf({ containers, revision }: Workload): string {
+  const contents = Object.fromEntries(containers.map((container) => [container.name, containerContent(container)]));
+  return canonicalDigest({ contents, revision });
+}
+
+/** Whether a container was created from a workload. */
+export function belongsTo({ containers, generation }: Workload, { owner }: Pick<Owned, "owner">): boolean {
+  const wanted = containers.find(({ name }) => name === owner.container);
+  return wanted !== undefined && matchesSpec(owner, specDigests(wanted), generation);
+}
+
+/** False for a container that still has its temporary name. */
+export function isNamed({ container, owner }: Owned): boolean {
+  return container.name === podmanName(owner);
+}
+
+/** Whether a container is in service, judged by its name alone. An older agent may have been about to rename it. */
+export function seemsInService(one: Owned, { switching }: DeploymentRecord, own: readonly Owned[]): boolean {
+  if (isNamed(one)) return true;
+  if (switching !== undefined || isRehearsal(one.owner)) return false;
+  return own.every((other) => other === one || other.owner.container !== one.owner.container);
+}
+
+/** Whether the device has decided to roll its workload back, and has not done so yet. */
+function isGoingBack({ takenBack, watch }: DeploymentRecord): boolean {
+  return takenBack !== undefined && watch !== undefined;
+}
+
+/**
+ * The workload that a deployment should change to, if any.
+ *
+ * @param desired Undefined while the desired state is unknown; only what the device has begun by itself continues then
+ */
+export function aimOf(record: DeploymentRecord, desired: Workload | undefined): Workload | undefined {
+  const { current, previous, switching, takenBack } = record;
+  if (takenBack !== undefined) return isGoingBack(record) ? previous : undefined;
+  const next = switching?.next;
+  if (desired === undefined) return next;
+  if (current === undefined) return desired;
+  if (sameContainers(current, desired)) return undefined;
+  // A newer change waits for a trial that may be migrating data. Interrupting the trial would start the old program.
+  return next?.rollBack === false && !sameContainers(next, desired) ? next : desired;
+}
+
+/** Brings a record in line with the desired workload and with the containers, which an older agent may have changed. */
+export function reviewed(
+  kept: DeploymentRecord,
+  desired: Workload | undefined,
+  own: readonly Owned[],
+): DeploymentRecord {
+  let record = isOutdated(kept, desired, own) ? { deploymentId: kept.deploymentId, name: kept.name } : kept;
+  if (desired !== undefined) record = withDesired(record, desired, own);
+  const { current, switching } = record;
+  const aim = aimOf(record, desired);
+  if (switching?.next !== undefined && (aim === undefined || !sameContainers(aim, switching.next))) {
+    record = abandoned(record);
+  }
+  if (current === undefined) return record;
+  const found = own.filter((one) => one.container.imageId !== "" && belongsTo(current, one))
+    .map(({ container, owner }) => [owner.container, container.imageId] as const);
+  return { ...record, current: { ...current, imageIds: { ...current.imageIds, ...Object.fromEntries(found) } } };
+}
+
+function isOutdated({ current, switching }: DeploymentRecord, desired: Workload | undefined, own: readonly Owned[]) {
+  if (current === undefined) return false;
+  const right = new Set(own.filter((one) => belongsTo(current, one)).map(({ owner }) => owner.container));
+  const strangers = own.filter((one) => isNamed(one) && !right.has(one.owner.container));
+  // During a switch, containers that the new workload has dropped are removed last, so they may still exist.
+  if (strangers.some(({ owner }) => switching === undefined || containerOf(current, owner) !== undefined)) return true;
+  if (desired === undefined || switching?.next !== undefined || sameContainers(current, desired)) return false;
+  return own.length === desired.containers.length && own.every((one) => isNamed(one) && belongsTo(desired, one));
+}
+
+export function containerOf(workload: Workload | undefined, { container }: Ownership): WorkloadContainer | undefined {
+  return workload?.containers.find(({ name }) => name === container);
+}
+
+function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Owned[]): DeploymentRecord {
+  const { current, switching, takenBack } = kept;
+  const isSame = current !== undefined && sameContainers(current, desired);
+  const isWithdrawn = isSame && !desired.rollBack;
+  const known = [takenBack?.revision, isGoingBack(kept) ? takenBack?.pending : undefined];
+  if (!isWithdrawn && known.includes(revisionOf(desired))) return kept;
+  const record = defined({ ...kept, takenBack: undefined, watch: isWithdrawn ? undefined : kept.watch });
+  if (isSame) return { ...record, current: { ...current, ...desired } };
+  // There is nothing to change from: this is the first workload, or the containers were made without a record.
+  const isFirst = own.length === 0 ||
+    current === undefined && own.every((one) => belongsTo(desired, one) || !seemsInService(one, kept, own));
+  if (!isFirst || switching !== undefined) return record;
+  return defined({ ...record, current: desired, watch: undefined });
+}
+
+/** Forgets a rollback target that needs the secrets of a former device ID. */
+export function withoutFormerSecrets(record: DeploymentRecord, deviceId: string): DeploymentRecord {
+  if (!record.previous?.containers.some((container) => hasFormerSecret(container, deviceId))) return record;
+  return defined({ ...record, previous: undefined, watch: undefined, takenBack: undefined });
+}
+
+/** Identifies one run of a container. */
+export function runOf({ id, startedAtS }: EngineContainer): string {
+  return `${id}@${startedAtS}`;
+}
+
+function stoppedRuns({ switching }: DeploymentRecord, stopped: readonly EngineContainer[]): string[] {
+  return [...new Set([...switching?.stopped ?? [], ...stopped.map(runOf)])].slice(-STOPPED_MAX);
+}
+
+/** The record of a switch that is about to stop these containers. */
+export function begun(record: DeploymentRecord, next: Workload, stopped: readonly EngineContainer[]): DeploymentRecord {
+  return { ...record, switching: { next, stopped: stoppedRuns(record, stopped) } };
+}
+
+/**
+ * The record of a restart that is about to stop these containers. They are started again as after a switch that is
+ * undone.
+ */
+export function stopping(record: DeploymentRecord, stopped: readonly EngineContainer[]): DeploymentRecord {
+  return { ...record, switching: { stopped: stoppedRuns(record, stopped) } };
+}
+
+/** The record of a switch that is to be undone. */
+export function abandoned(record: DeploymentRecord): DeploymentRecord {
+  return { ...record, switching: { stopped: record.switching?.stopped ?? [] } };
+}
+
+/** The record after a failed rollback. The rollback is tried again, unless that would keep a newer change waiting. */
+export function failedToGoBack(record: DeploymentRecord, desired: string | undefined): DeploymentRecord {
+  const isInTheWay = desired !== undefined && record.takenBack?.pending === desired;
+  return isInTheWay ? defined({ ...record, takenBack: undefined, watch: undefined }) : record;
+}
+
+/** The record of a switch whose new workload has passed its trial. */
+export function committed(record: DeploymentRecord, next: Workload, nowMs: number): DeploymentRecord {
+  const { current, deploymentId, name, takenBack } = record;
+  const done = { deploymentId, name, current: next, switching: { stopped: [] } };
+  if (takenBack !== undefined) return { ...done, takenBack };
+  const hasCrashed = Object.values(record.watch?.containers ?? {}).some(({ restarts }) => restarts > 0);
+  // A fix that replaces a recent, unhealthy change inherits that change's rollback target.
+  const previous = current?.wasHealthy && !hasCrashed ? current : record.watch && record.previous;
+  if (previous === undefined || sameContainers(previous, next)) return done;
+  return { ...done, previous, ...next.rollBack && { watch: { endsMs: nowMs + WATCH_MS, containers: {} } } };
+}
+
+/** What a pass has seen of the workload in service. */
+export interface Observation {
+  /** `failedRunS` is the start time of a run that failed, though Podman did not restart it. */
+  readonly containers: readonly (Owned & { readonly failedRunS: number | undefined })[];
+  /** Undefined while it is neither, such as just after a boot. */
+  readonly isHealthy: boolean | undefined;
+  /** Whether its containers, and no others, are in place. */
+  readonly isSettled: boolean;
+}
+
+/**
+ * Notes the health of the workload in service, and decides whether to roll it back.
+ *
+ * @param desired Identifies the desired content and revision, if they are known
+ */
+export function observed(
+  kept: DeploymentRecord,
+  desired: string | undefined,
+  seen: Observation,
+  nowMs: number,
+): DeploymentRecord {
+  if (kept.switching?.next !== undefined) return kept;
+  const record = seen.isSettled ? defined({ ...kept, switching: undefined }) : kept;
+  if (record.current === undefined) return record;
+  const current = defined({ ...record.current, wasHealthy: seen.isHealthy ?? record.current.wasHealthy });
+  const { takenBack, watch } = record;
+  if (watch === undefined) return { ...record, current };
+  if (nowMs >= watch.endsMs) return defined({ ...record, current, watch: undefined, takenBack: undefined });
+  const containers = { ...watch.containers };
+  let crashing: Owned | undefined;
+  for (const one of seen.containers) {
+    const { container, failedRunS, owner: { container: name } } = one;
+    const { id, startedAtS } = container;
+    if (startedAtS === 0) continue;
+    const last = Object.hasOwn(containers, name) ? containers[name] : undefined;
+    // A new start time alone is no crash: a boot or a person also starts a container again, but that resets Podman's
+    // count.
+    const hasCrashed = last?.id === id && last.startedAtS !== startedAtS &&
+      ((container.restarts ?? 0) > 0 || last.startedAtS === failedRunS);
+    const restarts = (last?.restarts ?? 0) + Number(hasCrashed);
+    containers[name] = { id, startedAtS, restarts };
+    if (hasCrashed && restarts >= WATCH_CRASHES_MAX) crashing ??= one;
+  }
+  if (crashing === undefined) return { ...record, current, watch: { ...watch, containers } };
+  const crashed = `${crashing.owner.container}: kept crashing after the change`;
+  const error = bounded(withMemoryNote(crashed, crashing.container, containerOf(current, crashing.owner)));
+  const revision = revisionOf(current);
+  // The watch is extended, so that a failed rollback is tried again for as long as the crashes continue.
+  return {
+    ...record,
+    current,
+    watch: { endsMs: nowMs + WATCH_MS, containers },
+    takenBack: takenBack ?? defined({ revision, error, pending: desired === revision ? undefined : desired }),
+  };
+}
+
+/** The IDs of the images that workloads need, whether or not a container has them. */
+export interface KeptImages {
+  /** Images that must stay: the images in service, and the rollback target of a recent change. */
+  readonly needed: ReadonlySet<string>;
+  /** Images of earlier workloads. They may be removed, because they only save a download in case of an undo. */
+  readonly spare: ReadonlySet<string>;
+}
+
+export function keptImages(records: readonly DeploymentRecord[]): KeptImages {
+  const idsOf = (workload: Workload | undefined) => Object.values(workload?.imageIds ?? {});
+  return {
+    needed: new Set(records.flatMap((one) => [...idsOf(one.current), ...idsOf(one.watch && one.previous)])),
+    spare: new Set(records.flatMap(({ previous }) => idsOf(previous))),
+  };
+}

@@ -1,0 +1,178 @@
+/**
+ * Plans the change of a whole deployment from the workload in service to another. Pure.
+ *
+ * @module
+ */
+import { containerContent } from "../../../contracts/containers/container_content.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import type { EngineContainer } from "../../podman/port.ts";
+import { enginePolicyOf } from "../container_labels.ts";
+import { belongsTo, containerOf, isNamed, revisionOf } from "./deployment_record.ts";
+import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
+import {
+  hasEnded,
+  hasSucceeded,
+  imageIdOf,
+  leavingSlots,
+  type Own,
+  pullOf,
+  slotKey,
+  slotOf,
+  type SlotPlan,
+} from "./plan_slots.ts";
+import { awaitedBy, presentIn } from "./start_order.ts";
+
+/** A container that a change brings. Its steps fetch the image. */
+export interface Incoming extends SlotPlan {
+  readonly wanted: WorkloadContainer;
+  /** The new container, if an interrupted switch has left it running or done. */
+  readonly started: EngineContainer | undefined;
+}
+
+/** A container that a change stops. */
+export interface Outgoing {
+  readonly key: string;
+  readonly container: EngineContainer;
+  /**
+   * When it is removed. `first`: it is left from an interrupted switch. `early`: before any new container exists, as a
+   * boot would otherwise start both. `last`: after the trial, as a boot does not start it. `spared`: after the trial too,
+   * though a boot may start it, as it cannot be created again.
+   */
+  readonly removal: "first" | "early" | "last" | "spared";
+  /** Set if it can only be created again while the secrets that it names exist. */
+  readonly rehearsal?: SlotPlan;
+}
+
+export interface ChangePlan {
+  readonly deploymentId: string;
+  readonly workload: Workload;
+  /** The desired content and revision that this change serves. */
+  readonly revision: string;
+  readonly incoming: readonly Incoming[];
+  readonly outgoing: readonly Outgoing[];
+  /** Every slot that it touches: those of `incoming`, then those that the new workload drops. */
+  readonly slots: readonly SlotPlan[];
+  /** The host ports of the old containers, as `80/tcp`. */
+  readonly freedPorts: readonly string[];
+  /** Whether it takes back the desired workload. */
+  readonly isGoingBack: boolean;
+  /** Whether the switch has begun, and was interrupted. */
+  readonly isResumed: boolean;
+  /** Whether it has to wait for a container that is busy, paused, not ready, or has yet to be renamed or removed. */
+  readonly isBlocked: boolean;
+  /** False if there is no service to restore: every container is a finished job or has never run. */
+  readonly hasTrial: boolean;
+}
+
+/** @param serving The slots of the workload in service */
+export function planChange(
+  deviceId: string,
+  record: DeploymentRecord,
+  workload: Workload,
+  own: readonly Own[],
+  serving: readonly SlotPlan[],
+): ChangePlan {
+  const { current, deploymentId, switching, takenBack } = record;
+  const isResumed = switching?.next !== undefined;
+  const staying = own.filter((one) => isNamed(one) && belongsTo(workload, one));
+  const incoming = workload.containers.flatMap((wanted): Incoming[] => {
+    const slot = slotOf(deviceId, record, workload, wanted);
+    if (staying.some(({ owner }) => owner.container === wanted.name)) return [];
+    // The upkeep sees to a container that is unchanged but missing.
+    const isMissing = own.every(({ owner }) => owner.container !== wanted.name);
+    if (isMissing && current !== undefined && belongsTo(current, slot)) return [];
+    const started = own.find((one) =>
+      isResumed && one.owner.container === wanted.name && belongsTo(workload, one) &&
+      (one.container.phase === "running" || hasSucceeded(one.container) && hasEnded(one.container, wanted))
+    )?.container;
+    return [{
+      ...slot,
+      imageId: imageIdOf(workload, wanted),
+      state: { kind: "stale" },
+      steps: [pullOf(wanted)],
+      started,
+    }];
+  });
+  const leaving = own.filter((one) =>
+    !staying.includes(one) && incoming.every(({ started }) => started !== one.container)
+  );
+  // An interrupted switch may have removed a dropped container already, and it must not come back meanwhile.
+  const gone = (current?.containers ?? []).flatMap((old): SlotPlan[] => {
+    const { key, owner } = slotOf(deviceId, record, workload, old);
+    const isGone = containerOf(workload, owner) === undefined && own.every((one) => one.owner.container !== old.name);
+    return isGone ? [{ key, owner, state: { kind: "stale" }, steps: [] }] : [];
+  });
+  const dropped = [...leavingSlots(leaving), ...gone].filter(({ key }) => incoming.every((slot) => slot.key !== key));
+  return {
+    deploymentId,
+    workload,
+    revision: takenBack?.revision ?? revisionOf(workload),
+    incoming,
+    outgoing: leaving.map((one) => outgoingOf(record, one)),
+    slots: [...incoming, ...dropped],
+    freedPorts: (current?.containers ?? []).filter(({ name }) => staying.every(({ owner }) => owner.container !== name))
+      .flatMap(hostPortsOf),
+    isGoingBack: takenBack !== undefined,
+    isResumed,
+    isBlocked: !isResumed &&
+      (leaving.some((one) => one.container.phase === "other" || !isNamed(one)) ||
+        awaitsUnchanged(incoming, workload, serving)),
+    hasTrial: switching !== undefined || own.some(({ container, owner }) => {
+      const wanted = containerOf(current ?? workload, owner);
+      if (container.phase === "created") return current?.wasHealthy;
+      return container.phase === "running" || wanted !== undefined && !hasEnded(container, wanted);
+    }),
+  };
+}
+
+/**
+ * Whether a new container depends on an unchanged one that is not ready. Neither it nor the old one could start then. An
+ * unchanged one that is waiting itself does not count: the change may bring what it waits for.
+ */
+function awaitsUnchanged(incoming: readonly Incoming[], workload: Workload, serving: readonly SlotPlan[]): boolean {
+  const unchanged = serving.filter(({ awaitsOthers, key }) =>
+    !awaitsOthers && incoming.every((slot) => slot.key !== key)
+  );
+  const present = presentIn(unchanged);
+  return incoming.flatMap(({ wanted }) => awaitedBy(wanted, workload, present))
+    .some((name) => unchanged.some(({ owner }) => owner.container === name));
+}
+
+/** The key under which a change pulls a slot's image. The workload in service may be pulling its own. */
+export function pullKeyOf({ key }: SlotPlan): string {
+  return `${key}_next`;
+}
+
+/** Whether a change only waits for a container that Podman is busy with. */
+export function awaitsContainer({ outgoing }: ChangePlan): boolean {
+  return outgoing.some(({ container: { phase, state } }) => phase === "other" && state !== "paused");
+}
+
+/** Whether a slot wants a host port that a change has freed, and needs again if it is undone. */
+export function wantsFreedPort({ wanted }: SlotPlan, { freedPorts }: ChangePlan): boolean {
+  return wanted !== undefined && hostPortsOf(wanted).some((port) => freedPorts.includes(port));
+}
+
+function hostPortsOf(container: WorkloadContainer): string[] {
+  return containerContent(container).ports.map(({ hostPort, protocol }) => `${hostPort}/${protocol}`);
+}
+
+/** The slots of a plan, with those of the deployments that are changing in the order of their new workloads. */
+export function slotsAfter(slots: readonly SlotPlan[], changes: readonly ChangePlan[]): SlotPlan[] {
+  const after = new Map([...slots, ...changes.flatMap((change) => change.slots)].map((slot) => [slot.key, slot]));
+  const changing = changes.flatMap(({ deploymentId, workload }) =>
+    workload.containers.flatMap(({ name }) => after.get(slotKey(deploymentId, name)) ?? [])
+  );
+  return [...new Set([...changing, ...after.values()])];
+}
+
+function outgoingOf({ current }: DeploymentRecord, own: Own): Outgoing {
+  const { container, inspection, owner } = own;
+  const key = slotKey(owner.deploymentId, owner.container);
+  if (!isNamed(own)) return { key, container, removal: "first" };
+  const wanted = current !== undefined && belongsTo(current, own) ? containerOf(current, owner) : undefined;
+  if (wanted !== undefined && enginePolicyOf(wanted) !== "always") return { key, container, removal: "last" };
+  if (wanted === undefined || inspection?.damage) return { key, container, removal: "spared" };
+  const rehearsal: SlotPlan = { key, owner, wanted, imageId: container.imageId, state: { kind: "stale" }, steps: [] };
+  return { key, container, removal: "early", ...wanted.secrets?.length && { rehearsal } };
+}

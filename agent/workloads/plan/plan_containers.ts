@@ -1,0 +1,169 @@
+/**
+ * Compares desired and existing containers and plans what to do. Pure. Foreign containers and those of unknown
+ * deployments are never touched.
+ *
+ * A deployment has one workload in service, and each of its slots, that is, each named container, gets the steps that
+ * keep it so. Any other workload arrives as a change of the whole deployment. The same steps, called upkeep, also
+ * finish or undo a change: they apply to the old workload until the new workload is recorded as in service, and to the
+ * new workload afterwards. The upkeep needs only the deployment's record, so it goes on without a desired state.
+ *
+ * @module
+ */
+import type { DeploymentReason } from "../../../contracts/deployments/fleet_deployment.ts";
+import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
+import type { EngineContainer } from "../../podman/port.ts";
+import { ownershipOf } from "../container_labels.ts";
+import { aimOf, reviewed, revisionOf, withoutFormerSecrets, workloadOf } from "./deployment_record.ts";
+import type { HeldState } from "../desired_state.ts";
+import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
+import { type ChangePlan, planChange } from "./plan_change.ts";
+import {
+  type DamageFacts,
+  leavingSlots,
+  mustRunAgain,
+  onlyRemoves,
+  type Own,
+  planUpkeep,
+  type SlotPlan,
+} from "./plan_slots.ts";
+import { inStartOrder } from "./start_order.ts";
+
+/** Why something is not as desired. */
+export interface Problem {
+  readonly reason: DeploymentReason;
+  readonly error: string;
+  /** Set if the disk is full: how much more space is needed at least, or 0 if that is unknown. */
+  readonly missingBytes?: number;
+}
+
+interface DeploymentPlan {
+  /** To be remembered for the next plan. */
+  readonly record: DeploymentRecord;
+  /** Identifies the desired content and revision; undefined while they are unknown. */
+  readonly revision: string | undefined;
+  /**
+   * Whether the deployment has no container yet. Its containers are then created only once all its images are there.
+   */
+  readonly isNew: boolean;
+  readonly change: ChangePlan | undefined;
+}
+
+export interface ContainerPlan {
+  /** Removals first: they free names and ports. */
+  readonly slots: readonly SlotPlan[];
+  /** By deployment ID; without those that are being removed. */
+  readonly deployments: ReadonlyMap<string, DeploymentPlan>;
+  /** Deployments whose entry is not applied, with the reason. */
+  readonly leftAlone: ReadonlyMap<string, Problem>;
+}
+
+const NO_DAMAGE: DamageFacts = {
+  inspectionOf: () => undefined,
+  endedJobOf: () => undefined,
+  lacksImage: () => false,
+  resistsRemoval: () => false,
+};
+
+/**
+ * @param containers Every container that may be the agent's
+ * @param records By deployment ID
+ */
+export function planContainers(
+  deviceId: string,
+  held: HeldState,
+  containers: readonly EngineContainer[],
+  records: ReadonlyMap<string, DeploymentRecord> = new Map(),
+  facts: DamageFacts = NO_DAMAGE,
+): ContainerPlan {
+  const own = Map.groupBy(ownContainers(deviceId, containers, facts), ({ owner }) => owner.deploymentId);
+  const leftAlone = unusableDeployments(held);
+  const deployments = new Map<string, DeploymentPlan>();
+  const slots: SlotPlan[] = [];
+  for (const deploymentId of new Set([...held.entries.keys(), ...records.keys(), ...own.keys()])) {
+    const found = own.get(deploymentId) ?? [];
+    if (isRemoved(held, deploymentId)) {
+      slots.push(...leavingSlots(found));
+      continue;
+    }
+    const entry = leftAlone.has(deploymentId) ? undefined : held.entries.get(deploymentId);
+    const kept = records.get(deploymentId) ?? (entry && { deploymentId, name: entry.name });
+    if (kept === undefined) continue;
+    const planned = planDeployment(deviceId, kept, entry && workloadOf(entry), found, facts);
+    deployments.set(deploymentId, planned.deployment);
+    slots.push(...planned.slots);
+  }
+  const isPulling = [...slots, ...[...deployments.values()].flatMap(({ change }) => change?.slots ?? [])]
+    .some(({ steps }) => steps.some(({ kind }) => kind === "pull"));
+  const ordered = slots.map((slot) => isPulling && isDamagedJob(slot, facts) ? releaseJob(slot) : slot)
+    .sort((a, b) => Number(onlyRemoves(b)) - Number(onlyRemoves(a)));
+  return { slots: ordered, deployments, leftAlone };
+}
+
+function planDeployment(
+  deviceId: string,
+  kept: DeploymentRecord,
+  desired: Workload | undefined,
+  found: readonly Own[],
+  facts: DamageFacts,
+): { deployment: DeploymentPlan; slots: SlotPlan[] } {
+  const record = reviewed(withoutFormerSecrets(kept, deviceId), desired, found);
+  const own = found.map((one) => mustRunAgain(one, record.current) ? asUnstarted(one) : one);
+  const aim = aimOf(record, desired);
+  const planned = planUpkeep(deviceId, record, aim, own, facts);
+  const ordering = record.switching?.next ?? record.current;
+  const slots = ordering === undefined ? planned : inStartOrder(planned, ordering, own);
+  const change = aim && planChange(deviceId, record, aim, own, slots);
+  const isNew = own.length === 0 && record.switching === undefined;
+  const deployment = { record, revision: desired && revisionOf(desired), isNew, change };
+  if (!change?.isResumed) return { deployment, slots };
+  // A resumed switch handles its own slots, so the upkeep covers only the containers that stay the same.
+  const switched = new Set(change.slots.map(({ key }) => key));
+  return { deployment, slots: slots.filter(({ key, wanted }) => wanted !== undefined && !switched.has(key)) };
+}
+
+function asUnstarted(job: Own): Own {
+  return { ...job, container: { ...job.container, phase: "created" } };
+}
+
+/** Removal needs proof: a complete snapshot without the deployment. */
+export function isRemoved({ entries, unreadable, whole }: HeldState, deploymentId: string): boolean {
+  return whole && !entries.has(deploymentId) && !unreadable.has(deploymentId);
+}
+
+/** Whether a slot holds a job that has ended, and whose damaged layers may spoil another slot's image. */
+function isDamagedJob({ key, state, steps }: SlotPlan, facts: DamageFacts): boolean {
+  if (state.kind !== "present" || steps.length > 0 || facts.endedJobOf(key) === undefined) return false;
+  return Boolean(facts.inspectionOf(state.container.id)?.damage);
+}
+
+function releaseJob(slot: SlotPlan): SlotPlan {
+  return slot.state.kind === "present" ? { ...slot, steps: [{ kind: "remove", id: slot.state.container.id }] } : slot;
+}
+
+function ownContainers(deviceId: string, containers: readonly EngineContainer[], facts: DamageFacts): Own[] {
+  return containers.flatMap((container) => {
+    const owner = ownershipOf(deviceId, container);
+    return owner === null ? [] : [{ owner, container, inspection: facts.inspectionOf(container.id) }];
+  });
+}
+
+function unusableDeployments(held: HeldState): Map<string, Problem> {
+  const found = new Map<string, Problem>();
+  for (const [token, error] of held.unreadable) found.set(token, { reason: "EntryUnreadable", error });
+  let containers = 0;
+  for (const [token, { workload }] of [...held.entries].sort(([a], [b]) => a < b ? -1 : 1)) {
+    if (found.has(token)) continue;
+    if (workload.kind === "unusable") {
+      found.set(token, { reason: workload.reason, error: workload.error });
+      continue;
+    }
+    containers += workload.containers.length;
+    if (containers <= DEVICE_CONTAINERS_MAX) continue;
+    containers -= workload.containers.length;
+    found.set(token, {
+      reason: "TooManyContainers",
+      error: `it would bring the device to more than ${DEVICE_CONTAINERS_MAX} containers`,
+    });
+  }
+  return found;
+}

@@ -1,0 +1,261 @@
+import { assert, assertEquals } from "@std/assert";
+import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
+import { DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
+import { containerOf, entryOf, heldOf, madeFrom, ownerOf } from "../../../testing/samples/workload_samples.ts";
+import type { EngineContainer } from "../../podman/port.ts";
+import { labelsOf } from "../container_labels.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { workloadOf } from "./deployment_record.ts";
+import type { HeldEntry, HeldState } from "../desired_state.ts";
+import type { DeploymentRecord } from "../kept_workloads.ts";
+import { type ContainerPlan, planContainers } from "./plan_containers.ts";
+import type { Step } from "./plan_slots.ts";
+
+const APP = containerOf("app");
+const WEB = entryOf(1, [APP]);
+const RUNNING = madeFrom(WEB, APP);
+
+function shown(step: Step): string {
+  switch (step.kind) {
+    case "pull":
+      return `pull ${step.policy}`;
+    case "create":
+      return `create ${step.name}`;
+    case "rename":
+      return `rename ${step.id} ${step.name}`;
+    default:
+      return `${step.kind} ${step.id ?? "new"}`;
+  }
+}
+
+/** The upkeep, and then each change as `change +INCOMING -OUTGOING`. */
+function lines({ deployments, slots }: ContainerPlan): string[] {
+  const changes = [...deployments.values()].flatMap(({ change }) => change?.isBlocked === false ? [change] : []);
+  return [
+    ...slots.flatMap(({ steps }) => steps.map(shown)),
+    ...changes.map(({ hasTrial, incoming, outgoing }) =>
+      [
+        hasTrial ? "change" : "change untried",
+        ...incoming.map(({ started, wanted }) => `+${wanted.name}${started ? " started" : ""}`),
+        ...outgoing.map(({ container, removal }) => `-${container.name} ${removal}`),
+      ].join(" ")
+    ),
+  ];
+}
+
+/** The plan of an agent without records. */
+function steps(held: HeldState, ...containers: EngineContainer[]): string[] {
+  return lines(planContainers(DEVICE_ID, held, containers));
+}
+
+/** The plan of an agent that has recorded an entry as in service. */
+function stepsAfter(
+  entry: HeldEntry,
+  more: Partial<DeploymentRecord>,
+  held: HeldState,
+  ...containers: EngineContainer[]
+) {
+  const record = defined({ deploymentId: entry.deploymentId, name: entry.name, current: workloadOf(entry), ...more });
+  return lines(planContainers(DEVICE_ID, held, containers, new Map([[entry.deploymentId, record]])));
+}
+
+const APP_2 = containerOf("app", { image: "localhost/app:2" });
+const WEB_2 = entryOf(1, [APP_2], 2);
+const NEXT = madeFrom(WEB_2, APP_2, { id: "next", name: "web-1.app_next" });
+
+Deno.test("planContainers() pulls, creates and starts a missing container", () => {
+  assertEquals(steps(heldOf([WEB])), ["pull missing", "create web-1.app", "start new"]);
+  const always = entryOf(1, [containerOf("app", { pullPolicy: "always" })]);
+  assertEquals(steps(heldOf([always]))[0], "pull always");
+});
+
+Deno.test("planContainers() leaves an up-to-date container alone, whatever the generation", () => {
+  assertEquals(steps(heldOf([WEB]), RUNNING), []);
+  assertEquals(steps(heldOf([entryOf(1, [APP], 2)]), RUNNING), []);
+  assertEquals(steps(heldOf([entryOf(1, [{ ...APP, pullPolicy: "always" }], 2)]), RUNNING), []);
+  // Defaults that are written out are the same container.
+  const defaults = { env: {}, ports: [], volumes: [], stopTimeoutSeconds: 10 };
+  const spelt = containerOf("app", { ...defaults, restartPolicy: "always" });
+  assertEquals(steps(heldOf([entryOf(1, [spelt], 2)]), RUNNING), []);
+});
+
+Deno.test("planContainers() removes an old container early only if a boot would start it and it can be recreated", () => {
+  assertEquals(stepsAfter(WEB, {}, heldOf([WEB_2]), RUNNING), ["change +app -web-1.app early"]);
+  assertEquals(steps(heldOf([WEB_2]), RUNNING), ["change +app -web-1.app spared"]);
+  const manual = containerOf("app", { restartPolicy: "unless-stopped" });
+  const entry = entryOf(1, [manual]);
+  assertEquals(stepsAfter(entry, {}, heldOf([WEB_2]), madeFrom(entry, manual)), ["change +app -web-1.app last"]);
+});
+
+Deno.test("planContainers() keeps the old workload in service until its change", () => {
+  assertEquals(steps(heldOf([WEB_2]), { ...RUNNING, phase: "exited" })[0], `start ${RUNNING.id}`);
+  const side = containerOf("side");
+  const two = entryOf(1, [APP, side]);
+  assertEquals(stepsAfter(two, {}, heldOf([WEB_2]), RUNNING, madeFrom(two, side, { id: "side", phase: "exited" })), [
+    "start side",
+    "change +app -web-1.app early -web-1.side early",
+  ]);
+});
+
+Deno.test("planContainers() plans no trial when the old container is a completed job or has never run", () => {
+  const job = containerOf("app", { restartPolicy: "on-failure" });
+  const changed = heldOf([entryOf(1, [{ ...job, image: "localhost/app:2" }], 2)]);
+  const ended = madeFrom(WEB, job, { phase: "exited", exitedAtS: 200 });
+  const never = madeFrom(WEB, job, { phase: "created", startedAtS: 0 });
+  for (const old of [ended, never]) assertEquals(steps(changed, old), ["change untried +app -web-1.app spared"]);
+});
+
+Deno.test("planContainers() resumes an interrupted switch, unless its workload is no longer desired", () => {
+  const switching = defined({ next: workloadOf(WEB_2), stopped: [] as string[] });
+  for (const held of [heldOf([WEB_2]), heldOf([], { whole: false })]) {
+    assertEquals(stepsAfter(WEB, { switching }, held), ["change +app"]);
+    assertEquals(stepsAfter(WEB, { switching }, held, NEXT), ["change +app started"]);
+    assertEquals(stepsAfter(WEB, { switching }, held, { ...NEXT, phase: "exited" }), [
+      "change +app -web-1.app_next first",
+    ]);
+  }
+  assertEquals(stepsAfter(WEB, { switching }, heldOf([WEB]), NEXT), ["stop next", "remove next"]);
+  assertEquals(stepsAfter(WEB, { switching }, heldOf([WEB])), ["pull missing", "create web-1.app", "start new"]);
+});
+
+Deno.test("planContainers() clears up a replacement that an older agent has left", () => {
+  const held = heldOf([WEB_2]);
+  assertEquals(steps(held, { ...RUNNING, phase: "exited" }, NEXT), ["stop next", "remove next"]);
+  assertEquals(steps(held, { ...NEXT, phase: "created" }), ["start next", "rename next web-1.app"]);
+  assertEquals(steps(held, NEXT), ["rename next web-1.app"]);
+  assertEquals(steps(heldOf([entryOf(1, [{ ...APP, image: "localhost/app:3" }], 3)]), NEXT), ["rename next web-1.app"]);
+});
+
+Deno.test("planContainers() believes the containers when an older agent has changed them since the record", () => {
+  const side = containerOf("side");
+  const two = entryOf(1, [APP, side], 2);
+  assertEquals(stepsAfter(WEB, {}, heldOf([WEB_2]), madeFrom(WEB_2, APP_2)), []);
+  assertEquals(stepsAfter(WEB, {}, heldOf([two]), RUNNING, madeFrom(two, side)), []);
+  assertEquals(stepsAfter(two, {}, heldOf([WEB]), RUNNING), []);
+  // It took over while a switch was being undone.
+  const renamed = entryOf(1, [side], 2);
+  assertEquals(stepsAfter(WEB, { switching: { stopped: [] } }, heldOf([renamed]), madeFrom(renamed, side)), []);
+  // It finished a switch, which only has to be recorded.
+  const switching = defined({ next: workloadOf(renamed), stopped: [] as string[] });
+  assertEquals(stepsAfter(WEB, { switching }, heldOf([renamed]), madeFrom(renamed, side)), ["change"]);
+});
+
+Deno.test("planContainers() first removes the containers that no deployment names", () => {
+  const two = entryOf(1, [APP, containerOf("side")]);
+  const side = madeFrom(two, containerOf("side"));
+  const gone = madeFrom(entryOf(2, [APP]), APP, { id: "gone" });
+  assertEquals(steps(heldOf([WEB, entryOf(3, [APP])]), RUNNING, side, gone), [
+    "stop gone",
+    "remove gone",
+    "pull missing",
+    "create web-3.app",
+    "start new",
+    "change -web-1.side spared",
+  ]);
+});
+
+Deno.test("planContainers() removes no deployment on an inconclusive snapshot", () => {
+  const gone = madeFrom(entryOf(2, [APP]), APP);
+  assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, gone), []);
+  assertEquals(steps(heldOf([], { whole: false }), RUNNING, gone), []);
+  // What a deployment says of itself is known anyway.
+  const two = entryOf(1, [APP, containerOf("side")]);
+  const side = madeFrom(two, containerOf("side"));
+  assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, side), ["change -web-1.side spared"]);
+});
+
+Deno.test("planContainers() ignores foreign containers", () => {
+  const { labels } = RUNNING;
+  const foreign: EngineContainer[] = [
+    { ...RUNNING, id: "f1", labels: {} },
+    // Another device's, on the same Podman.
+    { ...RUNNING, id: "f2", labels: { ...labels, "fleet.nationtech.io/device-id": "device-2" } },
+    // Started by hand from an image that someone made of the container: the labels came with it, the name did not.
+    { ...RUNNING, id: "f3", name: "debug" },
+    { ...RUNNING, id: "f4", name: "web-1.app_old" },
+    { ...RUNNING, id: "f5", labels: { ...labels, "fleet.nationtech.io/deployment-id": "x" } },
+    { ...RUNNING, id: "f6", labels: { ...labels, "fleet.nationtech.io/container": "../app" } },
+  ];
+  assertEquals(steps(heldOf([]), ...foreign), []);
+  assertEquals(steps(heldOf([WEB]), ...foreign), ["pull missing", "create web-1.app", "start new"]);
+});
+
+Deno.test("planContainers() leaves an unusable deployment and its containers alone", () => {
+  const unknown = { ...WEB, workload: { kind: "unusable", reason: "UnknownWorkload", error: "x" } } as const;
+  for (
+    const held of [
+      heldOf([unknown]),
+      heldOf([], { unreadable: new Map([[uuidOf(1), "broken"]]) }),
+      heldOf([WEB], {
+        unreadable: new Map([[uuidOf(1), "broken"]]),
+      }),
+    ]
+  ) {
+    const other = madeFrom(WEB, containerOf("side"));
+    const plan = planContainers(DEVICE_ID, held, [RUNNING, other]);
+    assertEquals(plan.slots, []);
+    assertEquals([...plan.leftAlone.keys()], [uuidOf(1)]);
+  }
+});
+
+Deno.test("planContainers() starts a stopped container according to its restart policy and exit", () => {
+  const ended = (exitCode: number, exitedAtS: number) =>
+    ({ phase: "exited", exitCode, exitedAtS, startedAtS: 100 }) as const;
+  const starts = (
+    restartPolicy: "no" | "on-failure" | "always" | "unless-stopped" | undefined,
+    change: Partial<EngineContainer>,
+  ) => {
+    const app = containerOf("app", restartPolicy === undefined ? {} : { restartPolicy });
+    const entry = entryOf(1, [app]);
+    return steps(heldOf([entry]), madeFrom(entry, app, change)).length > 0;
+  };
+  for (const policy of [undefined, "always", "unless-stopped"] as const) {
+    for (const change of [ended(0, 200), ended(1, 200), ended(0, 0)]) assert(starts(policy, change), policy);
+  }
+  assertEquals(starts("on-failure", ended(0, 200)), false);
+  assertEquals(starts("on-failure", ended(1, 200)), true);
+  // A power cut wrote no end down: it did not end well.
+  assertEquals(starts("on-failure", ended(0, 0)), true);
+  for (const change of [ended(0, 200), ended(1, 200), ended(0, 0)]) assertEquals(starts("no", change), false);
+  // One that was made and never started is started once, whatever its policy.
+  assertEquals(starts("no", { phase: "created", startedAtS: 0 }), true);
+  for (const state of ["paused", "stopping", "removing"]) {
+    assertEquals(starts("always", { phase: "other", state }), false);
+  }
+});
+
+Deno.test("planContainers() waits for a container that is busy or paused", () => {
+  const changed = heldOf([entryOf(1, [containerOf("app", { image: "localhost/app:2" })], 2)]);
+  assertEquals(steps(changed, { ...RUNNING, phase: "other", state: "paused" }), []);
+  assertEquals(steps(heldOf([]), { ...RUNNING, phase: "other", state: "removing" }), []);
+});
+
+Deno.test("planContainers() handles digests of other versions", () => {
+  const owner = ownerOf(WEB, APP);
+  const with_ = (specs: Record<string, string>, generation = 1) =>
+    madeFrom(WEB, APP, { labels: labelsOf({ ...owner, specs, generation }) });
+  // A newer agent wrote another version beside ours: after a rollback ours decides.
+  assertEquals(steps(heldOf([WEB]), with_({ ...owner.specs, v2: "x" })), []);
+  assertEquals(steps(heldOf([WEB]), with_({ v1: "0".repeat(64), v2: "x" })).length, 1);
+  // One that wrote none of ours: the generation is all that is known.
+  assertEquals(steps(heldOf([WEB]), with_({ v9: "x" })), []);
+  assertEquals(steps(heldOf([entryOf(1, [APP], 2)]), with_({ v9: "x" })).length, 1);
+});
+
+for (const extra of [-1, 0, 1]) {
+  Deno.test(`planContainers() applies the device's limit to ${DEVICE_CONTAINERS_MAX + extra} containers`, () => {
+    const whole = DEVICE_CONTAINERS_MAX / DEPLOYMENT_CONTAINERS_MAX;
+    const full = Array.from({ length: DEPLOYMENT_CONTAINERS_MAX }, (_, index) => containerOf(`c${index}`));
+    const entries = Array.from(
+      { length: whole },
+      (_, index) => entryOf(index, index === 0 ? full.slice(0, DEPLOYMENT_CONTAINERS_MAX + Math.min(extra, 0)) : full),
+    );
+    if (extra > 0) entries.push(entryOf(15, [APP]));
+    const { leftAlone, slots } = planContainers(DEVICE_ID, heldOf(entries), []);
+    assertEquals(slots.length, DEVICE_CONTAINERS_MAX + Math.min(extra, 0));
+    assertEquals(
+      [...leftAlone].map(([id, { reason }]) => `${id} ${reason}`),
+      extra > 0 ? [`${uuidOf(15)} TooManyContainers`] : [],
+    );
+  });
+}

@@ -1,0 +1,115 @@
+/**
+ * Decides what one pass of the loop may touch, download, cancel and prune. Pure.
+ *
+ * `plan_containers.ts` finds the steps that each container needs. This file adds the two things that limit a pass: a
+ * trial in the background owns its containers, and nothing is pruned unless everything that could need it is known.
+ *
+ * @module
+ */
+import type { EngineContainer } from "../../podman/port.ts";
+import type { HeldState } from "../desired_state.ts";
+import type { DeploymentRecord } from "../kept_workloads.ts";
+import { awaitsContainer, type ChangePlan, pullKeyOf } from "./plan_change.ts";
+import { type ContainerPlan, isRemoved, planContainers, type Problem } from "./plan_containers.ts";
+import { type DamageFacts, type SlotPlan, withoutRepairs } from "./plan_slots.ts";
+
+/** A change whose new containers are being verified in the background. */
+export interface Trial {
+  readonly change: ChangePlan;
+  /** By slot: why the previous try failed. The result of this try is reported only once a whole workload runs again. */
+  readonly failures: ReadonlyMap<string, Problem | null>;
+}
+
+/** What a pass has observed. */
+export interface Observed {
+  readonly desired: HeldState;
+  /** Every container that may be the agent's. */
+  readonly containers: readonly EngineContainer[];
+  /** By deployment ID: the trials that ran when the listing began. The listing may be stale for their containers. */
+  readonly trials: ReadonlyMap<string, Trial>;
+  /** By deployment ID. */
+  readonly records: ReadonlyMap<string, DeploymentRecord>;
+  readonly damage: DamageFacts;
+  /** Whether `workloads.json` names the volumes of all these containers. */
+  readonly isSaved: boolean;
+}
+
+export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "desired" | "trials"> {
+  /** The `slots` that no trial owns. The pass acts only on these. */
+  readonly upkeep: readonly SlotPlan[];
+  /** The changes that are on trial or still to come. */
+  readonly changes: readonly ChangePlan[];
+  /** The `changes` that are still to come. */
+  readonly pendingChanges: readonly ChangePlan[];
+  /** The IDs of the deployments whose trial is no longer desired. */
+  readonly cancelledTrials: readonly string[];
+  /** The keys of the pulls that may go on. */
+  readonly pullKeys: readonly string[];
+  /** The images of the upkeep and of the changes, each with its deployment's generation. */
+  readonly wantedImages: ReadonlyMap<string, number>;
+  /** Whether every desired workload is known. An entry that is missing or unusable may want any image or volume. */
+  readonly isAllKnown: boolean;
+  /** Whether what no workload uses may be removed. A trial may need it again, or use it unseen by the listing. */
+  readonly mayPrune: boolean;
+  /** Whether a container waits for something that Podman will soon finish by itself, such as a first health check. */
+  readonly isSettling: boolean;
+}
+
+export function planPass(deviceId: string, observed: Observed): PassPlan {
+  const { containers, damage, desired, isSaved, records, trials } = observed;
+  // A repair removes a container before its replacement exists. Meanwhile only the saved file names its volumes.
+  const plan = planContainers(deviceId, desired, containers, records, isSaved ? damage : withoutRepairs(damage));
+  const upkeep = slotsOutside(trials, plan.slots);
+  const changes = changesOf(plan, trials);
+  const pendingChanges = changes.filter(({ deploymentId }) => !trials.has(deploymentId));
+  const incoming = changes.flatMap((change) => change.incoming);
+  const isAllKnown = desired.whole && plan.leftAlone.size === 0;
+  return {
+    ...plan,
+    containers,
+    desired,
+    trials,
+    upkeep,
+    changes,
+    pendingChanges,
+    cancelledTrials: [...trials].filter(([, { change }]) => isUnwanted(change, desired, plan)).map(([id]) => id),
+    pullKeys: [...upkeep.map(({ key }) => key), ...incoming.map(pullKeyOf)],
+    wantedImages: imagesOf([...upkeep, ...incoming]),
+    isAllKnown,
+    mayPrune: isAllKnown && trials.size === 0,
+    isSettling: upkeep.some((slot) => slot.awaitsOthers || awaitsHealth(slot)) || pendingChanges.some(awaitsContainer),
+  };
+}
+
+/** The changes that are on trial or still to come. */
+export function changesOf(plan: ContainerPlan, trials: ReadonlyMap<string, Trial>): ChangePlan[] {
+  return [...plan.deployments].flatMap(([id, { change }]) => trials.get(id)?.change ?? change ?? []);
+}
+
+/** A trial owns the slots that its change touches. Nothing else of its deployment is removed before it ends either. */
+function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPlan[]): SlotPlan[] {
+  const owned = new Set([...trials.values()].flatMap(({ change }) => change.slots.map(({ key }) => key)));
+  return slots.filter(({ key, owner, wanted }) => {
+    const isLeaving = wanted === undefined && trials.has(owner.deploymentId);
+    return !owned.has(key) && !isLeaving;
+  });
+}
+
+/** A newer change cancels a trial, unless the planned record keeps its switch, as it does for a migration. */
+function isUnwanted(onTrial: ChangePlan, desired: HeldState, plan: ContainerPlan): boolean {
+  if (isRemoved(desired, onTrial.deploymentId)) return true;
+  const { record, revision } = plan.deployments.get(onTrial.deploymentId) ?? {};
+  const isSuperseded = revision !== undefined && revision !== onTrial.revision;
+  return isSuperseded && record?.switching?.next === undefined;
+}
+
+function imagesOf(slots: readonly SlotPlan[]): Map<string, number> {
+  return new Map(slots.flatMap(({ owner, wanted }) => wanted ? [[wanted.image, owner.generation] as const] : []));
+}
+
+/** Whether a slot is only waiting for its container's first health check result. */
+function awaitsHealth({ state, wanted }: SlotPlan): boolean {
+  if (wanted?.healthCheck === undefined || state.kind !== "present") return false;
+  const { health, phase } = state.container;
+  return phase === "running" && health !== "healthy" && health !== "unhealthy";
+}

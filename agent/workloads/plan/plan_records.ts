@@ -1,0 +1,82 @@
+/**
+ * Decides what the device remembers about each deployment after a listing, and so whether it rolls a workload back. Pure.
+ *
+ * @module
+ */
+import { failedToGoBack, type Observation, observed } from "./deployment_record.ts";
+import type { DeploymentRecord } from "../kept_workloads.ts";
+import type { ChangePlan } from "./plan_change.ts";
+import type { PassPlan } from "./plan_pass.ts";
+import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
+
+/** What earlier listings have shown of the container in a slot. */
+export interface RestartFacts {
+  /** Restarts since the container was last stable. */
+  recentOf(slot: SlotPlan): number;
+  /** Whether it has restarted before this agent saw it, and has not been watched for long enough to call it stable. */
+  isInDoubt(slot: SlotPlan): boolean;
+  /** The start time of the last run that failed, though Podman did not restart it. */
+  failedRunOf(slot: SlotPlan): number | undefined;
+}
+
+interface RecordFacts {
+  readonly restarts: RestartFacts;
+  /** Whether the last attempt at a change has failed. */
+  hasFailed(change: ChangePlan): boolean;
+  /** On the monotonic clock. */
+  readonly nowMs: number;
+}
+
+export interface RecordsPlan {
+  /** By deployment ID: all records from now on. */
+  readonly records: ReadonlyMap<string, DeploymentRecord>;
+  /** The records whose rollback has just been decided. */
+  readonly rollbacks: readonly DeploymentRecord[];
+  /** Whether the records must be saved, and the containers planned again, before anything is done. */
+  readonly mustReplan: boolean;
+}
+
+/** @param before The records from which the pass was planned */
+export function planRecords(
+  { deployments, slots, trials }: PassPlan,
+  before: ReadonlyMap<string, DeploymentRecord>,
+  { hasFailed, nowMs, restarts }: RecordFacts,
+): RecordsPlan {
+  const records = new Map([...before].filter(([id]) => deployments.has(id) || trials.has(id)));
+  // A record leaves the disk before its containers go, or a boot without NATS would bring them back. If the disk cannot
+  // be written, they go all the same, because their removal may be what frees it.
+  let mustReplan = records.size < before.size;
+  const rollbacks: DeploymentRecord[] = [];
+  for (const [id, { change, record, revision }] of deployments) {
+    // A trial writes the record of its deployment itself.
+    if (trials.has(id)) continue;
+    const kept = change?.isGoingBack && hasFailed(change) ? failedToGoBack(record, revision) : record;
+    const own = slots.filter(({ owner }) => owner.deploymentId === id);
+    const next = observed(kept, revision, observationOf(own, restarts), nowMs);
+    records.set(id, next);
+    if (next.takenBack === record.takenBack) continue;
+    // A rollback has begun or was given up, so the plan aims at the wrong workload.
+    mustReplan = true;
+    if (next.takenBack !== undefined) rollbacks.push(next);
+  }
+  return { records, rollbacks, mustReplan };
+}
+
+function observationOf(slots: readonly SlotPlan[], restarts: RestartFacts): Observation {
+  const present = slots.flatMap((slot) =>
+    slot.state.kind === "present" && slot.wanted
+      ? [{ ...slot, wanted: slot.wanted, container: slot.state.container, failedRunS: restarts.failedRunOf(slot) }]
+      : []
+  );
+  const isSettled = present.length === slots.length &&
+    slots.every(({ awaitsOthers, steps }) => steps.length === 0 && !awaitsOthers);
+  const isIll = slots.some((slot) => restarts.recentOf(slot) > 0) ||
+    present.some(({ container, wanted }) =>
+      hasEnded(container, wanted) ? !hasSucceeded(container) : wanted.healthCheck && container.health === "unhealthy"
+    );
+  const isWell = isSettled && slots.length > 0 && !slots.some((slot) => restarts.isInDoubt(slot)) &&
+    present.every(({ container, wanted }) =>
+      container.phase === "running" ? !wanted.healthCheck || container.health === "healthy" : hasSucceeded(container)
+    );
+  return { containers: present, isSettled, isHealthy: isIll ? false : isWell || undefined };
+}

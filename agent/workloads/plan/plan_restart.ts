@@ -1,0 +1,112 @@
+/**
+ * Decides which containers a requested restart stops, and which of them it starts again at once. Pure.
+ *
+ * @module
+ */
+import { bounded } from "../../../contracts/core/formats.ts";
+import { RESTART_SCHEMA, type RestartAnswer, type RestartTarget } from "../../../contracts/history/restart.ts";
+import type { EngineContainer } from "../../podman/port.ts";
+import { matchesSpec, specDigests } from "../container_labels.ts";
+import { runOf } from "./deployment_record.ts";
+import type { DeploymentRecord } from "../kept_workloads.ts";
+import { withMemoryNote } from "../out_of_memory.ts";
+import { hasEnded, isAwaitedJob, type SlotPlan } from "./plan_slots.ts";
+
+export interface Restarted {
+  readonly name: string;
+  readonly container: EngineContainer;
+  /** With the container's own image, which its tag may no longer name. */
+  readonly slot: SlotPlan;
+  /**
+   * Whether the container is killed at once. A job that exited with 0 on a stop would let its dependents start too
+   * early.
+   */
+  readonly isKilled: boolean;
+  /** Whether the container depends on another restarted container. The upkeep then starts it, in the usual order. */
+  readonly waits: boolean;
+}
+
+export interface RestartPlan {
+  readonly deploymentId: string;
+  readonly containers: readonly Restarted[];
+  /** Whether the containers are created again, so that only their volumes stay. */
+  readonly recreates: boolean;
+}
+
+/** The answer of a device that has touched no container, or does not know what has become of them. */
+export function refusal(reason: NonNullable<RestartAnswer["problem"]>["reason"], message: string): RestartAnswer {
+  return { schema: RESTART_SCHEMA, restarted: [], waiting: [], problem: { reason, message: bounded(message) } };
+}
+
+/** Undefined unless the deployment is switching. A restart would fail the new workload's trial. */
+export function switchRefusal(deployment: string, records: Iterable<DeploymentRecord>): RestartAnswer | undefined {
+  const isSwitching = [...records].some(({ name, switching }) => name === deployment && switching?.next !== undefined);
+  return isSwitching
+    ? refusal("Busy", `${deployment} is switching to another workload; try again afterwards`)
+    : undefined;
+}
+
+/** @param slots Those of the workloads in service */
+export function planRestart(
+  target: RestartTarget,
+  slots: readonly SlotPlan[],
+): RestartPlan | RestartAnswer {
+  const { container, deployment, recreate = false } = target;
+  const own = slots.filter(({ owner, wanted }) => owner.deployment === deployment && wanted !== undefined);
+  const [first] = own;
+  if (first === undefined) {
+    const paths = slots.flatMap(({ owner, wanted }) => wanted ? [`${owner.deployment}/${owner.container}`] : []);
+    return refusal("NotFound", `it runs no deployment ${deployment}; it has ${paths.join(", ") || "no containers"}`);
+  }
+  const named = own.filter(({ owner }) => container === undefined || owner.container === container);
+  if (named.length === 0) {
+    const names = own.map(({ owner }) => owner.container).join(", ");
+    return refusal("NotFound", `${deployment} has no container ${container} there, only ${names}`);
+  }
+  const judged = named.map((slot) => ({ slot, obstacle: obstacleOf(slot, target) }));
+  const chosen = judged.filter(({ obstacle }) => obstacle === undefined).map(({ slot }) => slot);
+  if (chosen.length === 0) {
+    return refusal("Busy", judged.map(({ obstacle, slot }) => `${slot.owner.container} ${obstacle}`).join("; "));
+  }
+  const names = new Set(chosen.map(({ owner }) => owner.container));
+  const workload = own.flatMap(({ wanted }) => wanted ?? []);
+  const containers = chosen.flatMap((slot): Restarted[] => {
+    const { owner: { container: name }, state, wanted } = slot;
+    if (state.kind !== "present") return [];
+    const { container } = state;
+    const waits = wanted?.dependsOn?.some((dependency) => names.has(dependency.name)) ?? false;
+    const isKilled = isAwaitedJob(name, workload);
+    return [{ name, container, slot: { ...slot, imageId: container.imageId }, isKilled, waits }];
+  });
+  return { deploymentId: first.owner.deploymentId, containers, recreates: recreate };
+}
+
+/** Why a container cannot be restarted now, if so. */
+function obstacleOf({ awaitsOthers, owner, state, wanted }: SlotPlan, target: RestartTarget): string | undefined {
+  // A job that a repair has removed is listed without an ID.
+  if (state.kind !== "present" || wanted === undefined || state.container.id === "") {
+    return "is missing or under repair";
+  }
+  const { container } = state;
+  if (awaitsOthers) return "is waiting for its dependencies";
+  if (container.phase === "other" && container.state !== "paused") return `is ${container.state}`;
+  // A migration must not run twice only because someone has restarted the application.
+  const isNamed = target.container !== undefined;
+  if (!isNamed && hasEnded(container, wanted)) return "is a job that has ended; name it to run it again";
+  // If an earlier agent has left a container without a record of its workload, `wanted` is only a guess.
+  const isRecorded = matchesSpec(owner, specDigests(wanted), owner.generation);
+  return target.recreate && !isRecorded ? "cannot be created again, because its workload was not recorded" : undefined;
+}
+
+/** How a container has failed since it was restarted, if it has. A job may finish. */
+export function exitOf(restarted: Restarted, container: EngineContainer): string | undefined {
+  const { name, slot: { wanted }, waits } = restarted;
+  const { exitCode, phase, restarts = 0 } = container;
+  const isStillWaiting = waits && runOf(container) === runOf(restarted.container);
+  if (isStillWaiting) return undefined;
+  if (phase !== "exited" && restarts === 0) return undefined;
+  if (wanted !== undefined && hasEnded(container, wanted) && exitCode === 0) return undefined;
+  // Podman resets the code when it restarts a container.
+  const code = exitCode > 0 && phase === "exited" ? ` with code ${exitCode}` : "";
+  return withMemoryNote(`${name} does not stay up: it exited${code} right after starting`, container, wanted);
+}

@@ -1,0 +1,269 @@
+/**
+ * Plans the upkeep: the steps that keep a deployment's containers those of one workload, started, repaired, under their
+ * names, and with nothing left of another workload. A slot is the place of one named container of a deployment. Pure.
+ *
+ * @module
+ */
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import type { AnonymousVolume, EngineContainer } from "../../podman/port.ts";
+import { type Ownership, ownershipOf, podmanName, specDigests } from "../container_labels.ts";
+import { belongsTo, containerOf, isNamed, type Owned, runOf, seemsInService } from "./deployment_record.ts";
+import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
+
+export type Step =
+  /** Ensures that the image is on the device. `meanwhile` is a stopped container to run until then. */
+  | {
+    readonly kind: "pull";
+    readonly image: string;
+    /** `probe` is `missing`, but also accepts a damaged image once its registry has answered a pull. */
+    readonly policy: "missing" | "always" | "never" | "probe";
+    readonly meanwhile: string | null;
+    /** The ID of a damaged image that no container but those under repair may share a damaged layer with. */
+    readonly repairs?: string;
+  }
+  | { readonly kind: "create"; readonly name: string }
+  | { readonly kind: "rename"; readonly id: string; readonly name: string }
+  /** A null `id` means the container created by an earlier step. */
+  | { readonly kind: "start"; readonly id: string | null }
+  | { readonly kind: "stop"; readonly id: string }
+  | { readonly kind: "remove"; readonly id: string };
+
+/** The slot's state before its steps run. */
+type SlotState =
+  | { readonly kind: "missing" }
+  | { readonly kind: "stale" }
+  | { readonly kind: "present"; readonly container: EngineContainer };
+
+export interface SlotPlan {
+  /** `<deployment UUID>/<container>`. */
+  readonly key: string;
+  readonly owner: Ownership;
+  /** Absent if the container is to be removed. */
+  readonly wanted?: WorkloadContainer;
+  /** For a container that comes back: the image that it had, which its tag may no longer name. */
+  readonly imageId?: string | undefined;
+  readonly state: SlotState;
+  readonly steps: readonly Step[];
+  /** Set if the container is to start once its dependencies allow it. */
+  readonly awaitsOthers?: true;
+}
+
+/** What inspecting a container has shown. */
+export interface Inspection {
+  readonly volumes: readonly AnonymousVolume[];
+  /** What a power failure has damaged: the container, which then cannot start, or files of its image. */
+  readonly damage: "container" | "image" | null;
+}
+
+/** What the agent knows about damage, besides its containers. */
+export interface DamageFacts {
+  /** By container ID. */
+  inspectionOf(id: string): Inspection | undefined;
+  /** By slot: its last container, if that was damaged and had exited. The record outlives the container. */
+  endedJobOf(key: string): EngineContainer | undefined;
+  /** Whether the last attempt to change to this container failed for want of an intact image. */
+  lacksImage(owner: Ownership): boolean;
+  /** By container ID: whether an attempt to remove it has failed. */
+  resistsRemoval(id: string): boolean;
+}
+
+/** The same facts with no container damaged, so that a plan repairs none. */
+export function withoutRepairs(facts: DamageFacts): DamageFacts {
+  const inspectionOf = (id: string) => {
+    const inspection = facts.inspectionOf(id);
+    return inspection && { ...inspection, damage: null };
+  };
+  return { ...facts, inspectionOf };
+}
+
+export interface Own extends Owned {
+  readonly inspection: Inspection | undefined;
+}
+
+const STALE = { kind: "stale" } as const;
+
+export function slotKey(deploymentId: string, container: string): string {
+  return `${deploymentId}/${container}`;
+}
+
+/** The slot of a workload's container, without a plan. */
+export function slotOf(
+  deviceId: string,
+  { deploymentId, name: deployment }: DeploymentRecord,
+  { generation }: Workload,
+  wanted: WorkloadContainer,
+): { key: string; owner: Ownership; wanted: WorkloadContainer } {
+  const owner = { deviceId, deploymentId, deployment, container: wanted.name, generation, specs: specDigests(wanted) };
+  return { key: slotKey(deploymentId, wanted.name), owner, wanted };
+}
+
+export function imageIdOf({ imageIds = {} }: Workload, { name }: WorkloadContainer): string | undefined {
+  return Object.hasOwn(imageIds, name) ? imageIds[name] : undefined;
+}
+
+function removalSteps({ container }: Own): Step[] {
+  const { id, phase } = container;
+  // A container that is stopping or paused is left for a later pass.
+  if (phase === "other") return [];
+  return phase === "running" ? [{ kind: "stop", id }, { kind: "remove", id }] : [{ kind: "remove", id }];
+}
+
+export function onlyRemoves({ steps }: SlotPlan): boolean {
+  return steps.length > 0 && steps.every(({ kind }) => kind === "stop" || kind === "remove");
+}
+
+/** One slot for each name among containers that have to go. */
+export function leavingSlots(own: readonly Own[]): SlotPlan[] {
+  return [...Map.groupBy(own, ({ owner }) => slotKey(owner.deploymentId, owner.container))].flatMap(([key, found]) =>
+    found.slice(0, 1).map(({ owner }) => ({ key, owner, state: STALE, steps: found.flatMap(removalSteps) }))
+  );
+}
+
+/** @param aim The workload that the deployment is about to change to, if any */
+export function planUpkeep(
+  deviceId: string,
+  record: DeploymentRecord,
+  aim: Workload | undefined,
+  own: readonly Own[],
+  facts: DamageFacts,
+): SlotPlan[] {
+  const { current } = record;
+  const inService = Map.groupBy(
+    own.filter((one) => current === undefined ? seemsInService(one, record, own) : belongsTo(current, one)),
+    ({ owner }) => owner.container,
+  );
+  const serving = (name: string) => inService.get(name)?.find(isNamed) ?? inService.get(name)?.[0];
+  const slots = current === undefined
+    ? [...inService.values()].flat().map((one) => planUnrecorded(record, aim, one, facts))
+    : current.containers.map((wanted) => {
+      const isBack = (aim ?? record.switching ?? record.takenBack) !== undefined;
+      const slot = {
+        ...slotOf(deviceId, record, current, wanted),
+        imageId: isBack ? imageIdOf(current, wanted) : undefined,
+      };
+      const found = serving(wanted.name);
+      return found === undefined ? planMissing(slot, current, facts) : planPresent(slot, record, found);
+    });
+  const strays = own.filter((one) => one !== serving(one.owner.container));
+  const leaving = new Map(leavingSlots(strays).map((slot) => [slot.key, slot]));
+  const kept = slots.map((slot): SlotPlan => {
+    const removal = leaving.get(slot.key)?.steps;
+    if (removal === undefined) return slot;
+    leaving.delete(slot.key);
+    // The other steps wait for the next plan, so that two workloads never have containers at once. But if the removal
+    // keeps failing, the workload in service must run anyway.
+    const isStuck = removal.every((step) => step.kind === "remove" && facts.resistsRemoval(step.id));
+    const steps = isStuck ? slot.steps.filter(({ kind }) => kind !== "rename") : [];
+    return { ...slot, state: STALE, steps: [...steps, ...removal] };
+  });
+  return [...leaving.values(), ...kept];
+}
+
+type Slot = Omit<SlotPlan, "state" | "steps"> & { readonly wanted: WorkloadContainer };
+
+function planMissing(slot: Slot, current: Workload, facts: DamageFacts): SlotPlan {
+  const { key, owner, wanted } = slot;
+  const job = facts.endedJobOf(key);
+  if (job !== undefined && isDone(job, slot, current)) {
+    return { ...slot, state: { kind: "present", container: job }, steps: [] };
+  }
+  const steps: Step[] = [pullOf(wanted), { kind: "create", name: podmanName(owner) }, { kind: "start", id: null }];
+  return { ...slot, state: { kind: "missing" }, steps };
+}
+
+/** Whether a job that a repair has removed was the one of this workload, and need not run again. */
+function isDone(job: EngineContainer, slot: Slot, current: Workload): boolean {
+  const owner = ownershipOf(slot.owner.deviceId, job);
+  if (owner === null || !belongsTo(current, { owner })) return false;
+  return !shouldStart(job, slot.wanted) && !mustRunAgain({ container: job, owner }, current);
+}
+
+function planPresent(slot: Slot, record: DeploymentRecord, own: Own): SlotPlan {
+  // A job that has ended does not run again, whatever has happened to its files since.
+  const repair = hasEnded(own.container, slot.wanted)
+    ? []
+    : repairSteps(own, slot.wanted, { repairs: own.container.imageId });
+  return repair.length > 0 ? { ...slot, state: STALE, steps: repair } : planRunning(slot, record, own);
+}
+
+function planRunning(slot: Slot, { switching }: DeploymentRecord, own: Own): SlotPlan {
+  const { container } = own;
+  const steps: Step[] = [];
+  const wasStopped = container.phase === "exited" && switching?.stopped.includes(runOf(container));
+  if (wasStopped || shouldStart(container, slot.wanted)) steps.push({ kind: "start", id: container.id });
+  if (!isNamed(own)) steps.push({ kind: "rename", id: container.id, name: podmanName(own.owner) });
+  return { ...slot, state: { kind: "present", container }, steps };
+}
+
+/** Keeps a container whose specification the agent does not have. Its successor's restart policy is the best guess. */
+function planUnrecorded(record: DeploymentRecord, aim: Workload | undefined, own: Own, facts: DamageFacts): SlotPlan {
+  const { container, inspection, owner } = own;
+  const next = containerOf(aim, owner);
+  const wanted = next ?? { name: owner.container, image: container.imageId, restartPolicy: "no" };
+  const slot = { key: slotKey(owner.deploymentId, owner.container), owner, wanted };
+  if (aim === undefined || next === undefined) return planRunning(slot, record, own);
+  if (belongsTo(aim, own)) return planPresent(slot, record, own);
+  // Without its specification the container cannot be created again. So it is repaired only as a last resort, if it
+  // cannot run.
+  const mayServe = container.phase === "running" || inspection?.damage === "image" && !hasEnded(container, next) &&
+      !facts.lacksImage(slotOf(owner.deviceId, record, aim, next).owner);
+  const repair = mayServe ? [] : repairSteps(own, next);
+  if (repair.length > 0) return { ...slot, state: STALE, steps: repair };
+  // One that never ran is not worth starting just before its replacement.
+  const plan = planRunning(slot, record, own);
+  return container.phase === "created" ? { ...plan, steps: plan.steps.filter(({ kind }) => kind !== "start") } : plan;
+}
+
+/** Removes a damaged container, so that its image can be removed and pulled again. The next pass finds it missing. */
+function repairSteps(own: Own, wanted: WorkloadContainer, check: { repairs?: string } = {}): Step[] {
+  const { container, inspection } = own;
+  if (!inspection?.damage || container.phase === "other") return [];
+  if (inspection.damage === "container" && container.phase !== "running") return removalSteps(own);
+  // The damaged container may still be of some use, so it is removed only once its image can be pulled again.
+  const policy = wanted.pullPolicy === "never" ? "never" : "probe";
+  const { id } = container;
+  const meanwhile = shouldStart(container, wanted) ? id : null;
+  const pull: Step = { kind: "pull", image: wanted.image, policy, meanwhile, ...check };
+  return [pull, { kind: "stop", id }, { kind: "remove", id }];
+}
+
+export function pullOf({ image, pullPolicy }: WorkloadContainer): Step {
+  return { kind: "pull", image, policy: pullPolicy ?? "missing", meanwhile: null };
+}
+
+/** Whether a container is a job that has ended, well or not. */
+export function hasEnded(container: EngineContainer, wanted: WorkloadContainer): boolean {
+  return container.phase === "exited" && !shouldStart(container, wanted);
+}
+
+/**
+ * Whether the agent should start a container. Podman restarts exited containers by their policy; the agent covers the
+ * rest: never started, down after a reboot or a manual stop, or abandoned by Podman.
+ */
+export function shouldStart(container: EngineContainer, { restartPolicy = "always" }: WorkloadContainer): boolean {
+  if (container.phase === "created") return true;
+  if (container.phase !== "exited" || restartPolicy === "no") return false;
+  return restartPolicy !== "on-failure" || !hasSucceeded(container);
+}
+
+/** Whether a container exited with code 0 by itself. */
+export function hasSucceeded(container: EngineContainer): boolean {
+  return container.phase === "exited" && container.exitCode === 0 && !wasInterrupted(container);
+}
+
+/** Whether a power failure or a shutdown has ended a container's run. Its exit time is then before its start. */
+export function wasInterrupted({ exitedAtS, phase, startedAtS }: EngineContainer): boolean {
+  return phase === "exited" && exitedAtS < startedAtS;
+}
+
+/** Whether another container of a workload starts only once this one has completed. */
+export function isAwaitedJob(name: string, containers: readonly WorkloadContainer[]): boolean {
+  return containers.flatMap(({ dependsOn = [] }) => dependsOn)
+    .some((dependency) => dependency.name === name && dependency.condition === "completed");
+}
+
+/** An interrupted job runs again despite its restart policy if it is awaited. Its dependents would wait for ever. */
+export function mustRunAgain(job: Owned, current: Workload | undefined): boolean {
+  if (current === undefined || !wasInterrupted(job.container)) return false;
+  return belongsTo(current, job) && isAwaitedJob(job.owner.container, current.containers);
+}

@@ -1,0 +1,25 @@
+/**
+ * Keeps a change from starting after its window has closed. The operator writes the window's end into the entry, so the
+ * agent needs no calendar. Pure.
+ *
+ * @module
+ */
+import { EXPIRED_START_BY } from "../../../contracts/deployments/fleet_deployment.ts";
+import type { HeldEntry } from "../desired_state.ts";
+import type { DeploymentRecord } from "../kept_workloads.ts";
+import type { ChangePlan } from "./plan_change.ts";
+
+/**
+ * The device's own rollback and a switch that has begun are never too late. Failing containers lift no deadline that a
+ * window has set, or one spell of ill health would start the change at noon. The operator sends a fix without one.
+ */
+export function hasMissedWindow(
+  change: ChangePlan,
+  entry: HeldEntry | undefined,
+  record: DeploymentRecord | undefined,
+  serverNowMs: number,
+): boolean {
+  if (entry?.startBy === undefined || change.isGoingBack || change.isResumed) return false;
+  if (entry.startBy === EXPIRED_START_BY) return record?.current?.wasHealthy !== false;
+  return serverNowMs >= Date.parse(entry.startBy);
+}

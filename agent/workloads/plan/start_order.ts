@@ -1,0 +1,50 @@
+/**
+ * Decides whether a container may start yet. Pure.
+ *
+ * Only the agent keeps the order. Podman would start all containers at once at boot, so one with dependencies gets a
+ * restart policy that a boot ignores, and the agent starts it, with or without NATS.
+ *
+ * @module
+ */
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import type { EngineContainer } from "../../podman/port.ts";
+import { belongsTo, containerOf, type Owned } from "./deployment_record.ts";
+import type { Workload } from "../kept_workloads.ts";
+import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
+
+type Dependency = NonNullable<WorkloadContainer["dependsOn"]>[number];
+
+/** Takes the start out of each slot whose dependencies are not met. Its other steps need not wait. */
+export function inStartOrder(slots: readonly SlotPlan[], workload: Workload, own: readonly Owned[]): SlotPlan[] {
+  const known = [...own, ...presentIn(slots)];
+  return slots.map((slot) => {
+    const steps = slot.steps.filter(({ kind }) => kind !== "start");
+    if (slot.wanted === undefined || steps.length === slot.steps.length) return slot;
+    return awaitedBy(slot.wanted, workload, known).length === 0 ? slot : { ...slot, steps, awaitsOthers: true };
+  });
+}
+
+/** The containers that slots have, including finished jobs that a repair has removed. */
+export function presentIn(slots: readonly SlotPlan[]): Owned[] {
+  return slots.flatMap(({ owner, state }) => state.kind === "present" ? [{ owner, container: state.container }] : []);
+}
+
+/**
+ * The names of the dependencies that a container still waits for.
+ *
+ * @param own The deployment's containers. Those of other workloads satisfy nothing
+ */
+export function awaitedBy({ dependsOn = [] }: WorkloadContainer, workload: Workload, own: readonly Owned[]): string[] {
+  const isMet = (dependency: Dependency) =>
+    own.some((one) => {
+      const wanted = one.owner.container === dependency.name ? containerOf(workload, one.owner) : undefined;
+      return wanted !== undefined && meets(one.container, wanted, dependency) && belongsTo(workload, one);
+    });
+  return dependsOn.filter((dependency) => !isMet(dependency)).map(({ name }) => name);
+}
+
+function meets(container: EngineContainer, wanted: WorkloadContainer, { condition }: Dependency): boolean {
+  if (condition === "completed") return hasSucceeded(container);
+  if (condition === "healthy") return container.phase === "running" && container.health === "healthy";
+  return container.phase === "running" || hasEnded(container, wanted);
+}

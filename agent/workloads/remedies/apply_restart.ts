@@ -1,0 +1,108 @@
+/**
+ * Executes a planned restart: stops its containers, creates them again if it is asked to, and starts them.
+ *
+ * @module
+ */
+import { defined } from "../../../contracts/core/defined.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import { RESTART_SCHEMA, type RestartAnswer } from "../../../contracts/history/restart.ts";
+import { rehearse, removeStopped } from "../act/apply_change.ts";
+import {
+  type ApplyOptions,
+  createContainer,
+  despiteFullDisk,
+  during,
+  isDiskFull,
+  largeLayerBytes,
+  StepFailure,
+} from "../act/apply_steps.ts";
+import { podmanName } from "../container_labels.ts";
+import { refusal, type Restarted, type RestartPlan } from "../plan/plan_restart.ts";
+
+export interface RestartOptions extends ApplyOptions {
+  /** Called once it is certain that the containers will be stopped. */
+  readonly onStopping: () => Promise<void>;
+}
+
+export interface RestartOutcome {
+  readonly answer: RestartAnswer;
+  /** The containers that have been started or left to the upkeep, by their IDs. A recreated one has a new ID. */
+  readonly started: ReadonlyMap<string, Restarted>;
+}
+
+/** One container's failure does not keep the others down. Whatever stays undone is left to the upkeep. */
+export async function applyRestart(plan: RestartPlan, options: RestartOptions): Promise<RestartOutcome> {
+  const { containers, recreates } = plan;
+  const started = new Map<string, Restarted>();
+  const problems = new Map<string, string>();
+  const attempt = async (one: Restarted, step: () => Promise<void>) => {
+    options.onProgress();
+    try {
+      await step();
+    } catch (error) {
+      if (!isFleetError(error) && !(error instanceof StepFailure)) throw error;
+      problems.set(one.name, `${one.name}: ${errorText(error)}`);
+    }
+  };
+  const unharmed = () => containers.filter(({ name }) => !problems.has(name));
+
+  for (const one of recreates ? containers : []) await attempt(one, () => requireCreatable(one, plan, options));
+  const [obstacle] = problems.values();
+  if (obstacle !== undefined) return { answer: refusal("Failed", `${obstacle}; no container was touched`), started };
+
+  await options.onStopping();
+  // All at once, so that the whole restart fits in a drain.
+  await Promise.all(containers.map((one) => attempt(one, () => (recreates ? discard : stop)(one, options))));
+  if (recreates && unharmed().length > 0) {
+    // On a full disk, Podman can remove the other containers only after the one that has filled it.
+    for (const one of containers.filter(({ name }) => problems.has(name))) {
+      problems.delete(one.name);
+      await attempt(one, () => discard(one, options));
+    }
+  }
+  for (const one of unharmed()) {
+    await attempt(one, async () => {
+      const id = recreates ? await createContainer(one.slot, podmanName(one.slot.owner), options) : one.container.id;
+      if (!one.waits) await options.engine.start(id);
+      started.set(id, one);
+    });
+  }
+  const [message] = problems.values();
+  const answer = defined({
+    schema: RESTART_SCHEMA,
+    restarted: unharmed().filter(({ waits }) => !waits).map(({ name }) => name),
+    waiting: unharmed().filter(({ waits }) => waits).map(({ name }) => name),
+    problem: message === undefined ? undefined : { reason: "Failed" as const, message: bounded(message) },
+  });
+  return { answer, started };
+}
+
+/**
+ * A container whose secret or hardware is gone must not be removed, because it could not come back. The same holds on a
+ * full disk, unless the restart itself frees the space.
+ */
+async function requireCreatable({ slot }: Restarted, plan: RestartPlan, options: ApplyOptions): Promise<void> {
+  try {
+    await rehearse(slot, options);
+  } catch (error) {
+    if (!isDiskFull(error) || !await freesSpace(plan, options)) throw error;
+  }
+}
+
+async function freesSpace({ containers }: RestartPlan, { engine }: ApplyOptions): Promise<boolean> {
+  for (const { container } of containers) if (await largeLayerBytes(container.id, engine) > 0) return true;
+  return false;
+}
+
+async function stop({ container: { id, phase, state }, isKilled }: Restarted, { engine }: ApplyOptions): Promise<void> {
+  if (state === "paused") await engine.unpause(id);
+  if (phase !== "created") await engine.stop(id, isKilled);
+}
+
+async function discard(one: Restarted, options: ApplyOptions): Promise<void> {
+  await despiteFullDisk(one.container.id, options.engine, async () => {
+    await during("stop", () => stop(one, options));
+    await removeStopped(one.container, options);
+  });
+}

@@ -1,0 +1,62 @@
+/**
+ * Slows down crash loops, and restarts unhealthy containers that ask for it.
+ *
+ * Podman restarts a container at once and without limit, several times a second if it fails at once. So the agent stops
+ * such a container for a while, after which the plan starts it like any other that is down. None of this is in the
+ * container's configuration, so it also applies to those of earlier agents.
+ *
+ * @module
+ */
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import type { Logger } from "../../../lib/log.ts";
+import type { ContainerEngine } from "../../podman/port.ts";
+import type { MutationGate } from "../mutation_gate.ts";
+import type { SlotPlan } from "../plan/plan_slots.ts";
+import type { ContainerBackoff, Restarts } from "../observe/restart_counts.ts";
+
+interface CrashLoopsOptions {
+  readonly engine: Pick<ContainerEngine, "start" | "stop">;
+  readonly gate: MutationGate;
+  readonly log: Logger;
+  readonly onProgress: () => void;
+}
+
+export class CrashLoops {
+  readonly #options: CrashLoopsOptions;
+  readonly #restarts: Pick<Restarts, "beginBackoff">;
+
+  constructor(options: CrashLoopsOptions, restarts: Pick<Restarts, "beginBackoff">) {
+    this.#options = options;
+    this.#restarts = restarts;
+  }
+
+  /** @returns whether it changed a container, which makes the listing stale */
+  async tend(slots: readonly SlotPlan[]): Promise<boolean> {
+    let changed = false;
+    for (const slot of slots) {
+      const backoff = this.#restarts.beginBackoff(slot);
+      if (backoff !== undefined && await this.#backOff(slot, backoff)) changed = true;
+    }
+    return changed;
+  }
+
+  async #backOff(slot: SlotPlan, { backoffMs, id, isLooping }: ContainerBackoff): Promise<boolean> {
+    const { engine, gate, log, onProgress } = this.#options;
+    const { key, owner: { container, deployment }, wanted } = slot;
+    onProgress();
+    try {
+      const { admitted } = await gate.run(async () => {
+        await engine.stop(id, wanted?.restartPolicy === "on-failure" || wanted?.restartPolicy === "no");
+        if (!isLooping) await engine.start(id);
+      });
+      const message = isLooping ? "container keeps crashing, backing off" : "unhealthy container restarted";
+      if (admitted) log.state(`restarts ${key}`, message, { deployment, container, backoffMs }, "warn");
+      return admitted;
+    } catch (error) {
+      if (!isFleetError(error)) throw error;
+      const fields = { deployment, container, error: errorText(error) };
+      log.state(`restarts ${key}`, "cannot stop or restart the container", fields, "warn");
+      return false;
+    }
+  }
+}

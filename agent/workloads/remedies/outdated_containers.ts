@@ -1,0 +1,156 @@
+/**
+ * Restarts or recreates the containers that a change of the device has left behind:
+ *
+ * - Hardware was unplugged and is back. The kernel makes a new device node, and a container keeps the old, dead one.
+ * - Podman was upgraded, and cannot start what its earlier version has created.
+ * - Podman was upgraded, and the address that its earlier version gave `host-gateway` no longer leads to the device.
+ *
+ * @module
+ */
+import { HOST_GATEWAY } from "../../../contracts/containers/container_settings.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import { namesTakenPort } from "../../podman/engine_error.ts";
+import type { EngineContainer } from "../../podman/port.ts";
+import { rehearse } from "../act/apply_change.ts";
+import { type ApplyOptions, StepFailure } from "../act/apply_steps.ts";
+import type { Problem } from "../plan/plan_containers.ts";
+import type { PassPlan } from "../plan/plan_pass.ts";
+import { isAwaitedJob, type SlotPlan } from "../plan/plan_slots.ts";
+import type { Remedy, RequestedRestarts } from "./requested_restarts.ts";
+import type { SlotHistory } from "../act/slot_attempts.ts";
+
+/** The shortest time between two checks, in ms. Podman starts a process for each device node. */
+const CHECK_INTERVAL_MS = 10_000;
+/**
+ * How long a container's starts must keep failing before the container itself is suspected, in ms. An agent without NATS
+ * runs for three minutes at a time.
+ */
+const FAILING_MIN_MS = 60_000;
+/** The first pause before a remedy that has not helped is tried again, in ms. It doubles each time. */
+const REMEDY_PAUSE_MIN_MS = 60_000;
+const REMEDY_PAUSE_MAX_MS = 6 * 60 * 60_000;
+
+const REPLUGGED: Remedy = { recreate: false, why: "whose hardware has been plugged in again" };
+const UNSTARTABLE: Remedy = {
+  recreate: true,
+  why: "that another version of Podman has created, and that do not start",
+};
+const GATEWAY_MOVED: Remedy = { recreate: true, why: `whose ${HOST_GATEWAY} is from an earlier version of Podman` };
+
+type Attempts = Pick<SlotHistory, "failureOf">;
+type Restarter = Pick<RequestedRestarts, "restartSlot">;
+
+/** What is known about a container for as long as something is wrong with it. */
+interface Trouble {
+  readonly sinceMs: number;
+  remedies: number;
+  /** Some programs reset their hardware at each start, so that no restart helps. */
+  notBeforeMs: number;
+  /** The failed start that was looked into last. */
+  failure?: Problem | null;
+}
+
+export class OutdatedContainers {
+  readonly #clock: Clock;
+  readonly #attempts: Attempts;
+  readonly #restarter: Restarter;
+  #nextCheckMs = 0;
+  /** By container ID. */
+  #troubles = new Map<string, Trouble>();
+
+  constructor(clock: Clock, attempts: Attempts, restarter: Restarter) {
+    this.#clock = clock;
+    this.#attempts = attempts;
+    this.#restarter = restarter;
+  }
+
+  /** @returns whether it has tried to restart or recreate a container, which makes the listing stale */
+  async tend({ trials, upkeep }: PassPlan, options: ApplyOptions): Promise<boolean> {
+    // A restart of any of its containers could fail a deployment's trial.
+    const slots = upkeep.filter(({ owner }) => !trials.has(owner.deploymentId));
+    const outdated = await this.#find(slots, options);
+    for (const [slot, remedy] of outdated) await this.#restarter.restartSlot(slot, remedy, slots, options);
+    return outdated.size > 0;
+  }
+
+  /** What Podman fails to tell is left for a later call. */
+  async #find(slots: readonly SlotPlan[], options: ApplyOptions): Promise<Map<SlotPlan, Remedy>> {
+    const found = new Map<SlotPlan, Remedy>();
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs < this.#nextCheckMs) return found;
+    this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
+    const earlier = this.#troubles;
+    this.#troubles = new Map();
+    for (const slot of slots) {
+      if (slot.state.kind !== "present" || slot.wanted === undefined) continue;
+      const { container } = slot.state;
+      options.onProgress();
+      try {
+        const remedy = container.phase === "running"
+          ? await remedyWhileRunning(container, slot, slots, options)
+          : await this.#remedyWhileDown(container, slot, options);
+        if (remedy === undefined) continue;
+        const trouble = earlier.get(container.id) ?? { sinceMs: nowMs, remedies: 0, notBeforeMs: 0 };
+        this.#troubles.set(container.id, trouble);
+        if (!this.#isDue(remedy, trouble, slot) || !await hasAllItNeeds(container, slot, options)) continue;
+        trouble.notBeforeMs = nowMs + Math.min(REMEDY_PAUSE_MAX_MS, REMEDY_PAUSE_MIN_MS * 2 ** trouble.remedies++);
+        found.set(slot, remedy);
+      } catch (error) {
+        if (!isFleetError(error) && !(error instanceof StepFailure)) throw error;
+      }
+    }
+    return found;
+  }
+
+  /** The new container is of today's version, so this happens once for each upgrade of Podman. */
+  async #remedyWhileDown(container: EngineContainer, slot: SlotPlan, { engine }: ApplyOptions) {
+    const failure = this.#attempts.failureOf(slot);
+    if (failure?.reason !== "StartFailed") return undefined;
+    if (namesTakenPort(failure.error) || failure.missingBytes !== undefined) return undefined;
+    return await engine.isFromOtherVersion(container) ? UNSTARTABLE : undefined;
+  }
+
+  /** A container that is down is looked into only after another failed start, and so at the pace of its backoff. */
+  #isDue(remedy: Remedy, trouble: Trouble, slot: SlotPlan): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs < trouble.notBeforeMs) return false;
+    if (remedy !== UNSTARTABLE) return true;
+    const failure = this.#attempts.failureOf(slot);
+    const isNew = failure !== trouble.failure;
+    trouble.failure = failure;
+    return isNew && nowMs - trouble.sinceMs >= FAILING_MIN_MS;
+  }
+}
+
+async function remedyWhileRunning(
+  container: EngineContainer,
+  slot: SlotPlan,
+  slots: readonly SlotPlan[],
+  { engine }: ApplyOptions,
+): Promise<Remedy | undefined> {
+  // A job must not run twice, and one that flashes firmware replugs its hardware on purpose.
+  if (isJob(slot, slots)) return undefined;
+  const { devices = [], extraHosts = [] } = slot.wanted ?? {};
+  const gateway = extraHosts.find(({ address }) => address === HOST_GATEWAY);
+  if (gateway !== undefined && await engine.networking.hasStaleGateway(container.id, gateway.name)) {
+    return GATEWAY_MOVED;
+  }
+  const paths = devices.map(({ source, target = source }) => target);
+  return paths.length > 0 && await engine.hasLostHardware(container, paths) ? REPLUGGED : undefined;
+}
+
+function isJob({ owner, wanted }: SlotPlan, slots: readonly SlotPlan[]): boolean {
+  const siblings = slots.filter((slot) => slot.owner.deploymentId === owner.deploymentId);
+  return wanted?.restartPolicy === "no" || isAwaitedJob(owner.container, siblings.flatMap((slot) => slot.wanted ?? []));
+}
+
+/**
+ * Without its hardware or one of its paths, a container that runs could not start again, and a new one would be no better
+ * than one that is down. The agent cannot look into `/dev`, but Podman refuses to create such a container.
+ *
+ * @throws {StepFailure} if something is missing
+ */
+async function hasAllItNeeds({ imageId }: EngineContainer, slot: SlotPlan, options: ApplyOptions): Promise<boolean> {
+  return (await options.gate.run(() => rehearse({ ...slot, imageId }, options))).admitted;
+}

@@ -1,0 +1,165 @@
+/**
+ * Restarts containers through no fault of their own, so that it counts as no crash. An administrator's request waits for
+ * the workload loop's next pass, so that no other change is under way. The request is held only in memory, and only
+ * until its deadline.
+ *
+ * @module
+ */
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import type { RestartAnswer, RestartTarget } from "../../../contracts/history/restart.ts";
+import { pause } from "../../../lib/async.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import type { Logger } from "../../../lib/log.ts";
+import { applyRestart, type RestartOutcome } from "./apply_restart.ts";
+import type { ApplyOptions } from "../act/apply_steps.ts";
+import type { DeploymentChanges } from "../act/deployment_changes.ts";
+import { type ListingOptions, listOwn } from "../former_ids.ts";
+import { exitOf, planRestart, refusal, type RestartPlan, switchRefusal } from "../plan/plan_restart.ts";
+import type { SlotPlan } from "../plan/plan_slots.ts";
+import type { Restarts } from "../observe/restart_counts.ts";
+
+interface RequestedRestartsOptions extends ListingOptions {
+  readonly clock: Clock;
+  readonly log: Logger;
+  /** How long a restarted container must run to count as staying up. */
+  readonly provenMs: number;
+  /** Called before containers of a deployment are stopped. */
+  readonly onRestart: (deploymentId: string) => void;
+}
+
+/** What the agent does to a container of its own accord. */
+export interface Remedy {
+  readonly recreate: boolean;
+  /** Completes "restarting containers" in the log. */
+  readonly why: string;
+}
+
+interface Request {
+  readonly target: RestartTarget;
+  readonly answer: (outcome: RestartOutcome) => void;
+  isTaken: boolean;
+}
+
+function refused(answer: RestartAnswer): RestartOutcome {
+  return { answer, started: new Map() };
+}
+
+export class RequestedRestarts {
+  readonly #options: RequestedRestartsOptions;
+  readonly #restarts: Pick<Restarts, "excuse">;
+  readonly #changes: Pick<DeploymentChanges, "noteStop" | "records">;
+  #request: Request | undefined;
+
+  constructor(
+    options: RequestedRestartsOptions,
+    restarts: Pick<Restarts, "excuse">,
+    changes: Pick<DeploymentChanges, "noteStop" | "records">,
+  ) {
+    this.#options = options;
+    this.#restarts = restarts;
+    this.#changes = changes;
+  }
+
+  /** Refuses unless a pass takes the request within the time, and before the signal aborts. */
+  async ask(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
+    if (this.#request !== undefined) return refusal("Busy", "another restart is under way");
+    const switching = this.#switchRefusal(target);
+    if (switching !== undefined) return switching;
+    const answered = Promise.withResolvers<RestartOutcome>();
+    const request = this.#request = { target, answer: answered.resolve, isTaken: false as boolean };
+    const ended = new AbortController();
+    try {
+      await Promise.race([
+        answered.promise,
+        pause(this.#options.clock, withinMs, AbortSignal.any([signal, ended.signal])),
+      ]);
+      if (request.isTaken) return await this.#verified(target, await answered.promise, signal);
+      return refusal("Busy", "its agent is busy with other containers, is stopping, or cannot reach Podman");
+    } finally {
+      ended.abort();
+      this.#request = undefined;
+    }
+  }
+
+  #switchRefusal({ deployment }: RestartTarget): RestartAnswer | undefined {
+    return switchRefusal(deployment, this.#changes.records.values());
+  }
+
+  /** Watches the started containers for a while, and adds to the answer if one does not stay up. */
+  async #verified(target: RestartTarget, outcome: RestartOutcome, signal: AbortSignal): Promise<RestartAnswer> {
+    const { answer, started } = outcome;
+    if (answer.problem !== undefined || started.size === 0) return answer;
+    await pause(this.#options.clock, this.#options.provenMs, signal);
+    const listed = await listOwn(this.#options).catch((error) => {
+      if (!isFleetError(error)) throw error;
+      return [];
+    });
+    // A change that has begun meanwhile stops the containers too.
+    if (this.#switchRefusal(target) !== undefined) return answer;
+    const exits = new Map<string, string>();
+    for (const container of listed) {
+      const one = started.get(container.id);
+      const exit = one && exitOf(one, container);
+      if (one && exit) exits.set(one.name, exit);
+    }
+    if (exits.size === 0) return answer;
+    return {
+      ...answer,
+      restarted: answer.restarted.filter((name) => !exits.has(name)),
+      waiting: answer.waiting.filter((name) => !exits.has(name)),
+      problem: { reason: "Exited", message: bounded([...exits.values()].join("; ")) },
+    };
+  }
+
+  /** Serves an administrator's request. @returns whether it may have changed a container, which makes the listing stale */
+  async tend(slots: readonly SlotPlan[], options: ApplyOptions): Promise<boolean> {
+    const request = this.#request;
+    if (request === undefined || request.isTaken) return false;
+    request.isTaken = true;
+    let outcome = refused(refusal("Failed", "the agent has met an internal error"));
+    try {
+      outcome = await this.#restart(request.target, "on request", slots, options);
+      return true;
+    } finally {
+      request.answer(outcome);
+    }
+  }
+
+  /** Restarts one container for a reason of the agent's own. @returns whether it has succeeded */
+  async restartSlot(
+    { owner: { container, deployment } }: SlotPlan,
+    { recreate, why }: Remedy,
+    slots: readonly SlotPlan[],
+    options: ApplyOptions,
+  ): Promise<boolean> {
+    const { answer } = await this.#restart({ deployment, container, recreate }, why, slots, options);
+    return answer.problem === undefined;
+  }
+
+  async #restart(
+    target: RestartTarget,
+    why: string,
+    slots: readonly SlotPlan[],
+    options: ApplyOptions,
+  ): Promise<RestartOutcome> {
+    const { log } = this.#options;
+    const plan = this.#switchRefusal(target) ?? planRestart(target, slots);
+    if (!("containers" in plan)) return refused(plan);
+    const containers = plan.containers.map(({ container }) => container.name).join(" ");
+    log.info(`${plan.recreates ? "recreating" : "restarting"} containers ${why}`, { containers });
+    const mutation = await options.gate.run(() =>
+      applyRestart(plan, { ...options, onStopping: () => this.#excuse(plan) })
+    );
+    if (!mutation.admitted) return refused(refusal("Busy", "its agent is stopping"));
+    const { problem } = mutation.value.answer;
+    if (problem !== undefined) log.warn("cannot restart a container", { error: problem.message });
+    return mutation.value;
+  }
+
+  async #excuse({ containers, deploymentId }: RestartPlan): Promise<void> {
+    this.#options.onRestart(deploymentId);
+    await this.#changes.noteStop(deploymentId, containers.map(({ container }) => container));
+    for (const { container } of containers) this.#restarts.excuse(container.id);
+  }
+}

@@ -1,0 +1,48 @@
+/**
+ * Keeps a deployment `ready` while containers that were restarted through no fault of their own wait for health checks or
+ * for each other. If the deployment left `ready` and came back, the operator would count a crash, and hold the rollout.
+ *
+ * @module
+ */
+import { defined } from "../../../contracts/core/defined.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import type { DeploymentView } from "./deployment_view.ts";
+
+/** The longest time that a restarted deployment stays `ready` while its containers are still starting, in ms. */
+const COMEBACK_MAX_MS = 60 * 60_000;
+
+export class Comebacks {
+  readonly #clock: Clock;
+  #shown: readonly DeploymentView[] = [];
+  /** By deployment ID: those that were ready before their restart, and have yet to come back. */
+  readonly #expected = new Map<string, { readonly entry: string; readonly untilMs: number }>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Notes that a deployment is about to be restarted. That counts only if its last view was `ready`. */
+  expect(deploymentId: string): void {
+    const before = this.#shown.find((view) => view.deploymentId === deploymentId);
+    if (before?.phase !== "ready") return;
+    this.#expected.set(deploymentId, { entry: entryOf(before), untilMs: this.#clock.monotonicMs() + COMEBACK_MAX_MS });
+  }
+
+  steadied(views: readonly DeploymentView[]): readonly DeploymentView[] {
+    const nowMs = this.#clock.monotonicMs();
+    for (const [id, { entry, untilMs }] of this.#expected) {
+      const view = views.find(({ deploymentId }) => deploymentId === id);
+      const isStarting = view?.phase === "progressing" || view?.phase === "pending";
+      if (!isStarting || entryOf(view) !== entry || nowMs >= untilMs) this.#expected.delete(id);
+    }
+    this.#shown = views.map((view) =>
+      this.#expected.has(view.deploymentId) ? defined({ ...view, phase: "ready" as const, reason: undefined }) : view
+    );
+    return this.#shown;
+  }
+}
+
+/** Identifies the entry that a view is about. */
+function entryOf({ generation, revision, values, version }: DeploymentView): string {
+  return JSON.stringify([generation, version, revision, values]);
+}

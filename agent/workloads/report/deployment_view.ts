@@ -1,0 +1,250 @@
+/**
+ * Derives the status of each deployment from the desired state, the plan and the history of its slots.
+ *
+ * @module
+ */
+import { accepts } from "../../../contracts/core/codec.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { CONTAINERS_OFF } from "../../../contracts/deployments/device_fitness.ts";
+import type {
+  ContainerState,
+  DeploymentPhase,
+  DeploymentReason,
+  DeploymentStatus,
+} from "../../../contracts/deployments/fleet_deployment.ts";
+import { bounded, uuid } from "../../../contracts/core/formats.ts";
+import { image as imageReference } from "../../../contracts/containers/image_reference.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import { valuesDigest } from "../../../contracts/containers/secrets.ts";
+import type { EngineContainer, PullProgress } from "../../podman/port.ts";
+import { matchesSpec, specDigests } from "../container_labels.ts";
+import type { HeldEntry, HeldState } from "../desired_state.ts";
+import { withMemoryNote } from "../out_of_memory.ts";
+import type { ContainerPlan, Problem } from "../plan/plan_containers.ts";
+import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "../plan/plan_slots.ts";
+
+/** A deployment status without the device ID and timestamps. */
+export interface DeploymentView extends Pick<DeploymentStatus, "download" | "healthy" | "limitedBy" | "missed"> {
+  readonly deploymentId: string;
+  readonly name?: string;
+  readonly generation?: number;
+  readonly version?: string;
+  readonly revision?: number;
+  readonly values?: string;
+  readonly phase: DeploymentPhase;
+  readonly reason?: DeploymentReason;
+  readonly error?: string;
+  readonly containers: readonly (DeploymentStatus["containers"][number] & { readonly reason?: DeploymentReason })[];
+}
+
+/** What is known about a slot besides its plan. */
+export interface SlotFacts {
+  failureOf(slot: SlotPlan): Problem | null;
+  /** Since its container was last stable. */
+  restartsOf(slot: SlotPlan): number;
+  allRestartsOf(slot: SlotPlan): number;
+  tried(slot: SlotPlan): boolean;
+  pulling(slot: SlotPlan): boolean;
+  /** How much has arrived of its image, until the pull has succeeded. */
+  pullOf(slot: SlotPlan): PullProgress | undefined;
+  /** The digest of a container's image. */
+  digestOf(container: EngineContainer): string | undefined;
+  /** For a slot of a change: the slot that it replaces. */
+  predecessorOf?(slot: SlotPlan): SlotPlan | undefined;
+}
+
+interface SlotView {
+  readonly state: ContainerState;
+  readonly reason?: DeploymentReason;
+  readonly error?: string;
+}
+
+/** One view per deployment, in the order of the desired state; those being removed come last. */
+export function deploymentViews(held: HeldState, plan: ContainerPlan, facts: SlotFacts): DeploymentView[] {
+  const slots = Map.groupBy(plan.slots, ({ owner }) => owner.deploymentId);
+  const views: DeploymentView[] = [];
+  for (const [deploymentId, entry] of held.entries) {
+    const alone = plan.leftAlone.get(deploymentId);
+    const identity = identityOf(entry);
+    views.push(
+      alone === undefined
+        ? { ...identity, ...summarize(slots.get(deploymentId) ?? [], facts) }
+        : { ...identity, phase: "failed", ...alone, containers: [] },
+    );
+  }
+  for (const [deploymentId, alone] of plan.leftAlone) {
+    // A key that is not a deployment ID cannot have a status.
+    if (held.entries.has(deploymentId) || !accepts(uuid, deploymentId)) continue;
+    views.push({ deploymentId, phase: "failed", ...alone, containers: [] });
+  }
+  for (const [deploymentId, removed] of slots) {
+    if (held.entries.has(deploymentId)) continue;
+    views.push({ deploymentId, ...removal(removed, facts) });
+  }
+  return views;
+}
+
+/**
+ * Adds whether the containers in service are healthy. During a change, and after a rollback, the rest of a view is about
+ * the new workload, and does not show that.
+ *
+ * @param serving The slots of the workload in service
+ */
+export function withHealth(view: DeploymentView, serving: readonly SlotPlan[], facts: SlotFacts): DeploymentView {
+  const wanted = serving.filter(({ wanted }) => wanted !== undefined);
+  if (wanted.some((slot) => slotView(slot, facts).error !== undefined)) return { ...view, healthy: false };
+  return view.phase === "failed" ? { ...view, healthy: wanted.length > 0 } : view;
+}
+
+/** Ties a status to its entry. An earlier operator writes no `version`, and goes by the generation alone. */
+export function identityOf({ deploymentId, generation, name, revision, values, version }: HeldEntry) {
+  const named = version === undefined ? {} : { version, revision };
+  return defined({ deploymentId, name, generation, ...named, values: valuesDigest(values) });
+}
+
+/** The images that a view reports as failing to arrive, now or ahead of a change window. */
+export function missingImages({ containers, download }: DeploymentView, entry: HeldEntry | undefined): string[] {
+  const failed = containers.filter(({ reason }) => reason === "ImageUnavailable");
+  const ahead = download?.state === "failed" ? entry?.next?.images ?? [] : [];
+  return [...failed.flatMap(({ image, nextImage }) => nextImage ?? image ?? []), ...ahead.map(({ image }) => image)];
+}
+
+function removal(slots: readonly SlotPlan[], facts: SlotFacts): Omit<DeploymentView, "deploymentId"> {
+  const owner = slots[0]?.owner;
+  const identity = owner === undefined ? {} : { name: owner.deployment };
+  for (const slot of slots) {
+    const failure = facts.failureOf(slot);
+    if (failure === null) continue;
+    const error = bounded(`${slot.owner.container}: ${failure.error}`);
+    return { ...identity, phase: "failed", reason: failure.reason, error, containers: [] };
+  }
+  return { ...identity, phase: "progressing", reason: "Removing", containers: [] };
+}
+
+function summarize(
+  slots: readonly SlotPlan[],
+  facts: SlotFacts,
+): Pick<DeploymentView, "phase" | "reason" | "error" | "containers"> {
+  const seen = slots.map((slot) => ({ slot, view: slotView(slot, facts) }));
+  const containers = seen.filter(({ slot }) => slot.wanted !== undefined)
+    .map(({ slot, view: { reason, state } }) =>
+      defined({
+        name: slot.owner.container,
+        state,
+        reason,
+        restarts: facts.allRestartsOf(slot) || undefined,
+        pull: slot.state.kind === "present" ? undefined : facts.pullOf(slot),
+        ...imageAndStart(slot, facts),
+      })
+    );
+  const bad = seen.find(({ view }) => view.error !== undefined);
+  if (bad !== undefined) {
+    const { error = "", reason = "ContainerFailed" } = bad.view;
+    return { phase: "failed", reason, error: bounded(`${bad.slot.owner.container}: ${error}`), containers };
+  }
+  if (seen.every(({ slot, view }) => isRight(view) && slot.steps.length === 0)) return { phase: "ready", containers };
+  const isStarting = seen.some(({ view }) => view.reason === "ContainerStarting");
+  if (!isStarting && seen.every(({ slot, view }) => view.state === "pending" && !facts.tried(slot))) {
+    return { phase: "pending", reason: "Waiting", containers };
+  }
+  const isPulling = seen.some(({ view }) => view.state === "pulling");
+  const reason = isPulling ? "Pulling" : isStarting ? "ContainerStarting" : "Changing";
+  return { phase: "progressing", reason, containers };
+}
+
+/** Until a change has switched, and after it has failed, the old container is the one that the device runs. */
+function imageAndStart(slot: SlotPlan, facts: SlotFacts) {
+  const { owner, state, wanted } = facts.predecessorOf?.(slot) ?? slot;
+  const nextImage = slot.wanted?.image;
+  if (state.kind !== "present" || wanted === undefined) return { image: nextImage };
+  const { container, container: { imageId, phase, startedAtS } } = state;
+  // If an earlier agent has left a container without a record of its workload, `wanted` is only a guess.
+  const image = matchesSpec(owner, specDigests(wanted), owner.generation) ? wanted.image : undefined;
+  return {
+    image: accepts(imageReference, image) ? image : undefined,
+    digest: facts.digestOf(container),
+    imageId: imageId.slice(0, 12) || undefined,
+    nextImage: nextImage !== image && accepts(imageReference, nextImage) ? nextImage : undefined,
+    startedAt: phase === "running" && startedAtS > 0 ? new Date(startedAtS * 1_000).toISOString() : undefined,
+  };
+}
+
+function isRight({ state }: SlotView): boolean {
+  return state === "running" || state === "completed";
+}
+
+function slotView(slot: SlotPlan, facts: SlotFacts): SlotView {
+  const { state: found, wanted } = slot;
+  const failure = facts.failureOf(slot);
+  if (failure !== null) return { state: "failed", ...failure };
+  if (wanted === undefined) return { state: "pending" };
+  if (slot.awaitsOthers && found.kind === "present") return { state: "pending", reason: "Waiting" };
+  if (found.kind !== "present") return { state: facts.pulling(slot) ? "pulling" : "pending" };
+  const view = containerView(found.container, wanted, slot, facts);
+  const hasCrashed = view.reason === "ContainerRestarts" ||
+    view.reason === "ContainerFailed" && !wasInterrupted(found.container);
+  return hasCrashed ? { ...view, error: withMemoryNote(view.error ?? "", found.container, wanted) } : view;
+}
+
+function containerView(
+  container: EngineContainer,
+  wanted: WorkloadContainer,
+  slot: SlotPlan,
+  facts: SlotFacts,
+): SlotView {
+  const restarts = facts.restartsOf(slot);
+  const restarted = `restarted ${restarts} time${restarts === 1 ? "" : "s"} without running stably`;
+  if (container.phase === "running") {
+    const view: SlotView = wanted.healthCheck === undefined ? { state: "running" } : healthView(container);
+    if (restarts === 0 || view.state === "failed") return view;
+    return { state: "restarting", reason: "ContainerRestarts", error: restarted };
+  }
+  if (container.phase === "other") return pausedOrBusy(container.state);
+  if (container.phase === "exited") {
+    const code = container.exitCode;
+    if (!shouldStart(container, wanted)) {
+      if (hasSucceeded(container)) return { state: "completed" };
+      const end = wasInterrupted(container)
+        ? "was stopped by a shutdown or a power failure"
+        : `exited with code ${code}`;
+      return { state: "failed", reason: "ContainerFailed", error: `${end} and will not be restarted` };
+    }
+    // After several crashes, the agent may have stopped the container itself, so the exit code would mislead.
+    const error = restarts === 1 ? `exited with code ${code}` : restarted;
+    if (restarts > 0) return { state: "restarting", reason: "ContainerRestarts", error };
+    return { state: "restarting", reason: "ContainerEnded" };
+  }
+  return { state: slot.steps.length === 0 ? "running" : "pending" };
+}
+
+function healthView({ health }: EngineContainer): SlotView {
+  if (health === "healthy") return { state: "running" };
+  if (health !== "unhealthy") return { state: "pending", reason: "ContainerStarting" };
+  return { state: "failed", reason: "ContainerUnhealthy", error: "is running, but its health check fails" };
+}
+
+function pausedOrBusy(state: string): SlotView {
+  if (state !== "paused") return { state: "pending", reason: "ContainerBusy" };
+  return { state: "failed", reason: "ContainerPaused", error: "was paused manually" };
+}
+
+/** With Podman disabled, every desired deployment fails with `PodmanDisabled`. */
+export function viewsWithoutEngine(held: HeldState): DeploymentView[] {
+  return [...held.entries.values()].map((entry) => ({
+    ...identityOf(entry),
+    phase: "failed",
+    reason: "PodmanDisabled",
+    error: CONTAINERS_OFF,
+    containers: [],
+  }));
+}
+
+/** The status of a change that is too late. A failure of an earlier try stays in view. */
+export function missedView(view: DeploymentView, missed: string | undefined): DeploymentView {
+  if (missed === undefined || view.phase === "failed") return view;
+  // The old containers serve until the next window, which may be a week away.
+  const containers = view.containers.map((one) =>
+    one.state === "pending" && one.startedAt !== undefined ? { ...one, state: "running" as const } : one
+  );
+  return { ...view, phase: "pending", reason: "WaitingForWindow", missed, containers };
+}

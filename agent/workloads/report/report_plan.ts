@@ -1,0 +1,71 @@
+/**
+ * Turns a plan, and what has come of it so far, into the status of each deployment.
+ *
+ * @module
+ */
+import { defined } from "../../../contracts/core/defined.ts";
+import { viewsWithChanges } from "./change_views.ts";
+import type { Comebacks } from "./comebacks.ts";
+import type { ContainerSurvey } from "../observe/container_survey.ts";
+import type { DeploymentChanges } from "../act/deployment_changes.ts";
+import { type DeploymentView, missedView, missingImages, type SlotFacts } from "./deployment_view.ts";
+import type { ImagePuller } from "../images/image_puller.ts";
+import type { FetchedImages } from "../images/fetched_images.ts";
+import type { PassPlan } from "../plan/plan_pass.ts";
+import type { SlotPlan } from "../plan/plan_slots.ts";
+import type { Prefetch } from "../images/prefetch.ts";
+import type { PullReports } from "../images/pull_reports.ts";
+import type { Restarts } from "../observe/restart_counts.ts";
+import type { SlotHistory } from "../act/slot_attempts.ts";
+import type { StatusPublisher } from "./status_publisher.ts";
+
+interface ReportParts {
+  readonly survey: Pick<ContainerSurvey, "digestOf">;
+  readonly restarts: Pick<Restarts, "recentOf" | "totalOf">;
+  readonly upkeepAttempts: Pick<SlotHistory, "failureOf" | "tried">;
+  readonly changes: Pick<DeploymentChanges, "attempts" | "isTooLate" | "records" | "trials">;
+  readonly images: Pick<FetchedImages, "limitOn">;
+  readonly puller: Pick<ImagePuller, "state">;
+  readonly pullReports: Pick<PullReports, "of">;
+  readonly prefetch: Pick<Prefetch, "reportOn">;
+  readonly comebacks: Pick<Comebacks, "steadied">;
+  readonly statuses: Pick<StatusPublisher, "show">;
+}
+
+/** It does not wait for NATS: the publisher sends the statuses that have changed in the background. */
+export function report(plan: PassPlan, parts: ReportParts): void {
+  const { changes, comebacks, statuses } = parts;
+  // A trial that has ended since the listing still counts, because the plan does not show its result.
+  const trials = new Map([...plan.trials, ...changes.trials]);
+  const failureOf = (slot: SlotPlan) => changes.attempts.failureOf(slot);
+  const views = viewsWithChanges(plan, { records: changes.records, trials, failureOf }, servingFacts(parts));
+  const shown = comebacks.steadied(views)
+    .map((view) => trials.has(view.deploymentId) ? view : withMissedWindow(view, plan, parts))
+    .map((view) => withDownloads(view, plan, parts));
+  statuses.show(shown, plan.desired.whole);
+}
+
+function servingFacts({ puller, pullReports, restarts, survey, upkeepAttempts }: ReportParts): SlotFacts {
+  return {
+    failureOf: (slot) => upkeepAttempts.failureOf(slot),
+    restartsOf: (slot) => restarts.recentOf(slot),
+    allRestartsOf: (slot) => restarts.totalOf(slot),
+    tried: (slot) => upkeepAttempts.tried(slot),
+    pulling: ({ key, wanted }) => wanted !== undefined && puller.state(key, wanted.image)?.kind === "pulling",
+    pullOf: ({ wanted }) => wanted && pullReports.of(wanted.image),
+    digestOf: ({ id }) => survey.digestOf(id),
+  };
+}
+
+function withMissedWindow(view: DeploymentView, plan: PassPlan, { changes }: ReportParts): DeploymentView {
+  const change = plan.deployments.get(view.deploymentId)?.change;
+  if (change === undefined || !changes.isTooLate(change, plan.desired)) return view;
+  return missedView(view, plan.desired.entries.get(view.deploymentId)?.startBy);
+}
+
+/** Adds the download ahead of a change window, and the registry whose limit holds an image up. */
+function withDownloads(view: DeploymentView, { desired }: PassPlan, { images, prefetch }: ReportParts): DeploymentView {
+  const entry = desired.entries.get(view.deploymentId);
+  const shown = defined({ ...view, download: prefetch.reportOn(entry) });
+  return defined({ ...shown, limitedBy: images.limitOn(missingImages(shown, entry)) });
+}
