@@ -16,8 +16,8 @@ import { isRemoved } from "../plan/plan_containers.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import type { PodmanOutage } from "../observe/podman_outage.ts";
-import type { Restarts } from "../observe/restart_counts.ts";
-import type { SlotHistory } from "./slot_attempts.ts";
+import type { RestartCounts } from "../observe/restart_counts.ts";
+import type { SlotAttempts } from "./slot_attempts.ts";
 
 interface PlanOptions extends ApplyOptions, Pick<ChangeOptions, "provenMs" | "replan" | "signal"> {
   readonly deviceId: string;
@@ -25,8 +25,8 @@ interface PlanOptions extends ApplyOptions, Pick<ChangeOptions, "provenMs" | "re
   readonly gate: MutationGate;
   readonly held: () => HeldState;
   readonly outage: Pick<PodmanOutage, "isOngoing">;
-  readonly restarts: Pick<Restarts, "isBackingOff">;
-  readonly upkeepAttempts: SlotHistory;
+  readonly restarts: Pick<RestartCounts, "isBackingOff">;
+  readonly upkeepAttempts: SlotAttempts;
   readonly changes: DeploymentChanges;
   readonly clock: Clock;
   readonly log: Logger;

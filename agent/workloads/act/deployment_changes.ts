@@ -17,8 +17,8 @@ import { type ChangePlan, wantsFreedPort } from "../plan/plan_change.ts";
 import type { PassPlan, Trial } from "../plan/plan_pass.ts";
 import type { RecordsPlan } from "../plan/plan_records.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
-import type { Restarts } from "../observe/restart_counts.ts";
-import { SlotHistory, type SlotHistoryOptions } from "./slot_attempts.ts";
+import type { RestartCounts } from "../observe/restart_counts.ts";
+import { SlotAttempts, type SlotAttemptsOptions } from "./slot_attempts.ts";
 import { hasMissedWindow } from "../plan/start_deadline.ts";
 
 /** Interval between checks of a workload that may still be rolled back, in ms. Each check sees one crash at most. */
@@ -29,8 +29,8 @@ interface DeploymentChangesOptions {
   /** Change windows end by the server's clock. Default: the device's. */
   readonly serverNowMs?: () => number;
   readonly log: Logger;
-  readonly backoff: SlotHistoryOptions;
-  readonly restarts: Pick<Restarts, "excuse">;
+  readonly backoff: SlotAttemptsOptions;
+  readonly restarts: Pick<RestartCounts, "excuse">;
   /** Saves {@link DeploymentChanges.kept}. @returns whether it is on the disk */
   readonly save: () => Promise<boolean>;
   /** Called when a trial in the background has ended. Rejects if it met a defect. */
@@ -45,14 +45,14 @@ interface RunningTrial extends Trial {
 
 export class DeploymentChanges {
   /** Failures of the slots that changes bring or drop. */
-  readonly attempts: SlotHistory;
+  readonly attempts: SlotAttempts;
   readonly #options: DeploymentChangesOptions;
   #records = new Map<string, DeploymentRecord>();
   readonly #trials = new Map<string, RunningTrial>();
 
   constructor(options: DeploymentChangesOptions) {
     this.#options = options;
-    this.attempts = new SlotHistory(options.backoff);
+    this.attempts = new SlotAttempts(options.backoff);
   }
 
   /** Restores what the previous agent process saved. */

@@ -30,10 +30,10 @@ interface Rollback {
   notBeforeMs: number;
 }
 
-interface History {
+interface Attempts {
   /** See {@link targetOf}. */
   readonly target: string;
-  /** Attempts since the slot was last stable. */
+  /** Tries since the slot was last stable. */
   tries: number;
   notBeforeMs: number;
   failure: Problem | null;
@@ -42,7 +42,7 @@ interface History {
   unstableMs: number;
 }
 
-export interface SlotHistoryOptions {
+export interface SlotAttemptsOptions {
   /** Source of randomness in [0, 1). */
   readonly random: () => number;
   /** Default {@link WORKLOAD_RETRY_MIN_MS}. */
@@ -51,7 +51,7 @@ export interface SlotHistoryOptions {
   readonly retryMaxMs?: number;
 }
 
-/** Identifies what a slot should hold. A new target resets its history. */
+/** Identifies what a slot should hold. A new target resets its attempts. */
 function targetOf({ owner, wanted }: Pick<SlotPlan, "owner" | "wanted">): string {
   return wanted === undefined ? "gone" : digestsOf(owner);
 }
@@ -65,7 +65,7 @@ function nextTryMs(tries: number, nowMs: number): number {
   return nowMs + (tries < REPLACE_TRIES_MAX ? REPLACE_RETRY_MS : REPLACE_RETRY_LATE_MS);
 }
 
-function newHistory(target: string): History {
+function noAttempts(target: string): Attempts {
   return {
     target,
     tries: 0,
@@ -76,11 +76,11 @@ function newHistory(target: string): History {
   };
 }
 
-export class SlotHistory {
-  readonly #options: SlotHistoryOptions;
-  readonly #slots = new Map<string, History>();
+export class SlotAttempts {
+  readonly #options: SlotAttemptsOptions;
+  readonly #slots = new Map<string, Attempts>();
 
-  constructor(options: SlotHistoryOptions) {
+  constructor(options: SlotAttemptsOptions) {
     this.#options = options;
   }
 
@@ -88,7 +88,7 @@ export class SlotHistory {
   restore(rollbacks: readonly KeptRollback[], nowMs: number): void {
     for (const { error, generation, place: key, reason, tries, wish: target } of rollbacks) {
       const rollback = { generation, problem: { reason, error }, tries, notBeforeMs: nextTryMs(tries, nowMs) };
-      this.#slots.set(key, { ...newHistory(target), rollback });
+      this.#slots.set(key, { ...noAttempts(target), rollback });
     }
   }
 
@@ -109,19 +109,19 @@ export class SlotHistory {
   }
 
   #observeSlot(slot: SlotPlan, nowMs: number): void {
-    const history = this.#of(slot);
-    if (slot.steps.length === 0) history.failure = null;
-    const isStable = slot.state.kind === "present" && nowMs - history.unstableMs >= RESTART_STABLE_MS;
-    if (slot.steps.length === 0 && isStable) history.tries = 0;
+    const attempts = this.#of(slot);
+    if (slot.steps.length === 0) attempts.failure = null;
+    const isStable = slot.state.kind === "present" && nowMs - attempts.unstableMs >= RESTART_STABLE_MS;
+    if (slot.steps.length === 0 && isStable) attempts.tries = 0;
   }
 
-  #of(slot: SlotPlan): History {
+  #of(slot: SlotPlan): Attempts {
     const target = targetOf(slot);
     const known = this.#slots.get(slot.key);
     if (known?.target === target) return known;
-    const history = newHistory(target);
-    this.#slots.set(slot.key, history);
-    return history;
+    const attempts = noAttempts(target);
+    this.#slots.set(slot.key, attempts);
+    return attempts;
   }
 
   /** Whether a slot is backing off. */
@@ -131,10 +131,10 @@ export class SlotHistory {
 
   /** Records that all steps succeeded. A slot that keeps needing steps backs off too. */
   succeeded(slot: SlotPlan, nowMs: number): void {
-    const history = this.#of(slot);
-    history.failure = null;
-    history.unstableMs = nowMs;
-    this.#pause(history, nowMs, history.tries++ - 1);
+    const attempts = this.#of(slot);
+    attempts.failure = null;
+    attempts.unstableMs = nowMs;
+    this.#pause(attempts, nowMs, attempts.tries++ - 1);
   }
 
   /** A removed container may have freed a port that another one needs. */
@@ -149,55 +149,57 @@ export class SlotHistory {
    * the same.
    */
   renew({ hasNewLogin, renewed }: { hasNewLogin: boolean; renewed: readonly string[] }): void {
-    for (const [key, history] of this.#slots) {
+    for (const [key, attempts] of this.#slots) {
       if (renewed.some((deploymentId) => key.startsWith(slotKey(deploymentId, "")))) this.#slots.delete(key);
-      else if (hasNewLogin && history.failure?.reason === "ImageUnavailable") history.tries = history.notBeforeMs = 0;
+      else if (hasNewLogin && attempts.failure?.reason === "ImageUnavailable") {
+        attempts.tries = attempts.notBeforeMs = 0;
+      }
     }
   }
 
   /** A pull that has made progress no longer counts as failed. If it breaks again, it gets the shortest pause. */
   pullsProgressed(slots: readonly SlotPlan[], images: ReadonlySet<string>): void {
     for (const slot of slots.filter(({ wanted }) => wanted !== undefined && images.has(wanted.image))) {
-      const history = this.#of(slot);
-      if (history.failure?.reason !== "ImageUnavailable") continue;
-      history.failure = null;
-      history.tries = history.notBeforeMs = 0;
+      const attempts = this.#of(slot);
+      if (attempts.failure?.reason !== "ImageUnavailable") continue;
+      attempts.failure = null;
+      attempts.tries = attempts.notBeforeMs = 0;
     }
   }
 
   failed(slot: SlotPlan, failure: Problem, nowMs: number): void {
-    const history = this.#of(slot);
-    history.failure = failure;
+    const attempts = this.#of(slot);
+    attempts.failure = failure;
     // The old container does not start either, so a retry cannot interrupt any service, and need not wait long.
-    if (failure.reason === "StartFailed") history.rollback = null;
-    history.unstableMs = nowMs;
-    this.#pause(history, nowMs, history.tries++);
+    if (failure.reason === "StartFailed") attempts.rollback = null;
+    attempts.unstableMs = nowMs;
+    this.#pause(attempts, nowMs, attempts.tries++);
   }
 
   rolledBack(slot: SlotPlan, problem: Problem, nowMs: number): void {
     const { generation } = slot.owner;
-    const history = this.#of(slot);
-    const tries = (history.rollback?.generation === generation ? history.rollback.tries : 0) + 1;
-    history.failure = null;
-    history.rollback = { generation, problem, tries, notBeforeMs: nextTryMs(tries, nowMs) };
+    const attempts = this.#of(slot);
+    const tries = (attempts.rollback?.generation === generation ? attempts.rollback.tries : 0) + 1;
+    attempts.failure = null;
+    attempts.rollback = { generation, problem, tries, notBeforeMs: nextTryMs(tries, nowMs) };
   }
 
   /** Whether this replacement was rolled back and is not yet due for a retry. */
   isRolledBack(owner: Ownership, nowMs: number): boolean {
-    const history = this.#slots.get(slotKey(owner.deploymentId, owner.container));
-    if (history?.target !== digestsOf(owner) || history.rollback?.generation !== owner.generation) return false;
-    return history.rollback.notBeforeMs > nowMs;
+    const attempts = this.#slots.get(slotKey(owner.deploymentId, owner.container));
+    if (attempts?.target !== digestsOf(owner) || attempts.rollback?.generation !== owner.generation) return false;
+    return attempts.rollback.notBeforeMs > nowMs;
   }
 
   /** Whether the last attempt at this target failed for want of an intact image. */
   lacksImage(owner: Ownership): boolean {
-    const history = this.#slots.get(slotKey(owner.deploymentId, owner.container));
-    return history?.target === digestsOf(owner) && history.failure?.reason === "ImageUnavailable";
+    const attempts = this.#slots.get(slotKey(owner.deploymentId, owner.container));
+    return attempts?.target === digestsOf(owner) && attempts.failure?.reason === "ImageUnavailable";
   }
 
-  #pause(history: History, nowMs: number, failures: number): void {
+  #pause(attempts: Attempts, nowMs: number, failures: number): void {
     const { random, retryMaxMs = WORKLOAD_RETRY_MAX_MS, retryMinMs = WORKLOAD_RETRY_MIN_MS } = this.#options;
-    history.notBeforeMs = failures < 0
+    attempts.notBeforeMs = failures < 0
       ? 0
       : nowMs + backoffMs(failures, { minMs: retryMinMs, maxMs: retryMaxMs, random });
   }

@@ -31,8 +31,8 @@ import { PodmanOutage } from "../observe/podman_outage.ts";
 import { Prefetch } from "../images/prefetch.ts";
 import { PullReports } from "../images/pull_reports.ts";
 import { RequestedRestarts } from "../remedies/requested_restarts.ts";
-import { Restarts } from "../observe/restart_counts.ts";
-import { SlotHistory, type SlotHistoryOptions } from "../act/slot_attempts.ts";
+import { RestartCounts } from "../observe/restart_counts.ts";
+import { SlotAttempts, type SlotAttemptsOptions } from "../act/slot_attempts.ts";
 import type { StatusPublisher } from "../report/status_publisher.ts";
 
 export interface WorkloadLoopOptions {
@@ -50,7 +50,7 @@ export interface WorkloadLoopOptions {
   readonly blockers: Blockers;
   readonly clock: Clock;
   readonly log: Logger;
-  readonly backoff: SlotHistoryOptions;
+  readonly backoff: SlotAttemptsOptions;
   /** Time between passes when nothing changes. */
   readonly resyncMs: number;
   readonly kept: KeptWorkloadsStore;
@@ -84,7 +84,7 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   const interrupted = new InterruptedRuns(bootId);
   const volumes = new AnonymousVolumes(engine, clock);
   const survey = new ContainerSurvey(engine, deviceId, volumes);
-  const restarts = new Restarts(clock);
+  const restarts = new RestartCounts(clock);
   const observing = { outage, interrupted, volumes, survey, restarts };
 
   const secrets = new DeliveredSecrets(options);
@@ -94,7 +94,7 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   const prefetch = new Prefetch(engine, puller, clock);
   const fetching = { secrets, pullReports, images, puller, prefetch };
 
-  const upkeepAttempts = new SlotHistory(backoff);
+  const upkeepAttempts = new SlotAttempts(backoff);
   const changes = new DeploymentChanges({ ...options, restarts, save, onEnd: onTrialEnd });
   const cleanup = new Cleanup({ ...options, changes, images, puller, secrets, volumes });
   const onApplied = (applied: Applied) => {

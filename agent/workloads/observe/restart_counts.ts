@@ -72,7 +72,7 @@ function startsBetween(
   return is < was ? { all: is + 1, byPodman: is } : { all: 1, byPodman: 0 };
 }
 
-export class Restarts {
+export class RestartCounts {
   readonly #clock: Clock;
   /** By container ID. */
   #watched = new Map<string, Watched>();

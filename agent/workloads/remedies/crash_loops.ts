@@ -12,7 +12,7 @@ import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
-import type { ContainerBackoff, Restarts } from "../observe/restart_counts.ts";
+import type { ContainerBackoff, RestartCounts } from "../observe/restart_counts.ts";
 
 interface CrashLoopsOptions {
   readonly engine: Pick<ContainerEngine, "start" | "stop">;
@@ -23,9 +23,9 @@ interface CrashLoopsOptions {
 
 export class CrashLoops {
   readonly #options: CrashLoopsOptions;
-  readonly #restarts: Pick<Restarts, "beginBackoff">;
+  readonly #restarts: Pick<RestartCounts, "beginBackoff">;
 
-  constructor(options: CrashLoopsOptions, restarts: Pick<Restarts, "beginBackoff">) {
+  constructor(options: CrashLoopsOptions, restarts: Pick<RestartCounts, "beginBackoff">) {
     this.#options = options;
     this.#restarts = restarts;
   }

@@ -12,7 +12,7 @@ import { ownershipOf } from "../container_labels.ts";
 import { belongsTo, containerOf, type Owned } from "../plan/deployment_record.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import type { MutationGate } from "../mutation_gate.ts";
-import type { Restarts } from "../observe/restart_counts.ts";
+import type { RestartCounts } from "../observe/restart_counts.ts";
 
 interface LateDnsOptions {
   readonly deviceId: string;
@@ -26,11 +26,11 @@ type Serving = Owned & { readonly wanted: WorkloadContainer };
 
 export class LateDns {
   readonly #options: LateDnsOptions;
-  readonly #restarts: Pick<Restarts, "excuse">;
+  readonly #restarts: Pick<RestartCounts, "excuse">;
   /** The device's name servers, and the IDs of the containers that have been checked since they are these. */
   #checked = { servers: "", ids: new Set<string>() };
 
-  constructor(options: LateDnsOptions, restarts: Pick<Restarts, "excuse">) {
+  constructor(options: LateDnsOptions, restarts: Pick<RestartCounts, "excuse">) {
     this.#options = options;
     this.#restarts = restarts;
   }

@@ -18,7 +18,7 @@ import type { Problem } from "../plan/plan_containers.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
 import { isAwaitedJob, type SlotPlan } from "../plan/plan_slots.ts";
 import type { Remedy, RequestedRestarts } from "./requested_restarts.ts";
-import type { SlotHistory } from "../act/slot_attempts.ts";
+import type { SlotAttempts } from "../act/slot_attempts.ts";
 
 /** The shortest time between two checks, in ms. Podman starts a process for each device node. */
 const CHECK_INTERVAL_MS = 10_000;
@@ -38,7 +38,7 @@ const UNSTARTABLE: Remedy = {
 };
 const GATEWAY_MOVED: Remedy = { recreate: true, why: `whose ${HOST_GATEWAY} is from an earlier version of Podman` };
 
-type Attempts = Pick<SlotHistory, "failureOf">;
+type Attempts = Pick<SlotAttempts, "failureOf">;
 type Restarter = Pick<RequestedRestarts, "restartSlot">;
 
 /** What is known about a container for as long as something is wrong with it. */

@@ -17,7 +17,7 @@ import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import { type ListingOptions, listOwn } from "../former_ids.ts";
 import { exitOf, planRestart, refusal, type RestartPlan, switchRefusal } from "../plan/plan_restart.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
-import type { Restarts } from "../observe/restart_counts.ts";
+import type { RestartCounts } from "../observe/restart_counts.ts";
 
 interface RequestedRestartsOptions extends ListingOptions {
   readonly clock: Clock;
@@ -47,13 +47,13 @@ function refused(answer: RestartAnswer): RestartOutcome {
 
 export class RequestedRestarts {
   readonly #options: RequestedRestartsOptions;
-  readonly #restarts: Pick<Restarts, "excuse">;
+  readonly #restarts: Pick<RestartCounts, "excuse">;
   readonly #changes: Pick<DeploymentChanges, "noteStop" | "records">;
   #request: Request | undefined;
 
   constructor(
     options: RequestedRestartsOptions,
-    restarts: Pick<Restarts, "excuse">,
+    restarts: Pick<RestartCounts, "excuse">,
     changes: Pick<DeploymentChanges, "noteStop" | "records">,
   ) {
     this.#options = options;

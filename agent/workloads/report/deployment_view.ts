@@ -1,5 +1,5 @@
 /**
- * Derives the status of each deployment from the desired state, the plan and the history of its slots.
+ * Derives the status of each deployment from the desired state, the plan and the attempts at its slots.
  *
  * @module
  */

@@ -15,14 +15,14 @@ import type { PassPlan } from "../plan/plan_pass.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import type { Prefetch } from "../images/prefetch.ts";
 import type { PullReports } from "../images/pull_reports.ts";
-import type { Restarts } from "../observe/restart_counts.ts";
-import type { SlotHistory } from "../act/slot_attempts.ts";
+import type { RestartCounts } from "../observe/restart_counts.ts";
+import type { SlotAttempts } from "../act/slot_attempts.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
 
 interface ReportParts {
   readonly survey: Pick<ContainerSurvey, "digestOf">;
-  readonly restarts: Pick<Restarts, "recentOf" | "totalOf">;
-  readonly upkeepAttempts: Pick<SlotHistory, "failureOf" | "tried">;
+  readonly restarts: Pick<RestartCounts, "recentOf" | "totalOf">;
+  readonly upkeepAttempts: Pick<SlotAttempts, "failureOf" | "tried">;
   readonly changes: Pick<DeploymentChanges, "attempts" | "isTooLate" | "records" | "trials">;
   readonly images: Pick<FetchedImages, "limitOn">;
   readonly puller: Pick<ImagePuller, "state">;
