@@ -18,6 +18,7 @@ import { compileProgram, type Compiler, NoBaseRuntimeError } from "./compiled_fo
 import { CONTAINER_UNIT_FILES } from "./container_units.ts";
 import { buildDebianPackages } from "./debian_packages.ts";
 import { elfArchitecture } from "./elf_architecture.ts";
+import { writeInstaller } from "./installer.ts";
 import { LARGE_PAGES_MARK } from "./large_pages.ts";
 import { NOTICES_FILE, thirdPartyNotices } from "./notices.ts";
 import { type AgentArtifact, writeOciLayout } from "./oci_layout.ts";
@@ -215,8 +216,7 @@ async function copySupport(folder: string): Promise<void> {
   }
   await Deno.copyFile(join(REPOSITORY_ROOT, "deploy", "control-plane.sh"), join(folder, "control-plane.sh"));
   await Deno.chmod(join(folder, "control-plane.sh"), 0o644);
-  await Deno.copyFile(join(REPOSITORY_ROOT, "install.sh"), join(folder, "install.sh"));
-  await Deno.chmod(join(folder, "install.sh"), 0o755);
+  await writeInstaller(folder);
 }
 
 async function addManual({ programs }: BuildRequest, folder: string): Promise<void> {

@@ -7,6 +7,7 @@ import { assert } from "@std/assert";
 import { createHash } from "node:crypto";
 import { fileURLToPath } from "node:url";
 import { CONTAINER_UNIT_FILES } from "../../build/container_units.ts";
+import { writeInstaller } from "../../build/installer.ts";
 import type { Architecture, BinaryForm } from "../../contracts/core/formats.ts";
 import { labPrelude } from "./lab_agent.ts";
 import { buildLabProgram } from "../../testing/builds/lab_program.ts";
@@ -51,7 +52,7 @@ export async function makeLabRelease(directory: string, options: LabReleaseOptio
   for (const unit of UNITS) {
     await Deno.copyFile(`${REPOSITORY}/deploy/${unit}`, `${directory}/${unit}`);
   }
-  await Deno.copyFile(`${REPOSITORY}/install.sh`, `${directory}/install.sh`);
+  await writeInstaller(directory);
   await Deno.writeTextFile(`${directory}/VERSION`, `${version}\n`);
   const agent = `${programs}/fleet-agent`;
   const files = [

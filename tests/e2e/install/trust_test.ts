@@ -1,5 +1,6 @@
 import { assertEquals, assertFalse, assertStringIncludes } from "@std/assert";
 import { join } from "node:path";
+import { assembleInstaller } from "../../../build/installer.ts";
 import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 import { installed, LIBRARY } from "./installed_device.ts";
 import { tryProgram } from "../../../testing/run_program.ts";
@@ -53,7 +54,7 @@ for (const shell of ["dash", "bash"]) {
   Deno.test(`install.sh ignores a release in the current folder when it is piped (${shell})`, () =>
     InstallSandbox.use(async (world) => {
       const release = await world.release("1.0.0");
-      const text = await Deno.readTextFile(new URL("../../../install.sh", import.meta.url));
+      const text = await assembleInstaller();
       await Deno.writeTextFile(join(release, "install.sh"), text);
       // What somebody may have left there for whoever stands in it.
       await Deno.writeTextFile(join(release, shell), text);

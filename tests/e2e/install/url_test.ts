@@ -1,6 +1,7 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { createHash } from "node:crypto";
 import { join } from "node:path";
+import { assembleInstaller } from "../../../build/installer.ts";
 import { sourcePaths } from "../../../build/source_tree.ts";
 import { type ArtifactHost, startArtifactHost } from "../../../testing/servers/https/artifact_host.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
@@ -84,7 +85,7 @@ Deno.test("install.sh rejects a host that is untrusted, serves wrong data, redir
 
 Deno.test("install.sh can be piped into a shell, and does nothing if it is truncated", () =>
   served(async ({ host, world }) => {
-    const text = await Deno.readTextFile(new URL("../../../install.sh", import.meta.url));
+    const text = await assembleInstaller();
     const pipe = async (script: string) => {
       const args = ["-s", "--", "--root", world.root, ...firstInstall(world, `${host.origin}/fleet`)];
       const env = { CURL_CA_BUNDLE: world.path("authority.pem") };

@@ -1,6 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { assembleInstaller } from "../../../build/installer.ts";
 import { sourcePaths } from "../../../build/source_tree.ts";
 import { UNIT_PROPERTIES } from "../../../updater/services/systemd/unit_properties.ts";
 
@@ -155,7 +156,7 @@ async function callers(): Promise<string> {
 
 /** The calls of systemd's programs in install.sh, one a line. */
 async function calls(): Promise<string> {
-  const text = (await read("install.sh")).replaceAll("\\\n", " ");
+  const text = (await assembleInstaller()).replaceAll("\\\n", " ");
   const programs = /^(?!\s*#).*(?<!see |with: )\b((?:systemctl|systemd-run|journalctl|loginctl) [^|;&\n]*)/gm;
   const lines = found(text, programs);
   assert(lines.length > 10);
@@ -164,7 +165,7 @@ async function calls(): Promise<string> {
 
 /** Names that the oldest systemd that install.sh accepts does not know, or that have no version above. */
 async function unknownTo(known: Readonly<Record<string, number>>, names: readonly string[]): Promise<string[]> {
-  const [oldest = ""] = found(await read("install.sh"), /^SYSTEMD_MIN=([0-9]+)$/gm);
+  const [oldest = ""] = found(await assembleInstaller(), /^SYSTEMD_MIN=([0-9]+)$/gm);
   assert(Number(oldest) > 200);
   return [...new Set(names)].filter((name) => !((known[name] ?? Infinity) <= Number(oldest))).sort();
 }
