@@ -4,7 +4,7 @@ import { acquireLock } from "../../lib/durable/process_lock.ts";
 import { isInstallerRunning } from "./old_agents.ts";
 
 Deno.test("isInstallerRunning() follows the lock that install.sh takes", async () => {
-  const script = await Deno.readTextFile(new URL("../../install.sh", import.meta.url));
+  const script = await Deno.readTextFile(new URL("../../deploy/installer/system_checks.sh", import.meta.url));
   const [, lockPath] = /exec 9>"\$root(.+)"/.exec(script) ?? [];
   const root = await Deno.makeTempDir();
   try {

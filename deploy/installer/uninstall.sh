@@ -1,0 +1,76 @@
+# The steps of --uninstall and --purge.
+
+uninstall() {
+  ! has_package || die "refused: the updater comes from a package; first run apt-get remove $PACKAGE"
+  make_work
+  deno_now=''
+  ask_condition "$(installed_updater)"
+  # No updater means a partial uninstall, so no upgrade can be in progress.
+  [ -f "$(installed_updater)" ] || condition=idle
+  require_idle
+  if [ "$live" = yes ] && [ "$dry" = no ]; then stop_services; fi
+  for uninstall_unit in fleet-agent.service fleet-updater.service; do
+    remove "$UNITS/multi-user.target.wants/$uninstall_unit"
+    remove "$UNITS/$uninstall_unit"
+  done
+  remove_container_units
+  remove_devices
+  remove_lowest_port
+  unshare_proxy
+  remove_apt_source
+  [ "$live" = no ] || [ "$dry" = yes ] || systemctl daemon-reload
+  remove "$AGENT_LINK"
+  remove /usr/lib/sysusers.d/harmony-fleet.conf
+  remove /usr/lib/tmpfiles.d/harmony-fleet.conf
+  remove /usr/lib/tmpfiles.d/harmony-fleet-podman.conf
+  for uninstall_mark in updater agent reload; do [ "$dry" = yes ] || unmark "$uninstall_mark"; done
+  remove "$STATE/updater/package"
+  # Remove the updater last, so that a rerun after a kill can still query it.
+  remove "$UPDATER_LINK"
+  remove "$LIBRARY"
+  if [ "$purge" = yes ]; then purge_data; else say "Kept: $CONFIG, $STATE and the user $ACCOUNT (--purge removes them)"; fi
+  say_changes 'Nothing to remove'
+}
+
+stop_services() {
+  stop_service fleet-updater.service
+  [ ! -f "$(installed_updater)" ] || ask_condition "$(installed_updater)"
+  require_idle
+  stop_service fleet-agent.service
+  undo=:
+  systemctl disable --quiet fleet-agent.service fleet-updater.service 2>/dev/null || :
+}
+
+stop_service() {
+  ! is_stopped "$1" || return 0
+  if [ "$undo" = : ]; then undo='systemctl start --no-block'; fi
+  undo="$undo $1"
+  with_progress "stopping ${1%.service}" systemctl stop "$1" || :
+  is_stopped "$1" || die "cannot stop ${1%.service}; nothing was removed"
+}
+
+delete_user() {
+  delete_seconds=0
+  until userdel "$ACCOUNT" >/dev/null 2>"$work/userdel"; do
+    delete_seconds=$((delete_seconds + 1))
+    [ "$delete_seconds" -lt "$USER_SECONDS" ] || return 1
+    sleep 1
+  done
+}
+
+purge_data() {
+  if [ "$live" = yes ] && getent passwd "$ACCOUNT" >/dev/null; then
+    changed "remove the user $ACCOUNT"
+    if [ "$dry" = no ]; then
+      ! has loginctl || loginctl disable-linger "$ACCOUNT" 2>/dev/null || :
+      rm -f -- "$root/var/lib/systemd/linger/$ACCOUNT"
+      ! has loginctl || loginctl terminate-user "$ACCOUNT" 2>/dev/null || :
+      with_progress "waiting for $ACCOUNT's processes to exit" delete_user ||
+        die "cannot remove the user $ACCOUNT: $(head -n 1 "$work/userdel")"
+      ! getent group "$ACCOUNT" >/dev/null || groupdel "$ACCOUNT"
+    fi
+  fi
+  remove "$CONFIG"
+  remove "$STATE"
+  remove /run/harmony-fleet
+}
