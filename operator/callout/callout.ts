@@ -207,10 +207,10 @@ export class Callout implements Monitored {
       return this.#respond(login, request, { admitted: false, reason: request.token ? "WrongIssuer" : "NoToken" });
     }
     if (login.isCopy || issuerKeys.current === null) return;
-    const verdict = await verifyToken(request.token, issuerKeys.current.find, tokens, clock.nowMs());
-    if (verdict.admitted && this.#registry?.isRevoked(verdict.deviceId)) {
-      this.#respond(login, request, { admitted: false, reason: "Revoked", subject: verdict.deviceId });
-    } else if (!verdict.admitted && verdict.reason === "UnknownKey" && !login.isRetry) {
+    const isRevoked = (deviceId: string) => this.#registry?.isRevoked(deviceId) === true;
+    const trust = { findKey: issuerKeys.current.find, isRevoked };
+    const verdict = await verifyToken(request.token, trust, tokens, clock.nowMs());
+    if (!verdict.admitted && verdict.reason === "UnknownKey" && !login.isRetry) {
       this.#queue.addAfter(issuerKeys.refresh(), { ...login, isRetry: true });
     } else {
       this.#respond(login, request, verdict);

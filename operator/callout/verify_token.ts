@@ -92,10 +92,16 @@ function claimOf(claims: JWTPayload, name: string): unknown {
   return keys.reduce(member, claims);
 }
 
+/** What the callout knows that may change while it runs. */
+interface Trust {
+  readonly findKey: JWTVerifyGetKey;
+  readonly isRevoked: (deviceId: string) => boolean;
+}
+
 /** Never rejects. */
 export async function verifyToken(
   token: string,
-  keys: JWTVerifyGetKey,
+  { findKey, isRevoked }: Trust,
   settings: TokenSettings,
   nowMs: number,
 ): Promise<LoginVerdict> {
@@ -105,7 +111,7 @@ export async function verifyToken(
   const time = { currentDate: new Date(nowMs), clockTolerance: TOKEN_CLOCK_TOLERANCE_MS / 1_000 };
   let claims: JWTPayload;
   try {
-    claims = (await jwtVerify(token, keys, { algorithms, audience, issuer, ...time })).payload;
+    claims = (await jwtVerify(token, findKey, { algorithms, audience, issuer, ...time })).payload;
   } catch (error) {
     return refusalOf(error);
   }
@@ -114,5 +120,7 @@ export async function verifyToken(
   if (!Number.isSafeInteger(expiresS) || expiresS * 1_000 <= nowMs) return refuse("Expired", claims);
   if (!grants(claimOf(claims, requiredClaim.name), requiredClaim.value)) return refuse("NotAuthorized", claims);
   const deviceId = claimOf(claims, deviceIdClaim);
-  return accepts(deviceIdFormat, deviceId) ? { admitted: true, deviceId, expiresS } : refuse("InvalidDeviceId", claims);
+  if (!accepts(deviceIdFormat, deviceId)) return refuse("InvalidDeviceId", claims);
+  if (isRevoked(deviceId)) return { admitted: false, reason: "Revoked", subject: deviceId };
+  return { admitted: true, deviceId, expiresS };
 }
