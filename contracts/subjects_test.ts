@@ -1,9 +1,10 @@
 import { assert, assertEquals, assertThrows } from "@std/assert";
-import { BUCKETS } from "./buckets.ts";
+import { type BucketName, BUCKETS } from "./buckets.ts";
 import { FleetError } from "./core/errors.ts";
 import {
   consumerNamePrefix,
   deliveryPrefix,
+  DEVICE_API_PREFIX,
   deviceAccount,
   devicePermissions,
   inboxPrefix,
@@ -137,6 +138,20 @@ Deno.test({
     ) {
       assert(!mayHear(subject), subject);
     }
+  },
+});
+
+Deno.test({
+  name: "devicePermissions() lets a device read its own secrets, and no others",
+  permissions: "none",
+  fn() {
+    const mayRead = (bucket: BucketName, key: string) =>
+      maySend(`${DEVICE_API_PREFIX}.DIRECT.GET.${streamName(bucket)}.${keySubject(bucket, key)}`);
+    assert(mayRead(BUCKETS.deviceSecrets, "device-1.password"));
+    assert(!mayRead(BUCKETS.deviceSecrets, "device-2.password"));
+    assert(!mayRead(BUCKETS.deviceSecrets, "device-11.password"));
+    assert(!mayRead(BUCKETS.secrets, "device-1.password"));
+    assert(!maySend(keySubject(BUCKETS.deviceSecrets, "device-1.password")));
   },
 });
 
