@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { podmanV0 } from "../../contracts/containers/podman_workload.ts";
+import { podmanV0, type WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
+import { fieldsIgnoredBy } from "../../testing/samples/stack_container.ts";
 import { entryOf, ownerOf } from "../../testing/samples/workload_samples.ts";
 import { workload } from "../../testing/samples/deployment_documents.ts";
 import { containerSpec } from "../workloads/container_labels.ts";
@@ -55,4 +56,14 @@ Deno.test("engineReference() prefers the digest to the tag", () => {
   for (const same of [`r.io:5000/a/b${digest}`, "r.io:5000/a/b:1.2", "localhost/app:1"]) {
     assertEquals(engineReference(same), same);
   }
+});
+
+Deno.test("specGenerator() hands every field to Podman, except those that the agent applies by itself", () => {
+  const app = { name: "app", image: "localhost/app:1" };
+  const owner = ownerOf(entryOf(1, [app]), app);
+  const request = (container: WorkloadContainer) =>
+    specGenerator(containerSpec(container, owner, container.name), { size: 65_536 });
+  const appliedByAgent = /^(?:dependsOn|deviceEnv|files|healthCheck\.restart|packedFiles|pullPolicy)(?:\.|$)/;
+  const dropped = fieldsIgnoredBy(request).filter((field) => !appliedByAgent.test(field));
+  assertEquals(dropped, [], "add the new field to specGenerator(), or Podman never gets it");
 });

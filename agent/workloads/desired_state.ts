@@ -8,9 +8,9 @@ import { desiredStateFilter, generationKey } from "../../contracts/buckets.ts";
 import { accepts, object, optional, parseJson } from "../../contracts/core/codec.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../contracts/core/errors.ts";
+import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/deployments/entry_schema.ts";
 import {
   type DeploymentReason,
-  DESIRED_ENTRY_SCHEMA_NEWEST,
   type DesiredDeployment,
   desiredDeployment,
   type DesiredEntry,

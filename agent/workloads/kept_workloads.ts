@@ -25,7 +25,8 @@ import {
   text,
 } from "../../contracts/core/codec.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
-import { DEPLOYMENT_REASONS, DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/deployments/fleet_deployment.ts";
+import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/deployments/entry_schema.ts";
+import { DEPLOYMENT_REASONS } from "../../contracts/deployments/fleet_deployment.ts";
 import { detail, resourceName, uuid } from "../../contracts/core/formats.ts";
 import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX, IMAGE_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { containerName, workloadContainer } from "../../contracts/containers/podman_workload.ts";

@@ -97,13 +97,15 @@ export function containerContent(container: WorkloadContainer): ContainerContent
     restartPolicy: container.restartPolicy ?? "always",
     stopTimeoutS: container.stopTimeoutSeconds ?? CONTAINER_STOP_DEFAULT_S,
     ...defined({ entrypoint, command, user, networkMode }),
-    ...laterContent(container),
+    ...limitsHealthAndSecrets(container),
     ...settingsContent(container),
   };
 }
 
-/** The members added in entry schema 2. When unused they are omitted, which keeps older digests valid. */
-function laterContent({ healthCheck, limits = {}, secrets = [] }: WorkloadContainer): Partial<ContainerContent> {
+/** Omits the members that are unused, which keeps the digests from before they existed valid. */
+function limitsHealthAndSecrets(
+  { healthCheck, limits = {}, secrets = [] }: WorkloadContainer,
+): Partial<ContainerContent> {
   return {
     ...limits,
     ...(healthCheck === undefined ? {} : {
@@ -161,26 +163,6 @@ function settingsContent(container: WorkloadContainer): ContainerSettings {
 
 function unlessEmpty<T extends object>(value: T | undefined): T | undefined {
   return value !== undefined && Object.keys(value).length > 0 ? value : undefined;
-}
-
-/** Whether a container uses anything that entry schema 4 has added. */
-export function usesSettings(container: WorkloadContainer): boolean {
-  const { secrets = [] } = container;
-  return secrets.some(({ target }) => target !== undefined) ||
-    Object.keys(settingsContent(container)).length > 0;
-}
-
-/** Whether a container uses anything that entry schema 5 has added. */
-export function needsSchema5({ devices = [], files = [], secrets = [], volumes = [] }: WorkloadContainer): boolean {
-  return secrets.map(secretContent).some(({ gid, mode, uid }) => (mode ?? uid ?? gid) !== undefined) ||
-    volumes.some(({ gid, uid }) => (uid ?? gid) !== undefined) ||
-    files.some(({ gzip }) => gzip !== undefined) ||
-    devices.some(({ source, target }) => source.includes(":") || target?.includes(":"));
-}
-
-/** Whether a workload uses members that a schema 1 agent would ignore. Such an agent must not run it. */
-export function needsLaterAgent({ containers }: PodmanV0): boolean {
-  return containers.some((container) => Object.keys(laterContent(container)).length > 0);
 }
 
 /** Whether a device that runs one workload needs no change to run the other. */

@@ -1,5 +1,7 @@
-import { assert } from "@std/assert";
-import { sameContainers } from "./container_content.ts";
+import { assert, assertEquals } from "@std/assert";
+import { pure } from "../../testing/pure.ts";
+import { fieldsIgnoredBy } from "../../testing/samples/stack_container.ts";
+import { containerContent, sameContainers } from "./container_content.ts";
 import { podmanV0 } from "./podman_workload.ts";
 
 const app = { name: "app", image: "registry.example/app:1", ports: [{ containerPort: 80, hostPort: 80 }] };
@@ -29,4 +31,12 @@ Deno.test({
     }]];
     for (const other of others) assert(!sameContainers(before, workload(...other)), JSON.stringify(other));
   },
+});
+
+pure("containerContent() leaves out only the fields whose change needs no new container", () => {
+  assertEquals(
+    fieldsIgnoredBy(containerContent),
+    ["healthCheck.restart", "name", "pullPolicy"],
+    "add the new field to containerContent(), or the agent never applies it",
+  );
 });

@@ -41,7 +41,7 @@ export const mountTarget = text({
   pattern: new RegExp(`^${SEGMENTS}$`),
 });
 
-/** Every link in a `by-path` folder has colons. A path with one requires entry schema 5. */
+/** Every link in a `by-path` folder has colons. */
 const DEVICE_SEGMENTS = String.raw`(?:/\.*[^\u0000-\u001f\u007f,/.][^\u0000-\u001f\u007f,/]*)+`;
 
 export const devicePath = text({

@@ -15,9 +15,7 @@ const usedSecretShape = object({
     "The environment variable that receives it. By default it is mounted at '/run/secrets/NAME'.",
     optional(environmentName),
   ),
-  // Requires entry schema 4.
   target: described("The path to mount it at instead.", optional(mountTarget)),
-  // These require entry schema 5.
   ...fileAccess(SECRET_MODE_DEFAULT),
 });
 /** Decodes a reference to a secret. */

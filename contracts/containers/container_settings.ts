@@ -1,5 +1,5 @@
 /**
- * The members of a container that require entry schema 4: names, start order, files, devices and kernel settings.
+ * A container's settings: names, start order, files, devices and kernel settings.
  *
  * @module
  */
@@ -120,7 +120,6 @@ const fileShape = object({
   target: described("The file's path in the container.", mountTarget),
   content: described("The content, as text.", optional(text({ what: "text", maxChars: FILE_MAX_CHARS, minChars: 0 }))),
   base64: described("The content, if it is not text.", optional(paddedBase64)),
-  // Requires entry schema 5.
   gzip: described(
     `The content, compressed with gzip, in base64. It may expand to ${GZIP_FILE_MAX_BYTES} bytes.`,
     optional(base64),

@@ -99,7 +99,6 @@ const volumeShape = object({
   ),
   target: described("The path in the container.", withRules(containerPath, NO_DOT_SEGMENTS)),
   readOnly: described("Whether to mount it read-only. Default false.", optional(flag)),
-  // These require entry schema 5.
   uid: described(
     "The owner of a named volume's root, and of the folders in it that lead to 'files'. Defaults to the image's.",
     optional(integer(0, OWNER_ID_MAX)),
@@ -180,7 +179,6 @@ const healthCheck = object({
     "Time after the start in which failures do not count. Default 0.",
     optional(integer(0, HEALTH_START_MAX_S)),
   ),
-  // Requires entry schema 3.
   restart: described("Whether the agent restarts the container while it is unhealthy. Default false.", optional(flag)),
 });
 
@@ -196,6 +194,7 @@ const containerLabels = withRules(ownLabels, {
   message: `must not have a key that begins with ${OWN_LABEL_PREFIX}`,
 });
 
+/** A new field needs a new entry schema: see docs/development/architecture.md#a-field-of-a-container. */
 const containerShape = object({
   name: described("Unique within the deployment. Podman calls the container DEPLOYMENT.NAME.", containerName),
   image: described("The image to run.", image),
@@ -229,7 +228,6 @@ const containerShape = object({
     optional(integer(0, CONTAINER_STOP_MAX_S)),
   ),
   labels: described("Labels of the container in Podman.", optional(containerLabels)),
-  // The next three members require desired-state entry schema 2 (`fleet_deployment.ts`).
   limits: described("Resource limits. Default none.", optional(containerLimits)),
   healthCheck: described(
     "The container is 'ready' once this succeeds. Default none, even if the image defines one.",

@@ -3,8 +3,8 @@
  *
  * @module
  */
+import { entrySchemaOf } from "./entry_schema.ts";
 import type { WorkloadSupport } from "../devices/device.ts";
-import { entrySchemaOf } from "./fleet_deployment.ts";
 import type { PodmanV0, WorkloadContainer } from "../containers/podman_workload.ts";
 
 /** Why a device cannot run a workload until someone changes the device. */

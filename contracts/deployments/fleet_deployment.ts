@@ -8,7 +8,6 @@
  */
 import { changeWindow, windowStatus } from "./change_window.ts";
 import { type Decoder, flag, integer, list, object, oneOf, optional, text } from "../core/codec.ts";
-import { needsLaterAgent, needsSchema5, usesSettings } from "../containers/container_content.ts";
 import { detail, deviceId, instant, reason, resourceName, shortText, uuid } from "../core/formats.ts";
 import { DEPLOYMENT_CONTAINERS_MAX, IMAGE_MAX_CHARS, IN_FLIGHT_MAX, SOAK_MAX_S } from "../core/limits.ts";
 import { allowedGroups, type TargetSelector, targetSelector } from "../resources/placement.ts";
@@ -182,29 +181,7 @@ export type DesiredGeneration = {
   readonly updatedAt: string;
 };
 
-/** Schema version of an entry that every agent understands. */
-export const DESIRED_ENTRY_SCHEMA = 1;
-/**
- * Newest entry schema that this program understands. It is raised for members that must not be ignored: schema 2 adds a
- * container's `limits`, `healthCheck` and `secrets`, schema 3 `healthCheck.restart`, schema 4 the deployment's
- * network, start order, files, devices and kernel settings, and schema 5 a secret's owner and mode, a volume's
- * owner, compressed files, and colons in the paths of devices.
- */
-export const DESIRED_ENTRY_SCHEMA_NEWEST = 5;
-
-/**
- * The oldest entry schema that can express a workload. Older agents thus run what they fully understand, and nothing
- * else.
- *
- * @param workload The workload
- */
-export function entrySchemaOf(workload: PodmanV0): number {
-  if (workload.containers.some(needsSchema5)) return 5;
-  if (workload.containers.some(usesSettings)) return 4;
-  if (workload.containers.some(({ healthCheck }) => healthCheck?.restart)) return 3;
-  return needsLaterAgent(workload) ? 2 : DESIRED_ENTRY_SCHEMA;
-}
-
+/** Each field of an entry also needs a line in `entry_schema.ts`. */
 const header = {
   schema: integer(1),
   deploymentId: uuid,

@@ -19,11 +19,9 @@ import {
   DEPLOYMENT_PHASES,
   DEPLOYMENT_REASONS,
   deploymentStatus,
-  DESIRED_ENTRY_SCHEMA_NEWEST,
   desiredDeployment,
   desiredEntry,
   desiredGeneration,
-  entrySchemaOf,
   fleetDeploymentSpec,
   fleetDeploymentStatus,
   GENERATION_TOKEN,
@@ -46,7 +44,6 @@ import {
   SHORT_TEXT_MAX_CHARS,
   WORKLOAD_MAX_BYTES,
 } from "../core/limits.ts";
-import { podmanV0 } from "../containers/podman_workload.ts";
 import { pure } from "../../testing/pure.ts";
 
 const sizeBytes = (document: unknown) => new TextEncoder().encode(JSON.stringify(document)).byteLength;
@@ -249,34 +246,3 @@ pure("a desired entry validates every field, whatever else its workload contains
 });
 
 pure("the generation's token is not a valid deployment ID", () => assertRejected(uuid, GENERATION_TOKEN, ""));
-
-pure("an entry requires the oldest agent that supports all its fields", () => {
-  const schemaOf = (changes: Record<string, unknown>) =>
-    entrySchemaOf(podmanV0({ containers: [{ name: "app", image: "localhost/app:1", ...changes }] }, ""));
-  for (const old of [{}, { env: { A: "1" } }, { limits: {} }, { secrets: [] }]) assertEquals(schemaOf(old), 1);
-  for (
-    const late of [{ limits: { memoryMiB: 64 } }, { healthCheck: { command: ["c"] } }, { secrets: [{ name: "s" }] }]
-  ) {
-    assertEquals(schemaOf(late), 2);
-  }
-  assertEquals(schemaOf({ healthCheck: { command: ["c"], restart: false } }), 2);
-  assertEquals(schemaOf({ healthCheck: { command: ["c"], restart: true } }), 3);
-  for (const unused of [{ files: [] }, { readOnlyRoot: false }, { capabilities: { add: [] } }, { sysctls: {} }]) {
-    assertEquals(schemaOf(unused), 1);
-  }
-  for (const used of [{ sharedNetwork: true }, { secrets: [{ name: "s", target: "/s" }] }, { hostname: "a" }]) {
-    assertEquals(schemaOf(used), 4);
-  }
-  assertEquals(schemaOf({ secrets: [{ name: "s", mode: "444", uid: 0, gid: 0 }] }), 2);
-  for (
-    const used of [
-      ...[{ mode: "0400" }, { uid: 1 }, { gid: 1 }].map((access) => ({ secrets: [{ name: "s", ...access }] })),
-      { devices: [{ source: "/dev/serial/by-path/usb-0:1:1.0" }] },
-      { volumes: [{ type: "named", source: "a", target: "/a", uid: 0 }] },
-      { files: [{ target: "/a", gzip: "AAAA" }] },
-      { devices: [{ source: "/dev/ttyS0", target: "/dev/a:b" }] },
-    ]
-  ) {
-    assertEquals(schemaOf(used), DESIRED_ENTRY_SCHEMA_NEWEST);
-  }
-});

@@ -22,8 +22,9 @@ import {
   type StagedEntry,
   type Suspect,
 } from "../../contracts/deployments/deployment_rollout.ts";
-import { type DesiredDeployment, entrySchemaOf } from "../../contracts/deployments/fleet_deployment.ts";
-import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../contracts/containers/secrets.ts";
+import { schemaNeededBy } from "../../contracts/deployments/entry_schema.ts";
+import type { DesiredDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { DeviceValues } from "../../contracts/containers/secrets.ts";
 import { gateOf } from "../rollout/gate.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { latestLogins, namedBy } from "../secrets/device_values.ts";
@@ -90,7 +91,7 @@ export function assignEntry(
   if (status?.agentVersion === undefined && namedBy(put.podmanV0).secrets.some(isSet)) return {};
   // A new device needs no turn to get a stable workload, so it would carry a held secret past the hold.
   if (entry === undefined && view.report === undefined && namesHeldSecret(deployment, put.values)) return {};
-  const schema = Math.max(entrySchemaOf(put.podmanV0), put.values === undefined ? 0 : VALUES_ENTRY_SCHEMA);
+  const schema = schemaNeededBy(put);
   const logins = source && latestLogins(put.podmanV0, source, entry?.document);
   return { ...assignment, put: defined({ ...put, schema, logins }) };
 }

@@ -14,11 +14,11 @@ import {
   workloadVersion,
 } from "../../contracts/deployments/deployment_rollout.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
-import {
-  type DesiredDeployment,
-  entrySchemaOf,
-  type FleetDeployment,
-  type FleetDeploymentSpec,
+import { entrySchemaOf } from "../../contracts/deployments/entry_schema.ts";
+import type {
+  DesiredDeployment,
+  FleetDeployment,
+  FleetDeploymentSpec,
 } from "../../contracts/deployments/fleet_deployment.ts";
 import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";

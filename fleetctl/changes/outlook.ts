@@ -6,8 +6,9 @@
 import { sameContainers } from "../../contracts/containers/container_content.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { missingLabel, type Unfitness, whyUnfit } from "../../contracts/deployments/device_fitness.ts";
+import { DESIRED_ENTRY_SCHEMA } from "../../contracts/deployments/entry_schema.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
-import { DESIRED_ENTRY_SCHEMA, type FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { whyLeftAlone } from "../../fleet/devices/holds.ts";
 import { isPlacedOn, placementSubject } from "../../fleet/resources/placement.ts";
 import {

@@ -4,6 +4,11 @@
  * @module
  */
 export {
+  DESIRED_ENTRY_SCHEMA,
+  DESIRED_ENTRY_SCHEMA_NEWEST,
+  entrySchemaOf,
+} from "../../contracts/deployments/entry_schema.ts";
+export {
   type AgentRelease,
   type AgentReleaseSpec,
   agentReleaseSpec,
@@ -115,15 +120,12 @@ export {
   type DeploymentReason,
   type DeploymentStatus,
   deploymentStatus,
-  DESIRED_ENTRY_SCHEMA,
-  DESIRED_ENTRY_SCHEMA_NEWEST,
   type DesiredDeployment,
   desiredDeployment,
   type DesiredEntry,
   desiredEntry,
   type DesiredGeneration,
   desiredGeneration,
-  entrySchemaOf,
   type FleetDeployment,
   type FleetDeploymentSpec,
   fleetDeploymentSpec,

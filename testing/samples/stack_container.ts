@@ -1,8 +1,9 @@
+import { equal } from "@std/assert";
 import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { gzipText, packFiles } from "../../lib/packed_files.ts";
 import { workload } from "./deployment_documents.ts";
 
-/** A container with every member of entry schemas 4 and 5. It depends on one named `metrics`. */
+/** A container with every member of entry schema 4 and later. It depends on one named `metrics`. */
 export const STACK_CONTAINER: WorkloadContainer = {
   name: "broker",
   image: "registry.example/broker:2",
@@ -39,4 +40,34 @@ export const WHOLE_WORKLOAD = { containers: [...workload.containers, STACK_CONTA
 export function neededByRule(path: string): string[] {
   const members = ["sharedNetwork", "files[].content", "files[].base64", "files[].gzip", "deviceEnv.SITE.label"];
   return members.map((member) => `${path}containers[].${member}`);
+}
+
+/**
+ * The fields of {@link WHOLE_WORKLOAD}'s containers, such as `healthCheck.restart`, whose values make no difference to what
+ * `convert` returns.
+ */
+export function fieldsIgnoredBy(convert: (container: WorkloadContainer) => unknown): string[] {
+  const ignored = new Set<string>();
+  for (const container of WHOLE_WORKLOAD.containers as WorkloadContainer[]) {
+    for (const { changed, path } of withOneChange(container)) {
+      if (equal(convert(changed as WorkloadContainer), convert(container))) ignored.add(path.join("."));
+    }
+  }
+  return [...ignored].sort();
+}
+
+/** One copy for each plain value in `value`, in which that value differs, with the names that lead to it. */
+function withOneChange(value: unknown, path: readonly string[] = []): { path: readonly string[]; changed: unknown }[] {
+  if (typeof value === "boolean") return [{ path, changed: !value }];
+  if (typeof value === "number") return [{ path, changed: value + 1 }];
+  if (typeof value === "string") return [{ path, changed: `1${value}` }];
+  if (Array.isArray(value)) {
+    return value.flatMap((item, index) =>
+      withOneChange(item, path).map((copy) => ({ ...copy, changed: value.with(index, copy.changed) }))
+    );
+  }
+  const members = value as object;
+  return Object.entries(members).flatMap(([name, member]) =>
+    withOneChange(member, [...path, name]).map((copy) => ({ ...copy, changed: { ...members, [name]: copy.changed } }))
+  );
 }

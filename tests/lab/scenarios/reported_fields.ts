@@ -5,8 +5,8 @@
  */
 import { assert, assertAlmostEquals, assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
+import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../../contracts/deployments/entry_schema.ts";
 import { DEVICE_SCHEMA, type DeviceInfo, type Heartbeat } from "../../../contracts/devices/device.ts";
-import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../../contracts/deployments/fleet_deployment.ts";
 import type { BinaryForm } from "../../../contracts/core/formats.ts";
 import { REBOOT_REQUEST, REBOOT_V1 } from "../../../contracts/updater/reboot.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
