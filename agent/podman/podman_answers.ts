@@ -56,6 +56,8 @@ export const inspectedImage = object({
   Config: optional(nullable(object({ Volumes: optional(nullable(map(anyString, nullable(object({})), 4_096))) }))),
 });
 export const listedVolumes = list(object({ Name: anyString, Anonymous: optional(flag) }), Number.MAX_SAFE_INTEGER);
+export const versions = object({ Version: anyString, KernelVersion: optional(anyString) });
+export type PodmanVersions = Decoded<typeof versions>;
 export const info = object({ store: object({ graphRoot: anyString, graphDriverName: anyString }) });
 export const cgroupInfo = object({
   host: object({

@@ -6,7 +6,7 @@
 import type { Decoder } from "../../contracts/core/codec.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { engineError, refusalOf } from "./engine_error.ts";
-import { refusalText } from "./podman_answers.ts";
+import { type PodmanVersions, refusalText, versions } from "./podman_answers.ts";
 import { type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http.ts";
 
 export class PodmanApi extends PodmanHttp {
@@ -29,6 +29,11 @@ export function decoded<T>(what: string, decoder: Decoder<T>, { body }: PodmanAn
     if (isFleetError(error, "E_ENGINE_ANSWER")) throw error;
     throw engineError("E_ENGINE_ANSWER", `Cannot ${what}: unexpected response from Podman`, error);
   }
+}
+
+/** The versions of Podman and of the kernel. They are not cached, because Podman can be upgraded at any time. */
+export function readVersions(api: Pick<PodmanApi, "get">, signal?: AbortSignal): Promise<PodmanVersions> {
+  return api.get({ what: "reach Podman", path: "/libpod/version" }, versions, signal);
 }
 
 /** The request for everything that Podman knows about a container. */

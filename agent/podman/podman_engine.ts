@@ -38,7 +38,7 @@ import {
   listed,
   listedVolumes,
 } from "./podman_answers.ts";
-import { containerPath, decoded, inspectContainer, inspection, PodmanApi } from "./podman_api.ts";
+import { containerPath, decoded, inspectContainer, inspection, PodmanApi, readVersions } from "./podman_api.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS } from "./podman_http.ts";
 import { PodmanNetworking } from "./podman_networking.ts";
 import { pullImage } from "./podman_pull.ts";
@@ -173,8 +173,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async version(signal?: AbortSignal): Promise<string> {
-    const request = { what: "reach Podman", path: "/libpod/version" };
-    return (await this.#api.get(request, object({ Version: anyString }), signal)).Version;
+    return (await readVersions(this.#api, signal)).Version;
   }
 
   async lacksMemoryController(): Promise<boolean> {
@@ -437,8 +436,9 @@ export class PodmanEngine implements ContainerEngine {
   async create(given: ContainerSpec): Promise<string> {
     const what = `create ${given.name}`;
     const image = given.inheritedVolumes?.length ? await this.#image(given.image) : null;
-    const labels = { ...given.labels, [VERSION_LABEL]: await this.version() };
-    const spec = await this.networking.adapted({ ...given, labels });
+    const versions = await readVersions(this.#api);
+    const labels = { ...given.labels, [VERSION_LABEL]: versions.Version };
+    const spec = await this.networking.adapted({ ...given, labels }, versions);
     // If a power failure has lost the container's network, the container would never start. So a new network is synced
     // to disk.
     if (spec.network !== undefined && await this.networking.ensure(spec.network)) await this.#trySync();
@@ -447,7 +447,7 @@ export class PodmanEngine implements ContainerEngine {
         const body = specGenerator(sent, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {}), files);
         return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
       });
-    const answer = await send(await this.networking.withLowPorts(spec)).catch((error) => {
+    const answer = await send(await this.networking.withLowPorts(spec, versions)).catch((error) => {
       // The device's `containers.conf` can make the device's own network the default, and Podman's API does not tell.
       if (!isHostNetworkRefusal(error)) throw error;
       return send(spec);

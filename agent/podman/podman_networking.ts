@@ -9,8 +9,8 @@ import { join } from "node:path";
 import { flag, list, nullable, object, optional } from "../../contracts/core/codec.ts";
 import { HOST_GATEWAY } from "../../contracts/containers/container_settings.ts";
 import { engineError, ignoreRefusal } from "./engine_error.ts";
-import { anyString } from "./podman_answers.ts";
-import { containerPath, inspection, type PodmanApi } from "./podman_api.ts";
+import { anyString, type PodmanVersions } from "./podman_answers.ts";
+import { containerPath, inspection, type PodmanApi, readVersions } from "./podman_api.ts";
 import type { ContainerNetwork, ContainerSpec, Networking } from "./port.ts";
 import { engineReference } from "./spec_generator.ts";
 
@@ -47,7 +47,6 @@ const DNS_PORT = 53;
 const UNFORWARDED_WILDCARD = "::ffff:0.0.0.0";
 
 const security = object({ host: object({ security: object({ rootless: flag }) }) });
-const versions = object({ Version: anyString, KernelVersion: optional(anyString) });
 const inspectedFiles = object({
   ResolvConfPath: optional(anyString),
   HostsPath: optional(anyString),
@@ -84,17 +83,16 @@ export class PodmanNetworking implements Networking {
   }
 
   /** Works around the faults of Podman. */
-  async adapted(spec: ContainerSpec): Promise<ContainerSpec> {
-    return await this.#forOlderPodman(await this.#sparingNames(spec));
+  async adapted(spec: ContainerSpec, versions: PodmanVersions): Promise<ContainerSpec> {
+    return await this.#forOlderPodman(await this.#sparingNames(spec), versions);
   }
 
   /**
    * Lets every user of a container listen on any port of the container's own network. The setting is not a part of the
    * container's digest, so no existing container is replaced for it.
    */
-  async withLowPorts(spec: ContainerSpec): Promise<ContainerSpec> {
+  async withLowPorts(spec: ContainerSpec, { KernelVersion = "" }: PodmanVersions): Promise<ContainerSpec> {
     if (spec.networkMode === "host") return spec;
-    const { KernelVersion = "" } = await this.#versions();
     // An earlier kernel lacks the setting.
     if (isBefore(KernelVersion, 4, 11)) return spec;
     this.#canOpenLowPorts ??= await this.#tryLowPorts(spec.image);
@@ -115,10 +113,6 @@ export class PodmanNetworking implements Networking {
     }
   }
 
-  #versions() {
-    return this.#api.get({ what: "reach Podman", path: "/libpod/version" }, versions);
-  }
-
   /** Publishes port 53 so that containers still find each other by name. */
   async #sparingNames(spec: ContainerSpec): Promise<ContainerSpec> {
     const taking = spec.ports.filter(({ hostIp, hostPort }) =>
@@ -132,11 +126,9 @@ export class PodmanNetworking implements Networking {
     return { ...spec, ports };
   }
 
-  async #forOlderPodman(given: ContainerSpec): Promise<ContainerSpec> {
+  async #forOlderPodman(given: ContainerSpec, { KernelVersion = "", Version }: PodmanVersions): Promise<ContainerSpec> {
     const { extraHosts = [], image, network, sysctls } = given;
     const needsGateway = extraHosts.some(({ address }) => address === HOST_GATEWAY);
-    if (!needsGateway && network === undefined) return given;
-    const { KernelVersion = "", Version } = await this.#versions();
     let spec = given;
     // Before Linux 5.10, a rootless container may lack these settings, and would not start.
     if (network !== undefined && isBefore(Version, 5, 0) && !isBefore(KernelVersion, 5, 10)) {
@@ -209,7 +201,7 @@ export class PodmanNetworking implements Networking {
     if (HostConfig.NetworkMode !== "bridge" || entries.includes(`${name}:${HOST_GATEWAY}`)) return false;
     const address = await this.#deviceAddressIn(HostsPath);
     if (address === undefined || entries.includes(`${name}:${address}`)) return false;
-    return !isBefore((await this.#versions()).Version, 4, 7);
+    return !isBefore((await readVersions(this.#api)).Version, 4, 7);
   }
 
   async nameServers(): Promise<string[]> {

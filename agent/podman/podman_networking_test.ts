@@ -73,7 +73,6 @@ class OldPodman extends PodmanApi {
 
   override ask({ body, method, path }: PodmanRequest) {
     const answer = (status: number, value = {}) => Promise.resolve({ status, body: JSON.stringify(value) });
-    if (path.endsWith("/version")) return answer(200, { Version: "4.3.1" });
     if (path.endsWith("/create")) {
       if (JSON.stringify(body).includes("missing")) return answer(404, { message: "image not known" });
       if (this.hasProbe) return answer(500, { message: "that name is already in use" });
@@ -94,7 +93,9 @@ Deno.test("containers that are created at once each get the device's address, al
   const extraHosts = [{ name: "device", address: HOST_GATEWAY }];
   const addresses = await Promise.all(
     ["missing", "a", "b"].map((name) =>
-      networking.adapted({ ...containerContent({ name, image: `localhost/${name}:1`, extraHosts }), name })
+      networking.adapted({ ...containerContent({ name, image: `localhost/${name}:1`, extraHosts }), name }, {
+        Version: "4.3.1",
+      })
         .then((spec) => spec.extraHosts?.[0]?.address, () => "failed")
     ),
   );
@@ -105,7 +106,7 @@ class Podman5 extends PodmanApi {
   rootless = true;
 
   override ask() {
-    const body = JSON.stringify({ Version: "5.4.2", host: { security: { rootless: this.rootless } } });
+    const body = JSON.stringify({ host: { security: { rootless: this.rootless } } });
     return Promise.resolve({ status: 200, body });
   }
 }
@@ -116,7 +117,7 @@ Deno.test("port 53 on all addresses gets no forwarding rule, on a bridge of root
     .map((port) => ({ ...port, containerPort: 53 }));
   const addresses = async (networkMode: "bridge" | "private") => {
     const content = containerContent({ name: "dns", image: "localhost/dns:1", networkMode, ports });
-    const spec = await new PodmanNetworking(podman, "").adapted({ ...content, name: "dns" });
+    const spec = await new PodmanNetworking(podman, "").adapted({ ...content, name: "dns" }, { Version: "5.4.2" });
     return spec.ports.map(({ hostIp }) => hostIp);
   };
   assertEquals(await addresses("bridge"), ["::ffff:0.0.0.0", "192.0.2.1", ""]);
