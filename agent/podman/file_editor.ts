@@ -9,7 +9,8 @@ import { existsSync } from "node:fs";
 import { object } from "../../contracts/core/codec.ts";
 import { engineError } from "./engine_error.ts";
 import { anyString } from "./podman_answers.ts";
-import { containerPath, decoded, type PodmanApi } from "./podman_api.ts";
+import { decoded, type PodmanApi } from "./podman_api.ts";
+import { ScratchContainer } from "./scratch_container.ts";
 
 /** The name of the container, and of the empty volume that is its root. */
 const EDITOR = "fleet-volume-editor";
@@ -27,43 +28,26 @@ interface FileEdit {
 export class FileEditor {
   readonly #api: PodmanApi;
   readonly #machineRoot: string;
-  #lastEdit: Promise<unknown> = Promise.resolve();
+  readonly #container: ScratchContainer;
 
   constructor(api: PodmanApi, machineRoot: string) {
     this.#api = api;
     this.#machineRoot = machineRoot;
+    this.#container = new ScratchContainer(api, EDITOR, { hasVolume: true });
   }
 
-  /**
-   * Editors run one at a time and use one container name, so each editor removes what a killed agent has left behind.
-   *
-   * @throws `E_ENGINE_*`, also if the script fails
-   */
+  /** @throws `E_ENGINE_*`, also if the script fails */
   run(what: string, edit: FileEdit): Promise<void> {
-    const running = this.#lastEdit.then(() => this.#run(what, edit));
-    this.#lastEdit = running.catch(() => {});
-    return running;
-  }
-
-  async #run(what: string, edit: FileEdit): Promise<void> {
-    const path = containerPath(EDITOR);
     const post = (path: string, status: number, body?: unknown) =>
       this.#api.expect({ what, method: "POST", path, body }, [status]);
-    const remove = async () => {
-      await this.#api.ask({ what, method: "DELETE", path, query: { force: "true", timeout: "0" } });
-      await this.#api.ask({ what, method: "DELETE", path: `/libpod/volumes/${EDITOR}` });
-    };
-    await remove();
-    try {
+    return this.#container.use(what, async (path) => {
       const root = await post("/libpod/volumes/create", 201, { Name: EDITOR });
       const { Mountpoint } = decoded(what, object({ Mountpoint: anyString }), root);
       await post("/libpod/containers/create", 201, this.#spec(Mountpoint, edit));
       await post(`${path}/start`, 204);
       const code = (await post(`${path}/wait`, 200)).body.trim();
       if (code !== "0") throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: ${EDITOR} exited with code ${code}`);
-    } finally {
-      await remove();
-    }
+    });
   }
 
   #spec(rootfs: string, { args = [], file, script, volumes = [] }: FileEdit): Record<string, unknown> {

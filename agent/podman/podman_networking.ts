@@ -10,8 +10,9 @@ import { flag, list, nullable, object, optional } from "../../contracts/core/cod
 import { HOST_GATEWAY } from "../../contracts/containers/container_settings.ts";
 import { engineError, ignoreRefusal } from "./engine_error.ts";
 import { anyString, type PodmanVersions } from "./podman_answers.ts";
-import { containerPath, inspection, type PodmanApi, readVersions } from "./podman_api.ts";
+import { inspection, type PodmanApi, readVersions } from "./podman_api.ts";
 import type { ContainerNetwork, ContainerSpec, Networking } from "./port.ts";
+import { ScratchContainer } from "./scratch_container.ts";
 import { engineReference } from "./spec_generator.ts";
 
 /** What Podman gives a container if the device has no name server, unless it shares the device's network. */
@@ -56,12 +57,13 @@ const inspectedFiles = object({
 export class PodmanNetworking implements Networking {
   readonly #api: PodmanApi;
   readonly #machineRoot: string;
-  #lastProbe: Promise<unknown> = Promise.resolve();
+  readonly #probeContainer: ScratchContainer;
   #canOpenLowPorts: boolean | undefined;
 
   constructor(api: PodmanApi, machineRoot: string) {
     this.#api = api;
     this.#machineRoot = machineRoot;
+    this.#probeContainer = new ScratchContainer(api, PROBE);
   }
 
   /** @returns whether it had to be created */
@@ -156,13 +158,8 @@ export class PodmanNetworking implements Networking {
     });
   }
 
-  /**
-   * Prepares a container that never runs, and lets `read` look at it. Probes run one at a time, because a rollback creates
-   * containers while the loop runs. All use one container name, so each removes what a killed agent has left behind.
-   */
+  /** Prepares a container that never runs, and lets `read` look at it. */
   #probe<T>(what: string, image: string, settings: object, read: (path: string) => Promise<T>): Promise<T> {
-    const path = containerPath(PROBE);
-    const remove = () => this.#api.ask({ what, method: "DELETE", path, query: { force: "true", timeout: "0" } });
     const body = {
       name: PROBE,
       image: engineReference(image),
@@ -171,18 +168,11 @@ export class PodmanNetworking implements Networking {
       image_volume_mode: "ignore",
       ...settings,
     };
-    const probing = this.#lastProbe.then(async () => {
-      await remove();
-      try {
-        await this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
-        await this.#api.expect({ what, method: "POST", path: `${path}/init` }, [204]);
-        return await read(path);
-      } finally {
-        await remove();
-      }
+    return this.#probeContainer.use(what, async (path) => {
+      await this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
+      await this.#api.expect({ what, method: "POST", path: `${path}/init` }, [204]);
+      return await read(path);
     });
-    this.#lastProbe = probing.catch(() => {});
-    return probing;
   }
 
   /** The address that Podman has given the device in a container's hosts file, which it writes at each start. */
