@@ -23,7 +23,7 @@ import {
 import { FileEditor } from "./file_editor.ts";
 import { HealthChecks } from "./health_checks.ts";
 import { LogLimit } from "./log_limit.ts";
-import { exitCodeBeforeRestart, memoryVerdict } from "./memory_kills.ts";
+import { PastRuns } from "./past_runs.ts";
 import {
   anyString,
   cgroupInfo,
@@ -106,12 +106,6 @@ interface PodmanEngineOptions {
   readonly pullTimeoutMs?: number;
 }
 
-/** What Podman's list does not show, or not in every version. */
-interface PastRuns {
-  readonly restarts: number;
-  readonly outOfMemory: EngineContainer["outOfMemory"];
-}
-
 export class PodmanEngine implements ContainerEngine {
   readonly secretStore: PodmanSecrets;
   readonly networking: PodmanNetworking;
@@ -120,6 +114,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly #logLimit: LogLimit;
   readonly #files: ContainerFiles;
   readonly #health: HealthChecks;
+  readonly #pastRuns: PastRuns;
   readonly #pullTimeoutMs: number;
   readonly #resuming: ResumingPull | undefined;
   readonly #reserve: DiskReserve | undefined;
@@ -129,18 +124,15 @@ export class PodmanEngine implements ContainerEngine {
   readonly #lastWords: PodmanEngineOptions["lastWords"];
   /** Containers that were created here and have yet to be started. */
   readonly #unstarted = new Set<string>();
-  /** By container ID: what is known of its earlier runs, and the state in which that was read. */
-  readonly #pastRuns = new Map<string, { readonly state: string; readonly runs: PastRuns }>();
   /** By container ID: the last exit code other than 0 that a listing has shown. Podman resets it at each restart. */
   readonly #failedWith = new Map<string, number>();
-  /** Containers that were stopped here, and not started since. */
-  readonly #stopped = new Set<string>();
   #storage: StorageLocation | undefined;
 
   constructor(socketPath: string, options: PodmanEngineOptions = {}) {
     this.#api = new PodmanApi(socketPath, options.requestTimeoutMs);
     this.secretStore = new PodmanSecrets(this.#api, () => this.#trySync());
     this.#health = new HealthChecks(this.#api, systemClock);
+    this.#pastRuns = new PastRuns(this.#api);
     this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
     this.#lastWords = options.lastWords;
     const size = options.logMaxBytes ?? CONTAINER_LOG_MAX_BYTES;
@@ -195,39 +187,10 @@ export class PodmanEngine implements ContainerEngine {
       // Podman's own code is used, because `containerOf` makes one up for a container that was stopped between runs.
       if (found.ExitCode > 0) this.#failedWith.set(found.Id, found.ExitCode);
       const one = { ...asListed, health: await this.#health.of(asListed, signal) };
-      const { outOfMemory, restarts } = await this.#pastRunsOf(one, found, signal);
+      const { outOfMemory, restarts } = await this.#pastRuns.of(one, found, signal);
       containers.push({ ...one, ...restarts > 0 && { restarts }, ...outOfMemory && { outOfMemory } });
     }
     return containers;
-  }
-
-  /** Inspects only a container that has exited since it was last inspected. */
-  async #pastRunsOf(one: EngineContainer, found: Decoded<typeof listed>, signal?: AbortSignal): Promise<PastRuns> {
-    const { exitedAtS, id, phase, startedAtS } = one;
-    if (exitedAtS === 0) return { restarts: found.Restarts ?? 0, outOfMemory: undefined };
-    const state = `${phase} ${startedAtS} ${exitedAtS} ${found.Restarts}`;
-    const known = this.#pastRuns.get(id);
-    if (known?.state === state) return known.runs;
-    const inspected = await inspectContainer(this.#api, id, inspectedRuns, signal);
-    const restarts = found.Restarts ?? inspected?.RestartCount ?? 0;
-    // A run that the agent has stopped, or that is still going, says nothing new about why the container fails.
-    const hasFailed = !this.#stopped.has(id) && (found.ExitCode > 0 || restarts > 0);
-    let outOfMemory = known?.runs.outOfMemory;
-    if (hasFailed) {
-      const isMarked = inspected?.State.OOMKilled ?? false;
-      // The versions that list no count of restarts are those that lose the mark.
-      const facts = {
-        isMarked,
-        hasLimit: Boolean(inspected?.HostConfig.Memory),
-        canMark: found.Restarts !== undefined,
-      };
-      const asksEvents = found.ExitCode <= 0 && (facts.isMarked || facts.hasLimit);
-      const exitCode = asksEvents ? await exitCodeBeforeRestart(this.#api, one, signal) : found.ExitCode;
-      outOfMemory = memoryVerdict(facts, exitCode);
-    }
-    const runs = { restarts, outOfMemory };
-    this.#pastRuns.set(id, { state, runs });
-    return runs;
   }
 
   #listed(filters: Readonly<Record<string, readonly string[]>>, signal?: AbortSignal) {
@@ -459,10 +422,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async start(id: string): Promise<void> {
-    this.#stopped.delete(id);
-    // A start resets Podman's count, so the next listing must inspect the container again.
-    const known = this.#pastRuns.get(id);
-    if (known !== undefined) this.#pastRuns.set(id, { ...known, state: "" });
+    this.#pastRuns.beforeStart(id);
     await this.#volumes.beforeStart(id);
     await this.#startOncePortsAreFree(id);
     // The first start copies files of the image into new volumes, which no later pull would repair.
@@ -500,7 +460,7 @@ export class PodmanEngine implements ContainerEngine {
 
   async stop(id: string, kill = false): Promise<void> {
     const what = `stop ${id.slice(0, 12)}`;
-    this.#stopped.add(id);
+    this.#pastRuns.beforeStop(id);
     // Without a timeout parameter Podman uses the container's own.
     const timeoutMs = CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS;
     const request = { what, method: "POST", path: `${containerPath(id)}/stop`, timeoutMs } as const;
@@ -520,8 +480,7 @@ export class PodmanEngine implements ContainerEngine {
     await this.#lastWords?.save(id, this.#failedWith.get(id));
     await this.#volumes.beforeRemoval(id);
     this.#unstarted.delete(id);
-    this.#pastRuns.delete(id);
-    this.#stopped.delete(id);
+    this.#pastRuns.forget(id);
     this.#failedWith.delete(id);
     this.#health.forget(id);
     const query = { force: "false", volumes: "false", ignore: "true" };

@@ -1,0 +1,87 @@
+/**
+ * What Podman's list does not show about the earlier runs of a container, or not in every version: how often it was
+ * restarted, and whether it ran out of memory. That takes an inspection, whose result is kept until the container
+ * starts or exits again.
+ *
+ * @module
+ */
+import type { Decoded } from "../../contracts/core/codec.ts";
+import { exitCodeBeforeRestart, memoryVerdict } from "./memory_kills.ts";
+import { inspectedRuns, type listed } from "./podman_answers.ts";
+import { inspectContainer, type PodmanApi } from "./podman_api.ts";
+import type { EngineContainer } from "./port.ts";
+
+type Listed = Decoded<typeof listed>;
+
+interface Runs {
+  readonly restarts: number;
+  readonly outOfMemory: EngineContainer["outOfMemory"];
+}
+
+export class PastRuns {
+  readonly #api: Pick<PodmanApi, "ask">;
+  /** By container ID: what is known, and the container's state when that was read. Null once it is out of date. */
+  readonly #known = new Map<string, { readonly state: string | null; readonly runs: Runs }>();
+  /** Containers that the agent has stopped, and not started since. */
+  readonly #stopped = new Set<string>();
+
+  constructor(api: Pick<PodmanApi, "ask">) {
+    this.#api = api;
+  }
+
+  /** @param found The container as Podman has listed it */
+  async of(container: EngineContainer, found: Listed, signal?: AbortSignal): Promise<Runs> {
+    const { exitedAtS, id, phase, startedAtS } = container;
+    const hasExited = exitedAtS !== 0;
+    if (!hasExited) return { restarts: found.Restarts ?? 0, outOfMemory: undefined };
+    const state = `${phase} ${startedAtS} ${exitedAtS} ${found.Restarts}`;
+    const known = this.#known.get(id);
+    if (known?.state === state) return known.runs;
+
+    const inspected = await inspectContainer(this.#api, id, inspectedRuns, signal);
+    const restarts = found.Restarts ?? inspected?.RestartCount ?? 0;
+    // A run that the agent has stopped, or that is still going, says nothing new about why the container fails.
+    const hasFailed = !this.#stopped.has(id) && (found.ExitCode > 0 || restarts > 0);
+    const outOfMemory = hasFailed
+      ? await this.#judgeFailure(container, found, inspected, signal)
+      : known?.runs.outOfMemory;
+    const runs = { restarts, outOfMemory };
+    this.#known.set(id, { state, runs });
+    return runs;
+  }
+
+  /** Whether the last run that failed was killed for lack of memory. */
+  async #judgeFailure(
+    container: EngineContainer,
+    found: Listed,
+    inspected: Decoded<typeof inspectedRuns> | null,
+    signal?: AbortSignal,
+  ): Promise<Runs["outOfMemory"]> {
+    const facts = {
+      isMarked: inspected?.State.OOMKilled ?? false,
+      hasLimit: Boolean(inspected?.HostConfig.Memory),
+      // The versions that list no count of restarts are those that lose the mark.
+      canMark: found.Restarts !== undefined,
+    };
+    // A restart has reset the exit code. Podman's events still have it, but are read only if memory may be the cause.
+    const needsEvents = found.ExitCode <= 0 && (facts.isMarked || facts.hasLimit);
+    const exitCode = needsEvents ? await exitCodeBeforeRestart(this.#api, container, signal) : found.ExitCode;
+    return memoryVerdict(facts, exitCode);
+  }
+
+  beforeStart(id: string): void {
+    this.#stopped.delete(id);
+    // A start resets Podman's count, so the next listing must inspect the container again.
+    const known = this.#known.get(id);
+    if (known !== undefined) this.#known.set(id, { ...known, state: null });
+  }
+
+  beforeStop(id: string): void {
+    this.#stopped.add(id);
+  }
+
+  forget(id: string): void {
+    this.#known.delete(id);
+    this.#stopped.delete(id);
+  }
+}
