@@ -6,6 +6,8 @@
 import type { EngineContainer } from "../../agent/podman/port.ts";
 import { containerSpec, type Ownership, podmanName, specDigests } from "../../agent/workloads/container_labels.ts";
 import { type HeldEntry, type HeldState, readWorkload } from "../../agent/workloads/desired_state.ts";
+import type { DeploymentRecord } from "../../agent/workloads/kept_workloads.ts";
+import { workloadOf } from "../../agent/workloads/plan/deployment_record.ts";
 import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { DEVICE_ID, uuidOf } from "./agent_samples.ts";
 
@@ -43,6 +45,13 @@ export function heldOf(entries: readonly HeldEntry[], changes: Partial<HeldState
     whole: true,
     ...changes,
   };
+}
+
+/** The records of a device on which an entry is in service. */
+export function recordsOf(entry: HeldEntry): Map<string, DeploymentRecord> {
+  const { deploymentId, name } = entry;
+  const current = workloadOf(entry);
+  return new Map([[deploymentId, { deploymentId, name, ...current && { current } }]]);
 }
 
 /** The ownership of an entry's container. */

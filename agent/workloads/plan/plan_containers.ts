@@ -57,7 +57,7 @@ export interface ContainerPlan {
   readonly leftAlone: ReadonlyMap<string, Problem>;
 }
 
-const NO_DAMAGE: DamageFacts = {
+export const NO_DAMAGE: DamageFacts = {
   inspectionOf: () => undefined,
   endedJobOf: () => undefined,
   lacksImage: () => false,

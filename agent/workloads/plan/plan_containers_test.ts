@@ -1,15 +1,22 @@
 import { assert, assertEquals } from "@std/assert";
 import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import { DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
-import { containerOf, entryOf, heldOf, madeFrom, ownerOf } from "../../../testing/samples/workload_samples.ts";
+import {
+  containerOf,
+  entryOf,
+  heldOf,
+  madeFrom,
+  ownerOf,
+  recordsOf,
+} from "../../../testing/samples/workload_samples.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { labelsOf } from "../container_labels.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { workloadOf } from "./deployment_record.ts";
 import type { HeldEntry, HeldState } from "../desired_state.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
-import { type ContainerPlan, planContainers } from "./plan_containers.ts";
-import type { Step } from "./plan_slots.ts";
+import { type ContainerPlan, NO_DAMAGE, planContainers } from "./plan_containers.ts";
+import type { Inspection, Step } from "./plan_slots.ts";
 
 const APP = containerOf("app");
 const WEB = entryOf(1, [APP]);
@@ -59,6 +66,12 @@ function stepsAfter(
   return lines(planContainers(DEVICE_ID, held, containers, new Map([[entry.deploymentId, record]])));
 }
 
+/** The same, if a power failure has damaged the entry's only container or its image. */
+function stepsIfDamaged(entry: HeldEntry, held: HeldState, container: EngineContainer, damage: Inspection["damage"]) {
+  const facts = { ...NO_DAMAGE, inspectionOf: () => ({ volumes: [], damage }) };
+  return lines(planContainers(DEVICE_ID, held, [container], recordsOf(entry), facts));
+}
+
 const APP_2 = containerOf("app", { image: "localhost/app:2" });
 const WEB_2 = entryOf(1, [APP_2], 2);
 const NEXT = madeFrom(WEB_2, APP_2, { id: "next", name: "web-1.app_next" });
@@ -85,6 +98,20 @@ Deno.test("planContainers() removes an old container early only if a boot would 
   const manual = containerOf("app", { restartPolicy: "unless-stopped" });
   const entry = entryOf(1, [manual]);
   assertEquals(stepsAfter(entry, {}, heldOf([WEB_2]), madeFrom(entry, manual)), ["change +app -web-1.app last"]);
+});
+
+Deno.test("planContainers() keeps a damaged old container through the trial, as it could not be created again", () => {
+  const changeIf = (damage: Inspection["damage"]) => stepsIfDamaged(WEB, heldOf([WEB_2]), RUNNING, damage).at(-1);
+  assertEquals(changeIf("image"), "change +app -web-1.app spared");
+  assertEquals(changeIf("container"), "change +app -web-1.app spared");
+  assertEquals(changeIf(null), "change +app -web-1.app early");
+});
+
+Deno.test("planContainers() asks the registry before a repair, unless the pull policy forbids that", () => {
+  const removal = [`stop ${RUNNING.id}`, `remove ${RUNNING.id}`];
+  assertEquals(stepsIfDamaged(WEB, heldOf([WEB]), RUNNING, "image"), ["pull probe", ...removal]);
+  const local = entryOf(1, [containerOf("app", { pullPolicy: "never" })]);
+  assertEquals(stepsIfDamaged(local, heldOf([local]), RUNNING, "image"), ["pull never", ...removal]);
 });
 
 Deno.test("planContainers() keeps the old workload in service until its change", () => {
