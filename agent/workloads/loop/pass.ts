@@ -1,9 +1,11 @@
 /**
  * One pass of the container loop: observe, plan, act, report. This file holds the order of the steps, with the reason
- * wherever the order matters. Each step's work is in the folder of its name.
+ * wherever the order matters. Each step's work is in the folder of its name, and the terms are explained in
+ * `docs/development/architecture.md`.
  *
  * One rule shapes the rest: a plan is only as good as its listing. So a pass ends once it has changed containers, and
- * the next pass lists them again. Only a pass that has changed nothing reaches the last report and the cleanup.
+ * the next pass lists them again. A pass reaches the last report and the cleanup only if it has changed nothing, or has
+ * handed its change to a trial in the background.
  *
  * @module
  */
