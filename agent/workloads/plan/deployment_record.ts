@@ -181,7 +181,7 @@ export function committed(record: DeploymentRecord, next: Workload, nowMs: numbe
 }
 
 /** What a pass has seen of the workload in service. */
-export interface Observation {
+export interface SeenInService {
   /** `failedRunS` is the start time of a run that failed, though Podman did not restart it. */
   readonly containers: readonly (Owned & { readonly failedRunS: number | undefined })[];
   /** Undefined while it is neither, such as just after a boot. */
@@ -195,10 +195,10 @@ export interface Observation {
  *
  * @param desired Identifies the desired content and revision, if they are known
  */
-export function observed(
+export function afterListing(
   kept: DeploymentRecord,
   desired: string | undefined,
-  seen: Observation,
+  seen: SeenInService,
   nowMs: number,
 ): DeploymentRecord {
   if (kept.switching?.next !== undefined) return kept;

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { failedToGoBack, type Observation, observed } from "./deployment_record.ts";
+import { afterListing, failedToGoBack, type SeenInService } from "./deployment_record.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import type { ChangePlan } from "./plan_change.ts";
 import type { PassPlan } from "./plan_pass.ts";
@@ -52,7 +52,7 @@ export function planRecords(
     if (trials.has(id)) continue;
     const kept = change?.isGoingBack && hasFailed(change) ? failedToGoBack(record, revision) : record;
     const own = slots.filter(({ owner }) => owner.deploymentId === id);
-    const next = observed(kept, revision, observationOf(own, restarts), nowMs);
+    const next = afterListing(kept, revision, seenIn(own, restarts), nowMs);
     records.set(id, next);
     if (next.takenBack === record.takenBack) continue;
     // A rollback has begun or was given up, so the plan aims at the wrong workload.
@@ -62,7 +62,7 @@ export function planRecords(
   return { records, rollbacks, mustReplan };
 }
 
-function observationOf(slots: readonly SlotPlan[], restarts: RestartFacts): Observation {
+function seenIn(slots: readonly SlotPlan[], restarts: RestartFacts): SeenInService {
   const present = slots.flatMap((slot) =>
     slot.state.kind === "present" && slot.wanted
       ? [{ ...slot, wanted: slot.wanted, container: slot.state.container, failedRunS: restarts.failedRunOf(slot) }]
