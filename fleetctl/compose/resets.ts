@@ -1,6 +1,9 @@
 /**
  * The tags `!reset` and `!override`. Both remove what weaker layers say about a key, and `!reset` has no value of its own.
  *
+ * Here they always take effect. Compose overlooks them in three places: on a variable that an earlier file has in a list,
+ * on a whole service that the same file includes, and on a key that `<<` supplies too.
+ *
  * @module
  */
 import { isMapping, type Layer } from "./field.ts";
