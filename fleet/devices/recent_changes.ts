@@ -110,49 +110,75 @@ function switchedAtMs({ entry, status }: DeploymentOnDevice, { absences = [] }: 
   return Math.min(absence ? Date.parse(absence.until) : sentAtMs, status.receivedAtMs - phaseAgeMs);
 }
 
+/** From when a change counts as recent, and when the device last switched its containers. */
+interface Period {
+  readonly fromMs: number;
+  readonly atMs: number;
+}
+
 /**
  * A report names a workload and a digest of values, but not which of them is new. What the device ran before shows that,
  * and the history has the names of the secrets and labels.
- *
- * @param period From when a change is recent, and when the device last switched its containers
  */
 function deploymentChanges(
-  { metadata, spec: { groups } }: Device,
+  device: Device,
   { deploymentId, entry, status }: DeploymentOnDevice,
   past: DeploymentPast,
-  period: { readonly fromMs: number; readonly atMs: number },
+  period: Period,
 ): Installed[] {
   const { generation = 0, name, values, version: reported } = reportedValue(status) ?? {};
   const subject = `deployment/${name}`;
-  // An older agent reports only the generation.
   const rollout = past.rollouts.find((record) => record.uid === deploymentId && record.generation <= generation);
+  // An older agent reports only the generation.
   const version = reported ?? (entry?.generation === generation ? entry.version : rollout?.version);
-  const earlier = (entry?.ranWell ?? []).map((content) => content.split("."))
-    .filter(([ownVersion, ownValues]) => ownVersion !== version || ownValues !== values);
-  const areOnlyValuesNew = earlier.length > 0 && earlier[0]?.[0] === version;
-  const hasOtherValues = earlier.length === 0 || earlier.some(([, ownValues]) => ownValues !== values);
+  const { areOnlyValuesNew, mayValuesBeNew } = whatIsNew(entry?.ranWell ?? [], version, values);
 
-  const edits = past.edits.flatMap(({ at, valueChange: edit }): Installed[] => {
-    const [atMs, isOwn] = [Date.parse(at), (edit?.device ?? metadata.name) === metadata.name];
-    // A device whose groups come from an issuer has none in its spec.
-    const isOfGroup = edit?.group === undefined || groups.length === 0 || groups.includes(edit.group);
-    if (edit === undefined || !isOwn || !isOfGroup || !hasOtherValues || atMs > period.atMs) return [];
-    return [{ subject, title: `the ${valueChangeText(edit)} in ${subject}`, atMs }];
-  }).sort((a, b) => b.atMs - a.atMs);
-  const changes = edits.filter(({ atMs }, index) => atMs >= period.fromMs || (areOnlyValuesNew && index === 0));
+  const edits = mayValuesBeNew ? editsFor(device, subject, past, period.atMs) : [];
+  const changes = edits.filter(({ atMs }) => atMs >= period.fromMs);
+  // A device may take an edit long after it was made, as when it was switched off.
   if (areOnlyValuesNew && changes.length === 0) {
-    changes.push({ subject, title: `a new secret or label in ${subject}`, atMs: period.atMs });
+    changes.push(edits[0] ?? { subject, title: `a new secret or label in ${subject}`, atMs: period.atMs });
   }
-  const startedMs = Math.min(period.atMs, rollout === undefined ? Infinity : Date.parse(rollout.startedAt));
-  if (!areOnlyValuesNew || (rollout !== undefined && startedMs >= period.fromMs)) {
+
+  const startedMs = rollout === undefined ? period.atMs : Math.min(period.atMs, Date.parse(rollout.startedAt));
+  const isRolloutRecent = rollout !== undefined && startedMs >= period.fromMs;
+  if (!areOnlyValuesNew || isRolloutRecent) {
     const known = entry?.version === version ? entry?.document : past.rollouts.find((one) => one.version === version);
-    const workload = known?.podmanV0;
     const digest = version === undefined ? `generation ${generation}` : `workload ${version}`;
-    const title = `${workload === undefined ? digest : workloadTitle(workload)} of ${subject}`;
-    changes.push({ subject, title, version, atMs: startedMs });
+    const title = known?.podmanV0 === undefined ? digest : workloadTitle(known.podmanV0);
+    changes.push({ subject, title: `${title} of ${subject}`, version, atMs: startedMs });
   }
+
   // Only the last switch has a time of its own. The start of its rollout stands in for that of an earlier change.
-  return changes.sort((a, b) => b.atMs - a.atMs)
-    .filter(({ title }, index, all) => all.findIndex((other) => other.title === title) === index)
-    .map((change, index) => index === 0 ? { ...change, atMs: period.atMs } : change);
+  const [latest, ...earlier] = latestOfEach(changes);
+  return latest === undefined ? [] : [{ ...latest, atMs: period.atMs }, ...earlier];
+}
+
+/** Compares what a device runs with what it has run well before, which is listed newest first. */
+function whatIsNew(ranWell: readonly string[], version: string | undefined, values: string | undefined) {
+  const contents = ranWell.map((name) => name.split(".")).map(([version, values]) => ({ version, values }));
+  const earlier = contents.filter((content) => content.version !== version || content.values !== values);
+  return {
+    areOnlyValuesNew: earlier.length > 0 && earlier[0]?.version === version,
+    mayValuesBeNew: earlier.length === 0 || earlier.some((content) => content.values !== values),
+  };
+}
+
+/** The edits of secrets and labels that concern the device and were made until that time, latest first. */
+function editsFor({ metadata, spec: { groups } }: Device, subject: string, past: DeploymentPast, untilMs: number) {
+  const edits = past.edits.flatMap(({ at, valueChange: edit }): Installed[] => {
+    const atMs = Date.parse(at);
+    if (edit === undefined || atMs > untilMs) return [];
+    const isOfDevice = edit.device === undefined || edit.device === metadata.name;
+    // A device whose groups come from an issuer has none in its spec.
+    const isOfGroup = edit.group === undefined || groups.length === 0 || groups.includes(edit.group);
+    return isOfDevice && isOfGroup ? [{ subject, title: `the ${valueChangeText(edit)} in ${subject}`, atMs }] : [];
+  });
+  return latestOfEach(edits);
+}
+
+/** Latest first. A secret that was edited twice is named once. */
+function latestOfEach(changes: readonly Installed[]): Installed[] {
+  const sorted = changes.toSorted((a, b) => b.atMs - a.atMs);
+  return sorted.filter(({ title }, index) => sorted.findIndex((other) => other.title === title) === index);
 }
