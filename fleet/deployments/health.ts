@@ -29,7 +29,7 @@ export function isUnhealthy(
   return !entry?.ranWell.length;
 }
 
-export function isOutage(unhealthy: number, targets: number): boolean {
+export function areManyUnhealthy(unhealthy: number, targets: number): boolean {
   return unhealthy >= URGENT_DEVICES_MIN && 100 * unhealthy > DEPLOYMENT_FAILING_PERCENT * targets;
 }
 
@@ -43,5 +43,5 @@ interface HealthFacts {
 /** The status's `outageSince`. */
 export function nextOutageSince(previous: FleetDeploymentStatus | undefined, facts: HealthFacts): string | undefined {
   const { nowMs, targets, unhealthy } = facts;
-  return isOutage(unhealthy, targets) ? previous?.outageSince ?? new Date(nowMs).toISOString() : undefined;
+  return areManyUnhealthy(unhealthy, targets) ? previous?.outageSince ?? new Date(nowMs).toISOString() : undefined;
 }

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { isOutage, isUnhealthy, nextOutageSince } from "./health.ts";
+import { areManyUnhealthy, isUnhealthy, nextOutageSince } from "./health.ts";
 import type { Report } from "./reports.ts";
 
 const [FIRST, LATER] = [{ ranWell: [] }, { ranWell: ["earlier"] }];
@@ -35,7 +35,12 @@ Deno.test("an unhealthy device stays so while it tries a fix, until it is ready"
 });
 
 Deno.test("an outage needs three devices and over a tenth of the targets", () => {
-  assertEquals([isOutage(2, 2), isOutage(3, 29), isOutage(3, 30), isOutage(3, 31)], [false, true, false, false]);
+  assertEquals([areManyUnhealthy(2, 2), areManyUnhealthy(3, 29), areManyUnhealthy(3, 30), areManyUnhealthy(3, 31)], [
+    false,
+    true,
+    false,
+    false,
+  ]);
 });
 
 Deno.test("an outage keeps its start until the devices recover", () => {

@@ -85,3 +85,9 @@ export function someNames(names: readonly string[]): string {
 export function withCause(problem: string, cause: string | undefined): string {
   return cause === undefined ? problem : `${problem}: ${cause}`;
 }
+
+/** Adds a name to the alphabetically first names so far. Sorting a whole fleet to name a few devices would cost too much. */
+export function withFirstName(first: string[], name: string, namesMax: number): string[] {
+  const last = first[namesMax - 1];
+  return last !== undefined && name > last ? first : [...first, name].sort().slice(0, namesMax);
+}

@@ -58,12 +58,8 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   if (record.rule === "Unguarded") return { isOutage: false };
   const comparison = compare(record, facts);
   const { baselineCrashes, changed } = comparison;
-  if (record.phase === "Succeeded") {
-    // Only the devices that join are protected now. Many of them are switched off for shipping once they are ready.
-    const lost = silentAmong(changed, facts).filter(([, { stage }]) => stage === "underWay");
-    const { doubtedAt, problem } = judgeSilence(lost, comparison, record, facts) ?? {};
-    return { problem: problem ?? brakeProblem(changed, record, facts), doubtedAt, isOutage: false };
-  }
+  // After success only the devices that join are protected. Their silence says nothing, because many are being shipped.
+  if (record.phase === "Succeeded") return { problem: brakeProblem(changed, record, facts), isOutage: false };
 
   const failed = changed.filter(([, target]) => hasFailedByChange(target));
   const isOutage = areMany(baselineCrashes) &&
@@ -149,7 +145,7 @@ function judgeSilence(
     const [fromMs, toMs] = [(times[0] ?? 0) - overdueMs, (times.at(-1) ?? 0) + overdueMs];
     const among = (devices: Iterable<Silence>) => silenceAmong(devices, fromMs, toMs, nowMs);
     const targets = among(baseline);
-    const baselines = [targets, among(baseline.filter(group.includes)), among(facts.others())];
+    const baselines = [targets, among(facts.others())];
     if (baselines.some((one) => shareOf(countOf(group)) <= UNLIKE_FACTOR * shareOf(one))) continue;
     // An outage may show on these devices before the baseline or the rest of their site, so the rollout first pauses.
     const { doubtedAt = instantAt(nowMs) } = record;

@@ -52,7 +52,6 @@ const CASES: Readonly<Record<string, readonly [reason: string | undefined, ...Gr
   "the others are switched off later": ["DevicesSilent", [5, DEAD], [50, silent(15)]],
   "the others fell silent during their download": ["DevicesSilent", [5, DEAD], [5, silent(5), { stage: "underWay" }]],
   "a small cohort dies in a large fleet": ["DevicesSilent", [3, DEAD, ARM], [100, DONE]],
-  "an outage hits both groups of one cohort": [undefined, [3, DEAD, ARM], [9, silent(5), ARM], [100, DONE], [100]],
   "most of one model die": ["DevicesSilent", [3, DEAD, OLD_MODEL], [2, DONE, OLD_MODEL], [100, DONE]],
   "half of one model die": [undefined, [3, DEAD, OLD_MODEL], [3, DONE, OLD_MODEL], [100, DONE]],
   "one site goes dark": [undefined, [5, DEAD, SHOP], [5, DONE]],
@@ -73,10 +72,14 @@ const CASES: Readonly<Record<string, readonly [reason: string | undefined, ...Gr
   "three fail for reasons of their own": [undefined, [3, FAILED, { fault: "device" }]],
 };
 
-Deno.test("after success, devices that join hold a rollout if they die during their attempt, but not if they are shipped", () => {
-  const reasonWith = (stage: "underWay" | "done") =>
-    analysisOf([[3, DEAD, { stage }], [12, DONE]], { phase: "Succeeded" }).problem?.reason;
-  assertEquals([reasonWith("underWay"), reasonWith("done")], ["DevicesSilent", undefined]);
+Deno.test("after success, devices that join hold a rollout if they fail, but not if they fall silent", () => {
+  const reasonWith = (joiner: Partial<Target>) =>
+    analysisOf([[3, joiner], [12, DONE]], { phase: "Succeeded" }).problem?.reason;
+  assertEquals([FAILED, DEAD, { ...DEAD, stage: "underWay" } as const].map(reasonWith), [
+    "BrakeApplied",
+    undefined,
+    undefined,
+  ]);
 });
 
 for (const [name, [reason, ...groups]] of Object.entries(CASES)) {

@@ -18,7 +18,7 @@ import { isReturn, type RolloutFacts } from "./change.ts";
 import { listedIn } from "./gate.ts";
 import type { Problem } from "./holds.ts";
 import type { Member } from "./sample.ts";
-import { isCanary, isImpaired, isOffAsUsual, type Target, type Targets } from "./target.ts";
+import { isCanary, isImpaired, isOffAsUsual, isPresent, type Target, type Targets } from "./target.ts";
 
 /** Completes "canary NAME …". */
 export function retirementText(retired: DeviceSpec["retired"]): string | undefined {
@@ -38,7 +38,7 @@ function candidatesOf(targets: Targets): Member[] {
 
 /** A canary that cannot start now is not chosen, so it blocks nothing. */
 export function chooseCanaries(targets: Targets): Canary[] {
-  const ids = candidatesOf(targets).filter(([, { isOnHold, isOnline }]) => isOnline && !isOnHold).map(([id]) => id);
+  const ids = candidatesOf(targets).filter(([, target]) => isPresent(target)).map(([id]) => id);
   return ids.sort().slice(0, ROLLOUT_CANARIES_MAX).map((id) => ({ id }));
 }
 

@@ -68,9 +68,7 @@ export function* blamedGroups(
     members: members.filter(([, target]) => includes(target)),
     hit: hit.filter(([, target]) => includes(target)),
   });
-  const isBlamed = (group: Group, limit: typeof areMany) =>
-    limit(countOf(group)) &&
-    !otherChanges(group, facts).some((cause) => clears(cause, group, provingTimeMs(group, facts)));
+  const isBlamed = (group: Group, limit: typeof areMany) => limit(countOf(group)) && !isCleared(group, facts);
 
   const all = groupOf(() => true);
   if (isBlamed(all, areTooMany)) yield all;
@@ -109,6 +107,16 @@ function withoutDarkSite(devices: Judged, facts: RolloutFacts): Judged {
   const isThere: Cause = ([, { labels }]) => labels[SITE_LABEL] === site;
   if (!isDark || !clears(isThere, devices, facts.nowMs)) return devices;
   return { members: members.filter((member) => !isThere(member)), hit: hit.filter((member) => !isThere(member)) };
+}
+
+/** Whether another change explains the group's trouble. */
+function isCleared(group: Group, facts: RolloutFacts): boolean {
+  // Harm takes a while to show, so a device proves nothing if it has only just got the change, and later than those in trouble.
+  const tookByMs = group.hit.reduce(
+    (last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs),
+    facts.nowMs - UNNOTICED_MS,
+  );
+  return otherChanges(group, facts).some((cause) => clears(cause, group, tookByMs));
 }
 
 /** The changes that most of the devices in trouble took after this one, or in the hour before it. */
@@ -166,9 +174,4 @@ function clears(isExposed: Cause, { hit, members }: Judged, tookByMs: number): b
     ).length;
   const exposed = { hit: hit.length - othersHit, size: members.length - others.length };
   return othersHit * BRAKE_ONE_IN <= well + othersHit && well * exposed.hit >= exposed.size;
-}
-
-/** Harm takes a while to show, so a device proves nothing if it has only just got the change, and later than those in trouble. */
-function provingTimeMs({ hit }: Judged, { nowMs }: RolloutFacts): number {
-  return hit.reduce((last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs), nowMs - UNNOTICED_MS);
 }

@@ -8,10 +8,10 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { Cohort, RolloutRecord, WaveStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { COHORTS_MAX, FIRST_WAVE_SIZE, WAVE_SIZE_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import { judgedSinceMs } from "./analysis.ts";
-import { type Attempt, judgeAttempt, type Result, type SoakFacts } from "./attempt.ts";
+import { type Attempt, judgeAttempt, type SoakFacts } from "./attempt.ts";
 import type { RolloutFacts } from "./change.ts";
 import { isTurnOf, placesOf } from "./gate.ts";
-import { fellSilent, type Target, UNNOTICED_MS } from "./target.ts";
+import { fellSilent, isPresent, type Target, UNNOTICED_MS } from "./target.ts";
 
 /** How many devices a cohort lists for having the change already. The rest is room to complete a sample. */
 const ADOPTED_MAX = WAVE_SIZE_MAX - 2 * FIRST_WAVE_SIZE;
@@ -112,8 +112,9 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
 }
 
 /** Whether a device cannot take part now. A deferring device counts as present for a while, which spaces out its attempts. */
-export function isAway({ deferral, isOnHold, isOnline }: Target, { nowMs, overdueMs }: RolloutFacts): boolean {
-  return !isOnline || isOnHold || (deferral !== undefined && nowMs - deferral.sinceMs >= overdueMs);
+export function isAway(target: Target, { nowMs, overdueMs }: RolloutFacts): boolean {
+  const { deferral } = target;
+  return !isPresent(target) || (deferral !== undefined && nowMs - deferral.sinceMs >= overdueMs);
 }
 
 /** Whether a device cannot use its place now. */
@@ -124,21 +125,24 @@ export function isIdle(target: Target | undefined, facts: RolloutFacts): boolean
 /**
  * How many devices of the first waves may yet pass the soak. The counts of a status may show them as done already.
  *
- * Nobody waits for a device that has gone offline or on hold during its soak, unless no other device runs the change and
+ * Nobody waits for a device that has gone offline or on hold during its soak, unless no other device has passed and
  * nobody has accepted that with `proceed`.
  */
 export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): number {
   const first = cohorts.filter((cohort) => mustSoak(cohort, facts));
   const starting = first.flatMap(({ offered }) => offered).filter((id) => !isIdle(facts.targets.get(id), facts));
-  const startedWith = (...results: Result[]) =>
-    first.flatMap((cohort) => cohort.started.filter((id) => results.includes(attemptIn(cohort, id, facts).result)));
-  const active = starting.length + startedWith("underWay").length;
+  const attempts = first.flatMap((cohort) => cohort.started.map((id) => ({ id, ...attemptIn(cohort, id, facts) })));
+  const active = starting.length + attempts.filter(({ result }) => result === "underWay").length;
   if (active > 0 || facts.soakMs === 0 || first.some(({ excused }) => excused)) return active;
+
   const runsIt = (id: string) => facts.targets.get(id)?.stage === "done";
-  const interrupted = new Set(startedWith("paused", "withdrawn").filter(runsIt));
-  if (interrupted.size === 0) return 0;
-  const unpassed = new Set(first.flatMap(({ started }) => started));
-  return facts.targets.keys().some((id) => runsIt(id) && !unpassed.has(id)) ? 0 : interrupted.size;
+  const interrupted = attempts.filter(({ id, result }) =>
+    runsIt(id) && (result === "paused" || result === "withdrawn")
+  );
+  if (interrupted.length === 0) return 0;
+  const unpassed = new Set(attempts.map(({ id }) => id));
+  const hasOnePassed = facts.targets.keys().some((id) => runsIt(id) && !unpassed.has(id));
+  return hasOnePassed ? 0 : interrupted.length;
 }
 
 /** @param soaking See {@link stillSoaking}. A cohort also keeps the soaks of devices that have failed */

@@ -11,22 +11,24 @@ import type { RolloutFacts } from "./change.ts";
 import { gateOf, listedIn } from "./gate.ts";
 import type { Problem } from "./holds.ts";
 import { spreadOverSites } from "./sites.ts";
-import { SITE_LABEL } from "./target.ts";
+import { SITE_LABEL, type Target } from "./target.ts";
 
 /** How many slots and places fit in a record together, with the longest ids. */
 const LISTED_MAX = 6_500;
 /** A canary with its soak takes the room of about this many ids. */
 const IDS_PER_CANARY = 3;
 
+/** A late device needs no slot once a person has accepted it with `proceed`. */
+function slotNeed({ proceededAt }: RolloutRecord, target: Target | undefined): Target["slot"] {
+  if (target === undefined) return undefined;
+  const isAccepted = proceededAt !== undefined && isLate(target, Date.parse(proceededAt));
+  return isAccepted ? undefined : target.slot;
+}
+
 export function assignSlots(record: RolloutRecord, { change: { settings }, targets }: RolloutFacts): string[] {
   const { maxInFlight } = settings;
   if (maxInFlight === undefined) return [];
-  const proceededAtMs = Date.parse(record.proceededAt ?? "");
-  // A late device needs no slot once a person has accepted it with `proceed`.
-  const slotOf = (id: string) => {
-    const target = targets.get(id);
-    return target !== undefined && isLate(target, proceededAtMs) ? undefined : target?.slot;
-  };
+  const slotOf = (id: string) => slotNeed(record, targets.get(id));
   const gateIfWanting = (id: string) => {
     const target = targets.get(id);
     return target !== undefined && slotOf(id) === "wants" ? gateOf(record, settings, id, target) : undefined;
@@ -64,10 +66,10 @@ export function slotProblem(
   record: RolloutRecord,
   { change: { settings }, nowMs, targets }: RolloutFacts,
 ): Problem | undefined {
-  const { inFlight: devices, proceededAt = "" } = record;
+  const { inFlight: devices } = record;
   const isStuck = (id: string) => {
     const target = targets.get(id);
-    return target?.slot !== undefined && isLate(target, nowMs) && !isLate(target, Date.parse(proceededAt));
+    return target !== undefined && slotNeed(record, target) !== undefined && isLate(target, nowMs);
   };
   if (devices.length < (settings.maxInFlight ?? Infinity) || !devices.every(isStuck)) return undefined;
   const { inFlight } = listedIn(record);

@@ -130,6 +130,11 @@ export function hasFailedByChange({ fault }: Target): boolean {
   return fault === "change" || fault === "crash";
 }
 
+/** Whether the device is online and not on hold. */
+export function isPresent({ isOnHold, isOnline }: Target): boolean {
+  return isOnline && !isOnHold;
+}
+
 /** Whether the device was failing before, or cannot run the change. */
 export function isImpaired({ prior }: Target): boolean {
   return prior === "failing" || prior === "unfit";

@@ -150,6 +150,6 @@ function isProven({ cohorts = [] }: RolloutRecord, facts: RolloutFacts): boolean
   }
   const { due, failed, fleet, passed } = count;
   // A person may have released the brake. That lets the change go on, but does not make it stable.
-  if (failed >= passed || areMany({ hit: failed, size: passed + failed })) return false;
+  if (areMany({ hit: failed, size: passed + failed })) return false;
   return 2 * passed > Math.min(fleet, FIRST_WAVE_SIZE) && due * STRAGGLERS_ONE_IN <= passed;
 }

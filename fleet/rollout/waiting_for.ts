@@ -11,10 +11,11 @@ import {
   type AwaitedReason,
   type RolloutRecord,
 } from "../../contracts/rollouts/rollout_record.ts";
+import { withFirstName } from "../display/format.ts";
 import { judgeAttempt } from "./attempt.ts";
 import { type RolloutFacts, soakMsOf } from "./change.ts";
 import { gateOf } from "./gate.ts";
-import { isCanary, isOffAsUsual, type Target } from "./target.ts";
+import { isCanary, isOffAsUsual, isPresent, type Target } from "./target.ts";
 
 type Facts = Pick<RolloutFacts, "change" | "nowMs" | "overdueMs" | "targets">;
 
@@ -31,7 +32,7 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
   const { cohorts = [], hold, members } = record;
   if (settings.paused) return undefined;
   if (hold?.reason === "NoCanaryOnline") {
-    const canaries = targets.entries().filter(([, target]) => isCanary(target) && isAway(target));
+    const canaries = targets.entries().filter(([, target]) => isCanary(target) && !isPresent(target));
     return summed(canaries.map(([id]): Delay => ({ id, reason: "CanariesAway" })).toArray());
   }
   if (hold !== undefined) return undefined;
@@ -76,10 +77,6 @@ function isUnfinished(target: Target | undefined): boolean {
   return stage === "incapable" ? isOnHold : stage !== "done" && stage !== "failed";
 }
 
-function isAway({ isOnHold, isOnline }: Target): boolean {
-  return isOnHold || !isOnline;
-}
-
 /** Why the device could not go on even if it were its turn. */
 function hindrance(target: Target, nowMs: number): Omit<Delay, "id"> | undefined {
   const { backByMs, deferral, isOnHold, isOnline, stage, window } = target;
@@ -100,17 +97,8 @@ function summed(delays: readonly Delay[], pauseEndsMs?: number): Awaited[] | und
     // A wave needs most of its soaks, but the first device whose window opens, or that is due back, changes the picture.
     const pick = reason === "Soak" ? Math.max : Math.min;
     const until = times.length === 0 ? undefined : new Date(times.reduce((a, b) => pick(a, b))).toISOString();
-    return [defined({ reason, devices: same.length, names: firstNames(same), until })];
+    const names = same.reduce<string[]>((first, { id }) => withFirstName(first, id, AWAITED_NAMES_MAX), []);
+    return [defined({ reason, devices: same.length, names, until })];
   });
   return list.length === 0 ? undefined : list;
-}
-
-/** Every operator names the same ones. Sorting a whole fleet at each step would cost too much. */
-function firstNames(delays: readonly Delay[]): string[] {
-  let first: string[] = [];
-  for (const { id } of delays) {
-    const last = first[AWAITED_NAMES_MAX - 1];
-    if (last === undefined || id < last) first = [...first, id].sort().slice(0, AWAITED_NAMES_MAX);
-  }
-  return first;
 }

@@ -120,8 +120,7 @@ function roleOf(result: Result, target: Target | undefined, nowMs: number): Role
   if (result === "passed") return "passed";
   const hasWaitedLong = target !== undefined && isLate(target, nowMs);
   if (result === "underWay") return hasWaitedLong && target.isOnline ? "late" : "busy";
-  // A device that has restarted and then fallen silent may be in an outage like any other silent device.
-  if (result === "paused" || (result === "restarted" && !target?.isOnline)) return hasWaitedLong ? "gone" : "paused";
+  if (result === "paused") return hasWaitedLong ? "gone" : "paused";
   return "failed";
 }
 

@@ -33,7 +33,7 @@ export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] 
   let waves = wavesOf(record, facts);
   for (const step of [notePass, widen, displace, admit]) {
     for (let index = 0; index < waves.length; index++) {
-      const changed = step(waves[index] as Wave, facts, record);
+      const changed = step(waves[index] as Wave, facts);
       if (changed.length === 0) continue;
       cohorts = cohorts.map((cohort) => changed.find(({ name }) => name === cohort.name) ?? cohort);
       // A change to one wave changes those that share its cohorts, so all are judged anew.
@@ -108,18 +108,15 @@ function widen(wave: Wave, facts: WaveFacts): Cohort[] {
 }
 
 /**
- * Devices that cannot start give their places to those that can. A canary that defers its upgrade keeps its place. A device
- * that has been sent the change is *leaving*: its place is free only once the operator has withdrawn the change.
+ * Devices that cannot start give their places to those that can. A device that has been sent the change is *leaving*: its
+ * place is free only once the operator has withdrawn the change.
  */
-function displace(wave: Wave, facts: WaveFacts, { phase }: RolloutRecord): Cohort[] {
+function displace(wave: Wave, facts: WaveFacts): Cohort[] {
   const leaving = wave.cohorts.flatMap(({ leaving = [] }) => leaving);
-  const needed = wave.waiting.filter(([, { isOnline }]) => isOnline).length - Math.max(0, roomIn(wave)) -
-    leaving.length;
-  const canLeave = (id: string) =>
-    isIdle(facts.targets.get(id), facts) && (phase !== "Canaries" || facts.targets.get(id)?.deferral === undefined);
-  const displaced = new Set(
-    wave.cohorts.flatMap(({ offered }) => offered).filter(canLeave).slice(0, Math.max(0, needed)),
-  );
+  const ready = wave.waiting.filter(([, { isOnline }]) => isOnline).length;
+  const needed = ready - Math.max(0, roomIn(wave)) - leaving.length;
+  const idle = wave.cohorts.flatMap(({ offered }) => offered).filter((id) => isIdle(facts.targets.get(id), facts));
+  const displaced = new Set(idle.slice(0, Math.max(0, needed)));
   if (displaced.size === 0) return [];
   return wave.cohorts.map(({ displaced: before = 0, leaving = [], offered, ...cohort }) => {
     const told = offered.filter((id) => displaced.has(id) && facts.targets.get(id)?.toldAtMs !== undefined);

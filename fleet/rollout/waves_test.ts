@@ -6,7 +6,7 @@ import { factsOf, HOUR_MS, OVERDUE_MS, target } from "../../testing/samples/roll
 import { releaseChange } from "../releases/staged_release.ts";
 import type { Target } from "./target.ts";
 import { placesOf } from "./gate.ts";
-import { isIdle, mustSoak, newCohort } from "./places.ts";
+import { isIdle, mustSoak, newCohort, stillSoaking } from "./places.ts";
 import { previewRollout } from "./preview.ts";
 import type { RolloutSettings } from "./change.ts";
 
@@ -86,6 +86,22 @@ Deno.test("a wave widens without its slowest fifth, or an unlucky half", () => {
   assertEquals(next(6, silentFor(HOUR_MS)), [0, "WaveStuck"]);
   // Devices that are off as usual are no reason for a hold, and have not passed either.
   for (const count of [5, 6]) assertEquals(next(count, { ...silentFor(HOUR_MS), backByMs: 1 }), [0, undefined]);
+});
+
+Deno.test("a wave does not widen while over a fifth of its first ten devices have missed a heartbeat", () => {
+  const next = (overdue: number, silentMs: number) => {
+    const fleet = new Fleet({ x86_64: 200 });
+    fleet.step((_, index) => ({ ...DONE, heartbeatAtMs: index < overdue ? 0 : silentMs }));
+    fleet.nowMs = silentMs;
+    return fleet.step();
+  };
+  assertEquals([next(2, OVERDUE_MS + 1), next(3, OVERDUE_MS), next(3, OVERDUE_MS + 1)], [90, 90, 0]);
+});
+
+Deno.test("devices that all went offline during their soak count as soaking until a person proceeds", () => {
+  const cohort = { ...newCohort("x86_64"), started: ["d0", "d1", "d2"] };
+  const facts = { ...factsOf([[3, DONE, { isOnline: false }]]), soakMs: OVERDUE_MS, isOutage: false };
+  assertEquals([stillSoaking([cohort], facts), stillSoaking([{ ...cohort, excused: 3 }], facts)], [3, 0]);
 });
 
 Deno.test("a wave after the first widens one soak after it has passed, whatever its devices do meanwhile", () => {

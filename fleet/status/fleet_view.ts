@@ -15,7 +15,7 @@ import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "../ports/alarms.ts";
 import { type DeviceProblem, type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "../devices/health.ts";
 import type { RecentChange } from "../devices/recent_changes.ts";
-import { NAMED_DEVICES_MAX } from "../display/format.ts";
+import { NAMED_DEVICES_MAX, withFirstName } from "../display/format.ts";
 import { ReleaseCounts } from "../releases/release_counts.ts";
 import type { StagedKind } from "../ports/resource_store.ts";
 import { Tally } from "../rollout/tally.ts";
@@ -203,6 +203,5 @@ class AffectedDevices {
 }
 
 function withName(first: string[], name: string): string[] {
-  const last = first[NAMED_DEVICES_MAX - 1];
-  return last !== undefined && name > last ? first : [...first, name].sort().slice(0, NAMED_DEVICES_MAX);
+  return withFirstName(first, name, NAMED_DEVICES_MAX);
 }

@@ -94,7 +94,8 @@ Deno.test("status reports devices that have gone back to the previous workload, 
 
 Deno.test("status calls a device that is back on its previous container rolled back, and not dying", async () => {
   const { hold: _hold, ...unheld } = heldRollout("BrakeApplied");
-  const status = { ...FAILED, targets: 1, failed: 1, rollout: { ...unheld, dying: 1 } };
+  const status = { ...FAILED, targets: 1, failed: 1, rollout: unheld };
+  const dying = { ...status, rollout: { ...unheld, dying: 1 } };
   const error = "app: rolled back to the previous container: exited with code 1 right after starting";
   const findingOn = async (...given: Parameters<typeof reportOn>) =>
     (await reportOn(...given)).findings.find(({ subject }) => subject === "deployment/web");
@@ -102,8 +103,8 @@ Deno.test("status calls a device that is back on its previous container rolled b
   assertEquals(finding?.code, "DeploymentRolledBack");
   assertMatch(finding?.what ?? "", /^\S+:\S+ \(workload \w+\) was rolled back on 1 of 1 device$/);
   assertStringIncludes(finding?.next ?? "", "They run the previous workload, and try this one again after an hour");
-  assertEquals((await findingOn(status, "ContainerRestarts", "app: restarted 4 times"))?.code, "DeploymentDying");
-  const unhealthy = await findingOn(status, "ContainerUnhealthy", "app: its health check fails");
+  assertEquals((await findingOn(dying, "ContainerRestarts", "app: restarted 4 times"))?.code, "DeploymentDying");
+  const unhealthy = await findingOn(dying, "ContainerUnhealthy", "app: its health check fails");
   assertEquals(unhealthy?.why[0], "1 device fell silent or began to fail soon after the change");
   const withSilent = { ...status, targets: 2, ready: 1, rollout: { ...unheld, dying: 2 } };
   assertEquals((await findingOn(withSilent, "ContainerFailed", error))?.code, "DeploymentDying");

@@ -8,7 +8,7 @@ import type { FleetDeployment } from "../../contracts/deployments/fleet_deployme
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../resources/conditions.ts";
-import { isOutage } from "../deployments/health.ts";
+import { areManyUnhealthy } from "../deployments/health.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { counted, kebab } from "../display/format.ts";
 import { logsCommand } from "../devices/logs_command.ts";
@@ -104,9 +104,7 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   const why = status.failed === 0 ? [] : causeLines(name, tally, status.lastError);
   const restored = restoredDevices(tally, view);
   const areAllRestored = restored > 0 && restored >= status.failed;
-  // An older operator counts a container that exits at its start as a crash, even if the previous container is back.
-  const isOnlyRollback = areAllRestored && holdOn(deployment) === undefined && (status.rollout?.dying ?? 0) <= restored;
-  const hold = isOnlyRollback ? undefined : holdFinding(deployment, view, why);
+  const hold = holdFinding(deployment, view, why);
   const up = areAllRestored && outage === undefined ? upText(status) : undefined;
   const afterUp = (what: string) => up === undefined ? what : `The application is ${up}. ${what}`;
   if (hold !== undefined) yield hold.code === "DeploymentHeld" ? { ...hold, what: afterUp(hold.what) } : hold;
@@ -162,7 +160,8 @@ function unhealthyFinding(
   const isOlderThanChange = Date.parse(status.outageSince ?? "") < Date.parse(status.rollout?.startedAt ?? "");
   return {
     code: "DeploymentFailing",
-    urgent: isOutage(unhealthy, status.targets) && nowMs - Date.parse(since ?? "") >= DEPLOYMENT_FAILING_AFTER_MS,
+    urgent: areManyUnhealthy(unhealthy, status.targets) &&
+      nowMs - Date.parse(since ?? "") >= DEPLOYMENT_FAILING_AFTER_MS,
     subject: `deployment/${name}`,
     what: `It is unhealthy on ${unhealthy} of ${counted(status.targets, "device")}`,
     why: [...causeLines(name, causes, status.lastError), ...areDownloadsFailing(causes) ? [NONE_SERVE] : []],
