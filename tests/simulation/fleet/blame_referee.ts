@@ -58,7 +58,7 @@ export class BlameReferee {
     for (const finding of findings) {
       for (const subject of this.#blamedBy(finding)) {
         assert(
-          (this.#guiltyUntilMs[subject] ?? 0) >= sinceMs || this.mayBlame(subject),
+          (this.#guiltyUntilMs[subject] ?? 0) >= sinceMs || this.mayBlame(subject, this.#namedBy(finding)),
           `status blames a good ${subject} with ${finding.code}: ${finding.why[0]}\n${JSON.stringify(finding)}`,
         );
       }
@@ -73,18 +73,27 @@ export class BlameReferee {
     if (advice.includes("secret undo")) blamed.push("secret");
     if (!urgent || !code.endsWith("Dying")) return blamed;
     // It may be about an earlier content, and is right if that one was bad.
-    const [named] = [...this.#truth.names].find(([, name]) => what.includes(name)) ?? [];
+    const named = this.#namedBy(finding);
     if (named !== undefined && this.#world.flaws.has(named)) return blamed;
     const kinds = KINDS.filter((kind) => findingsOn(kind, [finding]).length > 0);
     return [...blamed, ...what.includes("secret") ? ["secret" as const] : kinds];
   }
 
-  /** Whether three devices have got into trouble after a good change, and nothing shows that it is innocent. */
-  mayBlame(subject: Subject): boolean {
+  /** The content that a finding is about, which may have been replaced since. */
+  #namedBy({ what }: Finding): number | undefined {
+    return [...this.#truth.names].find(([, name]) => what.includes(name))?.[0];
+  }
+
+  /**
+   * Whether three devices have got into trouble after a good change, and nothing shows that it is innocent.
+   *
+   * @param named See {@link #namedBy}. The devices that still have that content count besides those with the present one
+   */
+  mayBlame(subject: Subject, named?: number): boolean {
     if (this.final.has(subject)) return false;
     const sinceMs = this.#world.nowMs() - CLEARED_WITHIN_MS;
     const troubles = this.#truth.troubles.filter((trouble) =>
-      ((trouble.untilMs ?? Infinity) >= sinceMs || isCrash(trouble)) && this.#follows(trouble, subject)
+      ((trouble.untilMs ?? Infinity) >= sinceMs || isCrash(trouble)) && this.#follows(trouble, subject, named)
     );
     const unexplained = Map.groupBy(troubles, ({ cause }) => cause).values()
       .filter((alike) => !this.#isExplained(alike, subject)).flatMap((alike) => alike.map(({ machine }) => machine));
@@ -93,14 +102,16 @@ export class BlameReferee {
     return new Set([...unexplained, ...rebooting]).size >= HARMED_MIN;
   }
 
-  /** Whether the trouble began after the device took the subject's present change, and is of a kind that it could cause. */
-  #follows({ fromMs, machine, symptom }: Trouble, subject: Subject): boolean {
+  /** Whether the trouble began after the device took the present or the named change, and is of a kind that it could cause. */
+  #follows({ fromMs, machine, symptom }: Trouble, subject: Subject, named?: number): boolean {
     const [changed, kind] = [machine.changed[subject], subject === "secret" ? "deployment" : subject];
     if (changed === undefined) return false;
     if (this.forgotten.has(machine)) return true;
     const isPresent = subject === "secret" || changed.fromMs >= (this.#truth.wishes[kind]?.sinceMs ?? Infinity);
+    const last = this.#truth.starts.findLast((start) => start.machine === machine && start.kind === kind);
+    const isNamed = last !== undefined && last.content === named;
     // A change is sent a tick before the device reads it.
-    if (!isPresent || fromMs < changed.fromMs - TICK_S * 1_000) return false;
+    if (!(isPresent || isNamed) || fromMs < changed.fromMs - TICK_S * 1_000) return false;
     if (symptom === "silence") return fromMs - changed.untilMs <= HOUR_MS;
     const wasBroken = machine.isUnhealthy ? !this.#truth.isNewlyUnhealthy(machine) : !machine.canDownload;
     return symptom === kind && (kind === "release" || !wasBroken);
