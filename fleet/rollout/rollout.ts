@@ -1,6 +1,6 @@
 /**
  * One step of a rollout: judge the attempts, derive the hold, change the phase, and let the next devices start. See
- * docs/development/rollouts.md.
+ * docs/design/rollouts.md.
  *
  * @module
  */
