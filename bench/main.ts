@@ -20,7 +20,8 @@ const USAGE = `usage: ./dev bench [NAME...] [OPTIONS]
        ./dev bench fleet [OPTIONS]    whole fleets; see fleet --help
        ./dev bench delta              delta downloads, next to zsync and casync if they are installed
        ./dev bench pull               an image pull over a link that keeps breaking
-       ./dev bench rest [--seconds N] agent and updater on an idle device, next to the last release; default: 300
+       ./dev bench rest [--seconds N] [--baseline COMMIT]
+                                      agent and updater on an idle device, and those of COMMIT; default: 300 seconds
 
   NAME         benchmarks to run, as --list names them; default: all of them
   --rounds N   processes that run each of them, an odd number; default: 3

@@ -2,6 +2,8 @@
  * Gives unused memory back to the system. A program at rest allocates too little for V8 to start a full collection, so it
  * would keep the garbage of its start, and a heap as large as its busiest moment needed.
  *
+ * Shrinking the heap saves 4 MiB in the agent and 2 MiB in the updater, whereas a plain `gc()` saves nothing.
+ *
  * @module
  */
 import { pause } from "./async.ts";

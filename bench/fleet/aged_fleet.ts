@@ -2,6 +2,10 @@
  * `fleetctl status` and the operator's start, on a new fleet and on one that has sent heartbeats for ten years. One
  * device of each is off, in the old fleet for the last year. The two fleets take turns, so other load affects both alike.
  *
+ * Sending ten years of heartbeats would take days, so the old fleet's heartbeat bucket skips as many revisions. That is
+ * the state in which an operator without compaction leaves the bucket, and the operator's first start on it counts as
+ * the recovery. The buckets on disk are not aged.
+ *
  * @module
  */
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";

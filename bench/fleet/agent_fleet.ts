@@ -1,6 +1,10 @@
 /**
  * Measures a fleet of real agents: at rest, after a server restart, and during a release to all.
  *
+ * In the restart, the server gets SIGTERM and starts again at once. Times count from when it listens. A device is back
+ * when its heartbeat is stored and its watches are current. In the release, each agent runs the self-test on a second
+ * connection, shuts down, and starts again as the new version.
+ *
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";

@@ -1,11 +1,12 @@
 /**
- * `./dev bench fleet`: what a fleet costs its server and its operator. `docs/development/benchmarks.md` describes the method.
+ * `./dev bench fleet`: what a fleet costs its server and its operator. `docs/development/benchmarks.md` has the results.
  *
  * @module
  */
 import { parseArgs } from "node:util";
 import { errorText } from "../../contracts/core/errors.ts";
 import { FLEET_SIZE_MAX, HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
+import { buildBaseline } from "../measure/baseline.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "../measure/bench_directory.ts";
 import { describeMachine, loadPerProcessor } from "../measure/machine.ts";
 import { measureAged } from "./aged_fleet.ts";
@@ -51,7 +52,7 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
 
   --agents N,...     fleets of real agents: at rest, a server restart, one release
   --restart N,...    the same, without the slow figures of memory and release
-  --scripted N,...   fleets of devices that only report: one release, against an earlier operator
+  --scripted N,...   fleets of devices that only report: one release
   --watched N,...    the same devices: a release and a deployment, with status and the dashboard open
   --aged N,...       the same devices, one of them off: status and the operator's start, after ten years of heartbeats
   --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
@@ -61,6 +62,7 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
   --traffic S        watch a default and a metered device at rest for S seconds, on a fast clock; 440 cover every read
   --real-time        do that on the true clock; a metered device first takes 15 minutes to settle
   --hawkbit JAR      repeat the first scripted fleet on this hawkBit update server; needs Java 25 (JAVA_HOME)
+  --baseline COMMIT  repeat each scripted fleet with the operator of that commit
   --rest S           seconds to watch agents at rest, best a multiple of the heartbeat interval; default: 60
   --heartbeat S      seconds between heartbeats; default and maximum: ${HEARTBEAT_S}
 
@@ -74,6 +76,7 @@ interface FleetRequest {
   readonly sizes: ReadonlyMap<Series, readonly number[]>;
   readonly traffic: { readonly watchS: number; readonly isRealTime: boolean } | undefined;
   readonly hawkbitJar: string | undefined;
+  readonly baselineRevision: string | undefined;
   readonly restS: number;
   readonly heartbeatS: number;
 }
@@ -97,6 +100,7 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
       traffic: text,
       "real-time": { type: "boolean" } as const,
       hawkbit: text,
+      baseline: text,
       rest: text,
       heartbeat: text,
     };
@@ -104,6 +108,7 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
     const isAnyNamed = [...SERIES_NAMES, "traffic"].some((name) => name in values);
     const lists: typeof values = isAnyNamed ? values : DEFAULTS;
     if (values.hawkbit !== undefined && lists.scripted === undefined) return "--hawkbit needs --scripted";
+    if (values.baseline !== undefined && lists.scripted === undefined) return "--baseline needs --scripted";
     const sizes = new Map<Series, number[]>();
     for (const name of SERIES_NAMES) {
       const list = lists[name]?.split(",").map((size) => wholeNumber(name, size, FLEET_SIZE_MAX));
@@ -117,6 +122,7 @@ export function parseFleetArgs(args: readonly string[]): FleetRequest | string {
         ? undefined
         : { watchS: wholeNumber("traffic", lists.traffic, REST_MAX_S), isRealTime: values["real-time"] ?? false },
       hawkbitJar: values.hawkbit,
+      baselineRevision: values.baseline,
       restS,
       heartbeatS,
     };
@@ -131,19 +137,21 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
   if (args.includes("--help")) return write(USAGE), 0;
   const request = parseFleetArgs(args);
   if (typeof request === "string") return complain(`${request}\n${USAGE.trimEnd()}`), 64;
-  const { hawkbitJar, heartbeatS, restS, traffic } = request;
+  const { baselineRevision, hawkbitJar, heartbeatS, restS, traffic } = request;
+  const baseline = baselineRevision === undefined ? undefined : await buildBaseline(baselineRevision);
+  if (typeof baseline === "string") return complain(baseline), 64;
   await using stack = new AsyncDisposableStack();
   const directory = stack.adopt(await makeBenchDirectory(), removeBenchDirectory);
   const results: Record<string, Record<number, Readings>> = {};
   let exitCode = 0;
 
-  async function series(title: string, sizes: readonly number[], measure: (run: FleetRun) => Promise<Readings>) {
+  const series = async (title: string, sizes: readonly number[], measure: (run: FleetRun) => Promise<Readings>) => {
     const bySize = new Map<number, Readings>();
     for (const size of sizes) {
       const report = (progress: string) => complain(`${title} ${size}: ${progress}`);
       report("setting up");
       try {
-        bySize.set(size, await measure({ size, restS, heartbeatS, directory, report }));
+        bySize.set(size, await measure({ size, restS, heartbeatS, directory, baseline, report }));
       } catch (error) {
         write(`failed: ${title} ${size}: ${errorText(error)}\n`);
         exitCode = 1;
@@ -152,7 +160,7 @@ export async function benchFleet(args: readonly string[], { complain, write }: O
     if (bySize.size === 0) return;
     write(`\n${renderSizes(title, bySize)}`);
     results[title] = Object.fromEntries(bySize);
-  }
+  };
 
   write(`machine: ${await describeMachine(directory)}; load ${loadPerProcessor().toFixed(2)} per processor\n`);
   for (const [name, sizes] of request.sizes) await series(name, sizes, SERIES[name]);

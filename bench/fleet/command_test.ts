@@ -25,4 +25,5 @@ Deno.test("parseFleetArgs() explains invalid arguments", () => {
   for (const size of ["0", "100001", "1.5", ""]) assertStringIncludes(wrong(`--agents=5,${size}`), `has "${size}"`);
   assertStringIncludes(wrong("--rest=0"), "--rest");
   assertStringIncludes(wrong("--agents=5", "--hawkbit=server.jar"), "needs --scripted");
+  assertStringIncludes(wrong("--agents=5", "--baseline=main"), "--baseline needs --scripted");
 });

@@ -18,6 +18,7 @@ import { type LineServer, startLineServer } from "../measure/line_server.ts";
 import { memoryOf, MONITORING_CONFIG } from "./meters.ts";
 import { deviceIds, PASSWORD } from "./simulated_device.ts";
 import { forEachInTurn } from "./turns.ts";
+import type { EarlierRelease } from "../../testing/builds/earlier_release.ts";
 import { FleetOperator, type OperatorSetup } from "../../testing/operator/fleet_operator.ts";
 import { startTlsNatsServer } from "../../testing/servers/nats/tls_server.ts";
 
@@ -47,6 +48,7 @@ export interface FleetRun {
   readonly restS: number;
   readonly heartbeatS: number;
   readonly directory: string;
+  readonly baseline: EarlierRelease | undefined;
   readonly report: (progress: string) => void;
 }
 

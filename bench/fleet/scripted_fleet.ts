@@ -1,9 +1,8 @@
 /**
- * One release to scripted devices, with today's operator and an earlier one: the work that `hawkbit.ts` gives hawkBit.
+ * One release to scripted devices: the work that `hawkbit.ts` gives hawkBit.
  *
  * @module
  */
-import { buildRelease, missingHistory, nameOf } from "../../testing/builds/earlier_release.ts";
 import { cpuS, memoryOf, messagesFrom, nowS, sum } from "./meters.ts";
 import {
   type Broker,
@@ -20,11 +19,6 @@ import type { Readings } from "./report.ts";
 import { ScriptedDevices } from "./scripted_devices.ts";
 import { deviceIds } from "./simulated_device.ts";
 import { forEachInTurn, IN_FLIGHT } from "./turns.ts";
-
-/** The last release before rollouts had waves. */
-const BASELINE = "8843483531e575f64fe0fda716fb7c549c3f0119";
-const TIME_AIM = 0.6;
-const CPU_AIM = 0.5;
 
 const TIME = "until all are counted, s";
 export const SERVER_SIDE_CPU = "server-side CPU, s";
@@ -103,19 +97,18 @@ export function prefixed(prefix: string, readings: Readings): Readings {
   return Object.fromEntries(Object.entries(readings).map(([name, value]) => [`${prefix}: ${name}`, value]));
 }
 
-/** Each operator is built by its own release, with that release's V8 flags, and gets a server of its own. */
+/** With a baseline, its operator then does the same work, on a server of its own. */
 export async function measureScripted(run: FleetRun): Promise<Readings> {
-  const [name, missing] = [nameOf(BASELINE), await missingHistory(BASELINE)];
   const today = await measureRelease(run);
-  if (missing !== null) return run.report(missing), today;
+  if (run.baseline === undefined) return today;
+  const { name, programs } = run.baseline;
   run.report(`repeating it with the operator of ${name}`);
-  const { programs } = await buildRelease(BASELINE);
-  const earlier = await measureRelease(run, { program: programs["fleet-operator"].path });
-  const ratio = (figure: string) => (today[figure] ?? NaN) / (earlier[figure] ?? NaN);
+  const baseline = await measureRelease(run, { program: programs["fleet-operator"].path });
+  const ratio = (figure: string) => (today[figure] ?? NaN) / (baseline[figure] ?? NaN);
   return {
     ...today,
-    ...prefixed(name, earlier),
-    [`time against ${name} (aim ${TIME_AIM})`]: ratio(TIME),
-    [`server-side CPU against ${name} (aim ${CPU_AIM})`]: ratio(SERVER_SIDE_CPU),
+    ...prefixed(name, baseline),
+    [`time against ${name}`]: ratio(TIME),
+    [`server-side CPU against ${name}`]: ratio(SERVER_SIDE_CPU),
   };
 }

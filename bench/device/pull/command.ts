@@ -1,6 +1,9 @@
 /**
  * `./dev bench pull`: the bytes that a real agent receives for an image on a link that keeps breaking.
  *
+ * A relay counts every byte from the registry. A cut costs about 16 KiB. SIGKILL costs more, because it also loses what
+ * is in the socket's buffers.
+ *
  * @module
  */
 import { ProcessDevice } from "../../../testing/agent/agent_process.ts";

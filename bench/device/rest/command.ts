@@ -1,5 +1,5 @@
 /**
- * `./dev bench rest`: what the built agent and updater use on a device where nothing happens, next to the last release.
+ * `./dev bench rest`: what the built agent and updater use on a device where nothing happens.
  *
  * The updater supervises the agent itself, and all times have their defaults. Under systemd the agent also feeds a
  * watchdog every 30 s, and the updater need not check the size of the agent's log.
@@ -13,7 +13,7 @@ import { systemClock } from "../../../lib/deadline.ts";
 import { FIRST_TRIM_MS } from "../../../lib/memory_trim.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";
 import { untilReported } from "../../../testing/agent/reported_deployments.ts";
-import { buildRelease } from "../../../testing/builds/earlier_release.ts";
+import type { EarlierRelease } from "../../../testing/builds/earlier_release.ts";
 import { Fleet } from "../../../testing/fleet/fleet.ts";
 import type { DeviceSetup, FleetDevice } from "../../../testing/fleet/fleet_device.ts";
 import { runProgram } from "../../../testing/run_program.ts";
@@ -24,27 +24,23 @@ import { openTestBus } from "../../../testing/servers/nats/test_bus.ts";
 import { startTlsNatsServer } from "../../../testing/servers/nats/tls_server.ts";
 import { memoryOf } from "../../fleet/meters.ts";
 import { type Readings, renderColumns } from "../../fleet/report.ts";
+import { buildBaseline } from "../../measure/baseline.ts";
 import { watchActivity } from "./activity.ts";
 
 /** Long enough for the programs to have trimmed their memory after the start. */
 const SETTLE_MS = FIRST_TRIM_MS + 15_000;
 const DAY_S = 86_400;
-const LAST_RELEASE = "437d2d72cc14fbfc2c370e78359e0688deff3a70";
 const AIMS: Readings = { "wakeups a second": 1, "private memory, MiB": 45, "bytes written": 0, "files changed": 0 };
 
 type Setups = Record<string, Partial<DeviceSetup>>;
 type Write = (text: string) => void;
 
-/** By device id: today's programs, and those of the last release if the history has it. */
-async function releases(write: Write): Promise<Setups> {
-  try {
-    const { name, programs, version } = await buildRelease(LAST_RELEASE);
-    const agent = { version, path: programs["fleet-agent"].path };
-    return { today: {}, [name]: { agent, updater: [programs["fleet-updater"].path] } };
-  } catch (error) {
-    write(`left out: the last release: ${error}\n`);
-    return { today: {} };
-  }
+/** By device id: today's programs, and those of the baseline. */
+function setupsFor(baseline: EarlierRelease | undefined): Setups {
+  if (baseline === undefined) return { today: {} };
+  const { name, programs, version } = baseline;
+  const agent = { version, path: programs["fleet-agent"].path };
+  return { today: {}, [name]: { agent, updater: [programs["fleet-updater"].path] } };
 }
 
 /** A device reads its CA file for each heartbeat, so the server has TLS. */
@@ -103,14 +99,17 @@ async function measureDevice(device: FleetDevice, seconds: number): Promise<Read
 
 /** Prints a table, and returns the exit code. */
 export async function benchRest(args: readonly string[], write: Write): Promise<number> {
-  const { values } = parseArgs({ args: [...args], options: { seconds: { type: "string", default: "300" } } });
+  const options = { seconds: { type: "string", default: "300" }, baseline: { type: "string" } } as const;
+  const { values } = parseArgs({ args: [...args], options });
   const seconds = Number(values.seconds);
   if (!(seconds > 0)) return write(`--seconds is "${values.seconds}", want a positive number\n`), 64;
+  const baseline = values.baseline === undefined ? undefined : await buildBaseline(values.baseline);
+  if (typeof baseline === "string") return write(`${baseline}\n`), 64;
 
   const whyNoPodman = await podmanMissing();
   if (whyNoPodman !== undefined) write(`left out: devices with a deployment: ${whyNoPodman}\n`);
   await using undo = new AsyncDisposableStack();
-  const bare = await releases(write);
+  const bare = setupsFor(baseline);
   const deployed: Setups = {};
   if (whyNoPodman === undefined) {
     const { socket } = undo.adopt(await PodmanService.start(), (podman) => podman.close());
