@@ -9,6 +9,7 @@ import { API_PREFIX, keySubject, streamName } from "../../contracts/subjects.ts"
 import { createAuthenticator } from "../../lib/bus/connection/authenticator.ts";
 import { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { Connection } from "../../lib/bus/connection/connection.ts";
+import { newConsumerName } from "../../lib/bus/buckets/consumer_name.ts";
 import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
 import { createInbox, logIn } from "../../lib/bus/nats_core.ts";
 import { resolveBusOptions } from "../../lib/bus/nats_settings.ts";
@@ -36,7 +37,7 @@ async function bySubscription(core: BusCore): Promise<Map<string, Uint8Array>> {
   const values = new Map<string, Uint8Array>();
   const keyStart = keySubject(BUCKET, "").length;
   const done = Promise.withResolvers<void>();
-  const config = { name: core.options.consumerNamePrefix + crypto.randomUUID(), deliver_subject: createInbox() };
+  const config = { name: newConsumerName(core.options.consumerNamePrefix), deliver_subject: createInbox() };
   const subscription = core.connection.subscribe(config.deliver_subject, {
     callback: (_error, { subject, data, reply }) => {
       values.set(subject.slice(keyStart), data);

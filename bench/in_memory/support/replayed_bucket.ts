@@ -6,6 +6,7 @@
 import type { BucketName } from "../../../contracts/buckets.ts";
 import { keySubject, streamName } from "../../../contracts/subjects.ts";
 import type { ByteStream } from "../../../lib/bus/transport/websocket.ts";
+import { newConsumerName } from "../../../lib/bus/buckets/consumer_name.ts";
 
 const utf8 = new TextEncoder();
 const text = new TextDecoder();
@@ -35,7 +36,7 @@ export class ReplayedBucket implements ByteStream {
   constructor(bucket: BucketName, keys: number, consumerNamePrefix: string) {
     this.#bucket = bucket;
     this.#keys = keys;
-    const address = this.#address("0", consumerNamePrefix + crypto.randomUUID());
+    const address = this.#address("0", newConsumerName(consumerNamePrefix));
     let deliveries = "";
     for (let revision = 1; revision <= keys; revision++) {
       deliveries += `MSG ${keySubject(bucket, `device-${revision}`)} `;

@@ -6,8 +6,6 @@
  * after `close()`. The package's ordered consumer resumes by sequence instead, so it misses the values of a recreated
  * bucket.
  *
- * The consumer's name must be unguessable: permissions restrict its filter, not its name.
- *
  * @module
  */
 import type { Msg, Subscription } from "@nats-io/nats-core";
@@ -16,6 +14,7 @@ import { type FleetError, isFleetError } from "../../../contracts/core/errors.ts
 import { API_PREFIX, keySubject, streamName } from "../../../contracts/subjects.ts";
 import type { BusCore } from "../messaging/bus_core.ts";
 import { busError } from "../bus_error.ts";
+import { newConsumerName } from "./consumer_name.ts";
 import { CaughtUp, deliveryStart, parseDelivery } from "./delivery.ts";
 import { acrossFailover } from "../messaging/failover.ts";
 import { createInbox } from "../nats_core.ts";
@@ -108,7 +107,7 @@ export class PushReader {
     this.#source = source;
     this.#handlers = handlers;
     const { consumerNamePrefix, deliveryPrefix } = core.options;
-    this.#consumer = `${consumerNamePrefix}${crypto.randomUUID()}`;
+    this.#consumer = newConsumerName(consumerNamePrefix);
     this.#inbox = createInbox(deliveryPrefix);
     this.#keyStart = keySubject(source.bucket, "").length;
     const newestRevision = async () => (await readNewest(core, source.bucket, source.filter))?.revision ?? 0;

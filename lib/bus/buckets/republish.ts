@@ -14,6 +14,7 @@ import {
 import { keySubject, noticeSubject, streamName } from "../../../contracts/subjects.ts";
 import { type BusCore, jsonAnswer } from "../messaging/bus_core.ts";
 import { apiError } from "../bus_error.ts";
+import { newConsumerName } from "./consumer_name.ts";
 
 /** The buckets that agents follow, each with the filter for one device's keys. */
 const FOLLOWED: Partial<Record<BucketName, (deviceId: string) => string>> = {
@@ -60,7 +61,7 @@ export async function republishes(core: BusCore, bucket: BucketName, filter: str
   const what = `ask whether ${bucket} republishes`;
   const stream = streamName(bucket);
   const config = {
-    name: `${core.options.consumerNamePrefix}${crypto.randomUUID()}`,
+    name: newConsumerName(core.options.consumerNamePrefix),
     filter_subject: keySubject(bucket, filter),
     deliver_policy: "by_start_sequence",
     ack_policy: "none",

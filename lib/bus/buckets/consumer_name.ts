@@ -1,0 +1,16 @@
+/**
+ * Names a consumer.
+ *
+ * @module
+ */
+import { randomBytes } from "node:crypto";
+
+/**
+ * The name must be unguessable, because permissions restrict a consumer's filter and not its name. It should also be
+ * short: the server repeats it in the control line of every message, which the package parses byte by byte.
+ */
+const RANDOM_BYTES = 12;
+
+export function newConsumerName(prefix: string): string {
+  return prefix + randomBytes(RANDOM_BYTES).toString("base64url");
+}
