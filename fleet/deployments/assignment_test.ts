@@ -1,9 +1,10 @@
 import { assertEquals } from "@std/assert";
+import { VALUES_ENTRY_SCHEMA } from "../../contracts/containers/secrets.ts";
 import type { DeviceEntry, StagedEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { deployment, deviceWith } from "../../testing/samples/operator_samples.ts";
-import { openRecord } from "../../testing/samples/rollout_samples.ts";
+import { instantAfter, openRecord } from "../../testing/samples/rollout_samples.ts";
 import { newCohort } from "../rollout/places.ts";
 import { SecretCatalog } from "../secrets/catalog.ts";
 import { assignEntry } from "./assignment.ts";
@@ -132,6 +133,45 @@ Deno.test("an offline device gets an unstable workload only if the new entry sti
   assertEquals(imageWith(["a", "b"], held), "app:stable");
   // After a restore, no entry says which values those are.
   assertEquals(imageWith(["a"], undefined), undefined);
+});
+
+Deno.test("a device remembers having run a workload well only if that workload is stable", () => {
+  const remembered = (tag: Tag) => assigned(ADMITTED, running(tag)).put?.ranWell;
+  assertEquals([remembered("stable"), remembered("gone")], [[entry("stable").version], undefined]);
+});
+
+/** The version of a group's secret that a device gets, if it has "v1" and "v2" is being rolled out. */
+function secretFor(record: Partial<RolloutRecord>, liveness: "Online" | "Stale", paused = false) {
+  const podmanV0 = { containers: [{ name: "app", image: "app:1", secrets: [{ name: "db", env: "DB" }] }] };
+  const resource = deployment({ name: "web", podmanV0, paused });
+  const document = workloadEntry(resource, resource.spec, 1);
+  const held = { ...entryContent({ ...document, values: { secrets: { db: "v1" } } }), receivedAtMs: 5_000 };
+  const change = { type: "secret", name: "db", group: "edge" } as const;
+  const round = { id: 7, since: 7, revision: 1, change, versions: ["v2"], earlier: ["v1"] };
+  const records = { version: openRecord({ phase: "Succeeded" }), values: { ...ADMITTED, round, ...record } };
+  const versions = ["v2", "v1"].map((version) => ({ version, setAt: instantAfter(0) }));
+  const catalog = new SecretCatalog([{ ...change, versions }]);
+  const status = { agentVersion: "1.0.0", workloads: { schema: VALUES_ENTRY_SCHEMA, enabled: true } };
+  const staged = { resource, workloadGeneration: 1, stable: [stableVersionOf(document)], records };
+  const { put } = assignEntry(staged, {
+    device: device(liveness),
+    entry: held,
+    report: report("old", { version: held.version, values: held.values ?? "" }),
+    source: { id: "d", groups: ["edge"], labels: {}, status, catalog },
+    isOnHold: false,
+    isUncounted: false,
+    heartbeatAtMs: 500,
+  });
+  return put?.values?.secrets?.db;
+}
+
+Deno.test("on its turn only an online device gets a new secret, because nothing would withdraw it from an offline one", () => {
+  assertEquals([secretFor({}, "Online"), secretFor({}, "Stale")], ["v2", "v1"]);
+});
+
+Deno.test("a stable secret reaches an offline device too, unless the deployment is paused", () => {
+  const stable: Partial<RolloutRecord> = { phase: "Observing", cohorts: [] };
+  assertEquals([secretFor(stable, "Stale"), secretFor(stable, "Stale", true)], ["v2", "v1"]);
 });
 
 Deno.test("a lost entry is written again as the device reports it", () => {

@@ -68,10 +68,36 @@ Deno.test("three devices that restarted during the soak hold the rollout, even a
   assertEquals(next.hold?.reason, "WaveFailed");
 });
 
-Deno.test("a wave waits for its silent devices, although some of them had restarted", () => {
-  const groups: Group[] = [[2, DONE, RESTARTED, SILENT], [2, DONE, SILENT], [6, DONE, SOAKED], [60]];
-  const next = afterSoak({}, START_MS + MINUTE_MS, groups);
-  assertEquals([next.hold, next.cohorts?.[0]?.wave], [undefined, 1]);
+Deno.test("a wave waits for its silent devices if they are over a fifth", () => {
+  const waveWith = (silent: number) => {
+    const next = afterSoak({}, START_MS + MINUTE_MS, [[silent, DONE, SILENT], [10 - silent, DONE, SOAKED], [60]]);
+    return [next.hold, next.cohorts?.[0]?.wave];
+  };
+  assertEquals([waveWith(2), waveWith(3)], [[undefined, 2], [undefined, 1]]);
+});
+
+Deno.test("no device gets a place while it is in doubt whether silence is an outage", () => {
+  const cohorts = [{ ...newCohort("x86_64"), wave: 2, size: 100 }];
+  const facts = factsOf([[3, DONE, silentAfter(MINUTE_MS)], [7, DONE], [60]], { nowMs: START_MS + 3 * MINUTE_MS });
+  const next = nextRollout(openRecord({ cohorts }), facts);
+  assert(next.doubtedAt);
+  assertEquals([next.hold, next.cohorts?.[0]?.offered], [undefined, []]);
+});
+
+Deno.test("a device keeps its slot during a hold, because it may just have picked its attempt up", () => {
+  const change = releaseChange(release({ name: "r", maxInFlight: 1 }));
+  const record = openRecord({ cohorts: [{ ...newCohort("x86_64"), offered: ["d3"] }], inFlight: ["d3"] });
+  const next = nextRollout(record, factsOf([[3, CRASHED], [5]], { change }));
+  assertEquals([next.hold?.reason, next.inFlight], ["DevicesRestarting", ["d3"]]);
+});
+
+Deno.test("an offline device that was sent the change frees its place only once the change is withdrawn", () => {
+  const offered = Array.from({ length: 10 }, (_, index) => `d${index}`);
+  const step = (record: RolloutRecord, toldAtMs: number | undefined) =>
+    nextRollout(record, factsOf([[1, silentAfter(0), { toldAtMs }], [9, { toldAtMs: START_MS }], [1]]));
+  const leaving = step(openRecord({ cohorts: [{ ...newCohort("x86_64"), offered }] }), START_MS);
+  assertEquals([leaving.cohorts?.[0]?.leaving, leaving.cohorts?.[0]?.offered], [["d0"], offered.slice(1)]);
+  assertEquals(step(leaving, undefined).cohorts?.[0]?.offered, [...offered.slice(1), "d10"]);
 });
 
 Deno.test("after success, shipped devices give up their places, although they restarted before they left", () => {
