@@ -68,11 +68,12 @@ const podman = object({
     optional(absolutePath),
   ),
   logMaxBytes: described(
-    "The size limit of each container's log, if Podman logs to a file. Default 10 MiB.",
+    `The size limit of each container's log. Default ${CONTAINER_LOG_MAX_BYTES}. ` +
+      "If logs.enabled is false, journald's limits normally apply instead.",
     optional(integer(CONTAINER_LOG_MIN_BYTES)),
   ),
   registryAuthFile: described(
-    "Logins to private registries, as 'podman login --authfile' writes them.",
+    "Logins to private registries, as 'podman login --authfile' writes them. Only its owner and group may have access.",
     optional(absolutePath),
   ),
   unusedImages: described(

@@ -27,7 +27,10 @@ const DASHBOARD_PORT_DEFAULT = 8_470;
 export const dashboardConfig = refined(
   object({
     nats: natsSettings,
-    kubernetes: described("Reads the resources from Kubernetes, as in operator.json.", optional(kubernetesSettings)),
+    kubernetes: described(
+      "Reads the resources from Kubernetes. The login needs get, list and watch.",
+      optional(kubernetesSettings),
+    ),
     name: described("The fleet's name in the header. Default: the first server's host.", optional(shortText)),
     host: described(
       "The address to listen on. Default 127.0.0.1; anything but loopback needs behindProxy.",
@@ -37,7 +40,10 @@ export const dashboardConfig = refined(
       `The port to listen on. Default ${DASHBOARD_PORT_DEFAULT}. With 0 the system picks one, and the log names it.`,
       optional(integer(0, 65_535)),
     ),
-    behindProxy: described("Declares that only a proxy with a login can reach the port.", optional(flag)),
+    behindProxy: described(
+      "Declares that only your login proxy can reach the port. Without it, requests for other host names get the status 421.",
+      optional(flag),
+    ),
     logLevel: described("The lowest level that is logged. Default info.", optional(oneOf(LOG_LEVELS))),
   }),
   (config) => {

@@ -79,7 +79,7 @@ export const updaterConfig = object({
     "What starts and stops the agent.",
     object({
       kind: described(
-        "Use systemd on a device. With process, the updater supervises the agent itself.",
+        "Use systemd on a device. With process, the updater supervises the agent itself and needs no root.",
         oneOf(["systemd", "process"]),
       ),
     }),
@@ -95,7 +95,10 @@ export const updaterConfig = object({
   tls: described(
     "TLS for downloads of artifacts.",
     optional(object({
-      caFile: described("CA certificates (PEM) to trust in addition to the system's.", optional(absolutePath)),
+      caFile: described(
+        "CA certificates (PEM) in addition to the system's, read for each download.",
+        optional(absolutePath),
+      ),
     })),
   ),
   oci: described(

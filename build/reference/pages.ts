@@ -8,6 +8,9 @@
 import { readdirSync } from "node:fs";
 import { commandBlocks } from "./commands.ts";
 import { metricBlocks } from "./metrics.ts";
+import { resourceBlocks } from "./resources.ts";
+import { settingBlocks } from "./settings.ts";
+import { wireBlocks } from "./wire.ts";
 
 export const REFERENCE_FOLDER = new URL("../../docs/reference/", import.meta.url);
 
@@ -19,7 +22,8 @@ const BLOCK_REGEXP = /^(<!-- generated: (.+) -->\n)[^]*?^(<!-- end -->)$/gm;
  * @throws {Error} unless every block is on exactly one page
  */
 export function referencePages(): Map<string, string> {
-  const unplaced = new Map(Object.entries({ ...commandBlocks(), ...metricBlocks() }));
+  const subjects = [commandBlocks, metricBlocks, resourceBlocks, settingBlocks, wireBlocks];
+  const unplaced = new Map(subjects.flatMap((blocks) => Object.entries(blocks())));
   const fill = (_: string, start: string, name: string, end: string) => {
     const block = unplaced.get(name);
     if (block === undefined) throw new Error(`Cannot generate the block "${name}": it is unknown, or on two pages`);

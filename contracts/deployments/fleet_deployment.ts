@@ -28,7 +28,7 @@ export const fleetDeploymentSpec: Decoder<FleetDeploymentSpec> = object({
   revision: described("Raise it to start the rollout over. By default 1.", optional(integer(1))),
   paused: described("While true, no more devices get the workload.", optional(flag)),
   soakSeconds: described(
-    "How long the first devices must run the workload without a restart. By default, for three heartbeat intervals.",
+    "How long the canaries and the first wave must run the workload without a restart. By default 90.",
     optional(integer(0, SOAK_MAX_S)),
   ),
   maxInFlight: described(
@@ -178,6 +178,7 @@ export type DesiredGeneration = {
   readonly generation: number;
   /** The number of entries in a complete snapshot. */
   readonly entries: number;
+  /** When the operator wrote it. */
   readonly updatedAt: string;
 };
 
@@ -204,6 +205,7 @@ export type DesiredEntry = {
   readonly schema: number;
   /** UID of the deployment, which is also the last token of the key. */
   readonly deploymentId: string;
+  /** The name of the deployment. */
   readonly name: string;
   /** Generation of the spec that brought this workload and revision. */
   readonly generation: number;
@@ -218,10 +220,17 @@ export type DesiredEntry = {
   readonly rollBack?: boolean;
   /** The end of the change window, by the server's clock. After it, the device replaces no containers that run well. */
   readonly startBy?: string;
-  /** The workload that waits for the change window, and the images to download for it meanwhile. */
+  /** The workload that waits for the change window. */
   readonly next?: {
+    /** That workload's digest. */
     readonly version: string;
-    readonly images: { readonly image: string; readonly pullPolicy?: "missing" | "always" | "never" }[];
+    /** The images to download meanwhile. */
+    readonly images: {
+      /** As in the workload. */
+      readonly image: string;
+      /** As in the workload. */
+      readonly pullPolicy?: "missing" | "always" | "never";
+    }[];
   };
 };
 
@@ -240,6 +249,7 @@ export type DesiredDeployment = {
   readonly schema: number;
   /** UID of the deployment, which is also the last token of the key. */
   readonly deploymentId: string;
+  /** The name of the deployment. */
   readonly name: string;
   /** Generation of the spec that brought this workload and revision. */
   readonly generation: number;
@@ -254,11 +264,19 @@ export type DesiredDeployment = {
   readonly rollBack?: boolean;
   /** The end of the change window, by the server's clock. After it, the device replaces no containers that run well. */
   readonly startBy?: string;
-  /** The workload that waits for the change window, and the images to download for it meanwhile. */
+  /** The workload that waits for the change window. */
   readonly next?: {
+    /** That workload's digest. */
     readonly version: string;
-    readonly images: { readonly image: string; readonly pullPolicy?: "missing" | "always" | "never" }[];
+    /** The images to download meanwhile. */
+    readonly images: {
+      /** As in the workload. */
+      readonly image: string;
+      /** As in the workload. */
+      readonly pullPolicy?: "missing" | "always" | "never";
+    }[];
   };
+  /** The containers, with the same fields as in a manifest. */
   readonly podmanV0: PodmanV0;
   /** This device's labels and delivered secrets. Requires schema 4. */
   readonly values?: DeviceValues;
@@ -267,16 +285,26 @@ export type DesiredDeployment = {
 };
 
 /**
- * Phases of a deployment on a device. A `failed` one is retried with backoff; one being removed stays `progressing`
- * until it is gone.
+ * The phases of a deployment on a device.
+ *
+ * - `pending`: The agent has seen the entry, and done nothing yet.
+ * - `progressing`: The agent is changing or removing containers.
+ * - `ready`: Every container is as desired.
+ * - `failed`: The agent cannot apply the entry, and retries with backoff.
  */
 export const DEPLOYMENT_PHASES = ["pending", "progressing", "ready", "failed"] as const;
 /** One of {@link DEPLOYMENT_PHASES}. */
 export type DeploymentPhase = (typeof DEPLOYMENT_PHASES)[number];
 
 /**
- * States of a container: not yet created, pulling its image, running, waiting for a restart by Podman or the agent,
- * exited successfully with no restart due, or failed.
+ * The states of a container.
+ *
+ * - `pending`: It has not been created yet.
+ * - `pulling`: Its image is being pulled.
+ * - `running`: It runs as desired.
+ * - `restarting`: It has exited, and Podman or the agent is about to restart it.
+ * - `completed`: It has exited with 0, and its policy does not restart it.
+ * - `failed`: It is not as desired.
  */
 export const CONTAINER_STATES = ["pending", "pulling", "running", "restarting", "completed", "failed"] as const;
 /** One of {@link CONTAINER_STATES}. */
@@ -369,18 +397,21 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
 /** A deployment status. */
 export type DeploymentStatus = {
   readonly schema: number;
+  /** The device that wrote it. */
   readonly deviceId: string;
   /** UID of the deployment, which is also the last token of the key. */
   readonly deploymentId: string;
-  /** Absent where the entry cannot be read. */
+  /** The name of the deployment. Absent if the entry cannot be read. */
   readonly name?: string;
   /** Generation of the desired-state entry that this status is about; absent where the entry cannot be read. */
   readonly generation?: number;
-  /** That entry's `version` and `revision`. Unlike a generation, they mean the same after a restore. */
+  /** That entry's `version`. Unlike a generation, it means the same after a restore. */
   readonly version?: string;
+  /** That entry's `revision`. */
   readonly revision?: number;
-  /** The digest of that entry's `values`, if it has any. */
+  /** The first 16 digits of the digest of that entry's `values`, if it has any. */
   readonly values?: string;
+  /** The current phase. */
   readonly phase: DeploymentPhase;
   /** Why, for every phase but `ready`. */
   readonly reason?: string;
@@ -395,23 +426,30 @@ export type DeploymentStatus = {
   readonly missed?: string;
   /** How far the device is with the images in the entry's `next`. */
   readonly download?: {
+    /** Copied from `next`. */
     readonly version: string;
+    /** It stays `failed` during the retries. */
     readonly state: "pulling" | "done" | "failed";
+    /** Why the download has failed. */
     readonly error?: string;
   };
   /** The registry, such as `docker.io`, that keeps an image from arriving because it limits pulls. */
   readonly limitedBy?: string;
-  /** In the order of the deployment. */
+  /** The containers, in the order of the deployment. */
   readonly containers: {
+    /** The container's name in the deployment. */
     readonly name: string;
+    /** Its current state. */
     readonly state: ContainerState;
+    /** Why it is in that state. */
     readonly reason?: string;
     /** How often it has restarted in total. */
     readonly restarts?: number;
-    /** While its image is pulled: how much has arrived of the layers that the device lacked. */
+    /** Set while its image is pulled. */
     readonly pull?: {
+      /** How much has arrived of the layers that the device lacked. */
       readonly receivedBytes: number;
-      /** Absent if Podman downloads them, which cannot resume. */
+      /** The size of those layers. Absent if Podman downloads them, which cannot resume. */
       readonly totalBytes?: number;
     };
     /**
@@ -430,5 +468,6 @@ export type DeploymentStatus = {
   }[];
   /** When the deployment entered this phase. */
   readonly since: string;
+  /** When the agent wrote it. */
   readonly updatedAt: string;
 };

@@ -133,17 +133,35 @@ export const deviceInfo: Decoder<DeviceInfo> = object({
 /** A device's identity, versions and capabilities. */
 export type DeviceInfo = {
   readonly schema: number;
+  /** The device that wrote it. */
   readonly deviceId: string;
+  /** The version that is compiled into the agent. */
   readonly agentVersion: string;
   /** The build type. `source` runs from a work tree and cannot be upgraded. */
   readonly form: "compiled" | "script" | "source";
+  /** The device's architecture. */
   readonly arch: Architecture;
-  readonly os: { readonly name: string; readonly version: string; readonly kernel: string };
+  /** The operating system. */
+  readonly os: {
+    /** The distribution's name. */
+    readonly name: string;
+    /** The distribution's version. */
+    readonly version: string;
+    /** The kernel's release. */
+    readonly kernel: string;
+  };
   /** What the device says about its machine; absent for older agents. */
   readonly inventory?: Inventory;
-  /** Version and capabilities of the updater; absent while it cannot be reached. */
-  readonly updater?: { readonly version: string; readonly capabilities: string[]; readonly packageProblem?: string };
-  /** Absent for older agents, whose support is unknown. */
+  /** Absent while the updater cannot be reached. */
+  readonly updater?: {
+    /** The updater's version. */
+    readonly version: string;
+    /** The supported URL schemes (`https`, `oci`) and operations (`AptFullUpgradeV1`, `RebootV1`). */
+    readonly capabilities: string[];
+    /** Why the installed updater package has not taken over. */
+    readonly packageProblem?: string;
+  };
+  /** Its support for deployments. Absent for older agents. */
   readonly workloads?: WorkloadSupport;
   /** SHA-256 of the agent's binary; absent until the agent has read it, after READY. */
   readonly binarySha256?: string;
@@ -159,23 +177,38 @@ export type DeviceInfo = {
   readonly hold?: DeviceHold;
   /** Generation of the server addresses that it has adopted, or 0 for none. Absent for agents that cannot move. */
   readonly serverMove?: number;
-  /** Whether it still trusts its `nats.caFile`, and digests of the CAs that it has adopted. Absent until it has moved. */
-  readonly serverTrust?: { readonly caFile: boolean; readonly authorities: string[] };
+  /** The CAs that it trusts for NATS besides its system's. Absent until it has adopted a server migration. */
+  readonly serverTrust?: {
+    /** Whether it still trusts its `nats.caFile`. */
+    readonly caFile: boolean;
+    /** For each adopted CA, the start of the SHA-256 of its PEM text without white space. */
+    readonly authorities: string[];
+  };
   /** Whether the agent treats its link as metered; absent for older agents, which cannot. */
   readonly metered?: boolean;
   /** The agent's current startup step; `ready` after READY. */
   readonly step: ReadinessStep;
   /** What is blocking that step, if anything. */
   readonly blocked?: string;
+  /** The kernel's id of the current boot. */
   readonly bootId: string;
+  /** When the agent started. */
   readonly startedAt: string;
+  /** When the agent wrote it. */
   readonly updatedAt: string;
 };
 
 /** Decodes a deferred intent: which, why, since when. */
 export const deferredIntent: Decoder<DeferredIntent> = object({ attemptId: uuid, reason, since: instant });
 /** A deferred intent. */
-export type DeferredIntent = { readonly attemptId: string; readonly reason: string; readonly since: string };
+export type DeferredIntent = {
+  /** The id of the attempt or task. */
+  readonly attemptId: string;
+  /** Why it waits, such as `OnHold` or `DiskLow`. The list may grow. */
+  readonly reason: string;
+  /** Since when it waits. */
+  readonly since: string;
+};
 
 const pathName = text({ what: "a mount point", maxChars: MOUNT_PATH_MAX_CHARS, pattern: /^\/[\w./-]*$/ });
 
@@ -208,15 +241,21 @@ export const heartbeat: Decoder<Heartbeat> = object({
 /** A heartbeat. */
 export type Heartbeat = {
   readonly schema: number;
+  /** The device that sent it. */
   readonly deviceId: string;
+  /** The version of the running agent. */
   readonly agentVersion: string;
+  /** The kernel's id of the current boot. */
   readonly bootId: string;
   /** Starts at 1 with each agent process. */
   readonly sequence: number;
+  /** The device's time, only for diagnosis. */
   readonly at: string;
+  /** The time since the agent started. */
   readonly uptimeMs: number;
   /** The longest time until the next heartbeat, jitter aside. Absent means the usual 30 s. */
   readonly intervalMs?: number;
+  /** The health of the agent and its machine. */
   readonly vitals: {
     /** Free bytes by mount point: `/usr`, `/var`, `/boot`, `/boot/firmware`; absent ones are not mounted or not readable. */
     readonly freeBytes: Record<string, number>;
@@ -247,7 +286,7 @@ export type Heartbeat = {
     /** Takes the place of `tempC` while the machine stays too hot. */
     readonly hotC?: number;
   };
-  /** The deferred intent, if any. */
+  /** The upgrade that the device cannot start yet. If both kinds wait, the agent upgrade. */
   readonly deferred?: DeferredIntent;
   /** What is blocking the agent, if anything. */
   readonly blocked?: string;
@@ -256,7 +295,11 @@ export type Heartbeat = {
 /** Decodes a metering order. */
 export const meteringOrder: Decoder<MeteringOrder> = object({ schema: integer(1), metered: flag });
 /** Tells an agent whether its link is metered. It is stored only until the device info says the same. */
-export type MeteringOrder = { readonly schema: number; readonly metered: boolean };
+export type MeteringOrder = {
+  readonly schema: number;
+  /** Whether the agent must treat its link as metered. */
+  readonly metered: boolean;
+};
 
 /** Newest schema version of {@link deviceGroups}. */
 export const DEVICE_GROUPS_SCHEMA = 1;

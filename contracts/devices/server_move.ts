@@ -18,6 +18,7 @@ import {
 } from "../core/codec.ts";
 import { sha256Hex } from "../core/digest.ts";
 import { instant } from "../core/formats.ts";
+import { described } from "../core/schema.ts";
 import { serverUrl } from "./server_url.ts";
 
 /** Half of a connection's `NATS_SERVERS_MAX`, so that the earlier addresses fit beside them. */
@@ -41,13 +42,21 @@ export const certificate = text({
 
 export const serverMove = object({
   schema: oneOf([1]),
-  /** The previous one plus one, or the clock in ms if that is more. A device ignores a lower one, as from a backup. */
-  generation: integer(1),
-  servers: optional(list(securedUrl, MOVE_SERVERS_MAX, 1)),
-  authorities: optional(list(certificate, MOVE_AUTHORITIES_MAX, 1)),
-  /** Whether these settings replace the device's earlier settings, rather than being tried before them. */
-  withdraw: optional(flag),
-  updatedAt: instant,
+  generation: described(
+    "The previous one plus one, or the clock in ms if that is more. A device ignores a lower one, as from a " +
+      "backup.",
+    integer(1),
+  ),
+  servers: described(
+    "The new addresses, which begin with 'tls://' or 'wss://'.",
+    optional(list(securedUrl, MOVE_SERVERS_MAX, 1)),
+  ),
+  authorities: described("The additional CAs.", optional(list(certificate, MOVE_AUTHORITIES_MAX, 1))),
+  withdraw: described(
+    "Whether these settings replace the device's earlier settings, rather than being tried before them.",
+    optional(flag),
+  ),
+  updatedAt: described("When it was written.", instant),
 });
 export type ServerMove = Decoded<typeof serverMove>;
 

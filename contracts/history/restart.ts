@@ -9,6 +9,7 @@ import { canonicalDigest } from "../core/digest.ts";
 import { detail, deviceId, instant, resourceName, uuid } from "../core/formats.ts";
 import { changeAuthor } from "./history_records.ts";
 import { DEPLOYMENT_CONTAINERS_MAX } from "../core/limits.ts";
+import { described } from "../core/schema.ts";
 import { containerName } from "../containers/podman_workload.ts";
 
 export const RESTART_SCHEMA = 1;
@@ -20,35 +21,46 @@ export const RESTART_ANSWER_MAX_BYTES = 16 * 1_024;
 export const RESTART_BEGINS_WITHIN_MS = 30_000;
 
 const target = {
-  deployment: resourceName,
-  /** Absent for all containers of the deployment. */
-  container: optional(containerName),
-  /**
-   * Whether the containers are removed and created again, with their volumes. An agent whose device info lacks `recreate`
-   * would ignore it.
-   */
-  recreate: optional(flag),
+  deployment: described("The name of the deployment.", resourceName),
+  container: described("Absent for all containers of the deployment.", optional(containerName)),
+  recreate: described(
+    "Whether the containers are removed and created again, with their volumes. An agent whose device info " +
+      "lacks 'recreate' ignores it.",
+    optional(flag),
+  ),
 };
 
 export const restartRequest = object({
   schema: integer(1, RESTART_SCHEMA),
   ...target,
-  /** By the broker's clock. A link that stalls delivers a request late, when nobody expects the restart any more. */
-  expiresAt: instant,
+  expiresAt: described(
+    "The device does not begin after this time, by the broker's clock, because a link that stalls delivers a " +
+      "request late.",
+    instant,
+  ),
 });
 export type RestartRequest = Decoded<typeof restartRequest>;
 export type RestartTarget = Pick<RestartRequest, "deployment" | "container" | "recreate">;
 
 const containerNames = list(containerName, DEPLOYMENT_CONTAINERS_MAX);
 
+const problem = object({
+  reason: described(
+    "After 'NotFound' or 'Busy', the device has touched no container. 'Exited' means that a container did not " +
+      "stay up. Any other reason is read as 'Failed'.",
+    oneOfOr(["NotFound", "Busy", "Failed", "Exited"], "Failed"),
+  ),
+  message: described("The same for people.", detail),
+});
+
 export const restartAnswer = object({
   schema: integer(1, RESTART_SCHEMA),
-  /** The containers that have been started again. */
-  restarted: containerNames,
-  /** Those that have been stopped, and start once their dependencies allow it. */
-  waiting: containerNames,
-  /** After `NotFound` and `Busy`, the device has touched no container. `Exited` is one that did not stay up. */
-  problem: optional(object({ reason: oneOfOr(["NotFound", "Busy", "Failed", "Exited"], "Failed"), message: detail })),
+  restarted: described("The containers that the device has started again.", containerNames),
+  waiting: described(
+    "The containers that it has stopped, and starts once their dependencies allow it.",
+    containerNames,
+  ),
+  problem: described("What went wrong.", optional(problem)),
 });
 export type RestartAnswer = Decoded<typeof restartAnswer>;
 

@@ -1,6 +1,10 @@
 /**
  * The stable versions of a release or a deployment, which operators keep in `release-rollout`.
  *
+ * The list holds whole versions, because the history may be full or expired. If a release's list is lost, the operator
+ * rebuilds it from the history. For a deployment, it takes the workload from an entry that has the status's
+ * `lastGoodGeneration`.
+ *
  * @module
  */
 import { type ReleaseArtifact, releaseArtifact } from "../releases/agent_release.ts";

@@ -9,6 +9,7 @@
  */
 import { accepts, decodeBytes, type Decoded, list, object, oneOf, optional, text } from "../core/codec.ts";
 import { deviceId } from "../core/formats.ts";
+import { described } from "../core/schema.ts";
 import { type Inventory, inventory } from "../devices/inventory.ts";
 import { inboxPrefix, type SubjectPermissions, USER_INFO_SUBJECT } from "../subjects.ts";
 
@@ -31,11 +32,13 @@ export const receipt = text({ what: "a receipt", maxChars: 256, pattern: /^[a-z0
 /** What `fleetctl token create` writes. */
 export const joinFile = object({
   schema: oneOf([1]),
-  servers: list(text({ what: "a NATS URL", maxChars: 512 }), 16, 1),
-  /** PEM roots. Absent if the system's are enough. */
-  ca: optional(text({ what: "PEM certificates", maxChars: JOIN_FILE_MAX_BYTES })),
-  fleetId,
-  token: joinToken,
+  servers: described("The NATS servers.", list(text({ what: "a NATS URL", maxChars: 512 }), 16, 1)),
+  ca: described(
+    "The CAs of the servers. Absent if the system's are enough.",
+    optional(text({ what: "PEM certificates", maxChars: JOIN_FILE_MAX_BYTES })),
+  ),
+  fleetId: described("32 hexadecimal digits, which are part of every signature.", fleetId),
+  token: described("'<id>.<secret>', of 8 and 64 hexadecimal digits.", joinToken),
 });
 export type JoinFile = Decoded<typeof joinFile>;
 

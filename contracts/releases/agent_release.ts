@@ -36,7 +36,7 @@ import { waitForOffline } from "../resources/spec_fields.ts";
 export const releaseArtifact: Decoder<ReleaseArtifact> = object({
   arch: described("The architecture that it runs on.", architecture),
   form: described("The build type. A release never changes a device's build type.", binaryForm),
-  url: described("Where devices download it.", artifactUrl),
+  url: described("Where devices download it. Ports of other protocols, such as 6000, are refused.", artifactUrl),
   sha256: described("The digest that the download must have.", sha256Hex),
   maxBytes: described("Devices abort a download that is larger than this.", integer(1, ARTIFACT_MAX_BYTES)),
 });
@@ -58,7 +58,9 @@ const artifactList = withRules(list(releaseArtifact, RELEASE_ARTIFACTS_MAX, 1), 
 export const releaseSpecShape: Decoder<ReleaseSpecShape> = object({
   version: described("The agent version that the artifacts contain.", version),
   artifacts: described("The agent binaries. 'fleetctl artifact inspect URL' prints these entries.", artifactList),
-  revision: described("Raise it to let failed devices try again.", optional(integer(1)), { default: 1 }),
+  revision: described("Raise it to start the rollout over, so that failed devices try again.", optional(integer(1)), {
+    default: 1,
+  }),
   paused: described("While true, no new upgrade starts.", optional(flag), { default: false }),
   allowedGroups,
   targetSelector,
@@ -68,11 +70,11 @@ export const releaseSpecShape: Decoder<ReleaseSpecShape> = object({
     { default: 0 },
   ),
   soakSeconds: described(
-    "How long the first devices must run the version without a restart. By default, for two more heartbeats.",
+    "How long the canaries and the first wave must run the version without a restart. By default 45.",
     optional(integer(0, SOAK_MAX_S)),
   ),
   maxInFlight: described(
-    "How many online devices may upgrade at once. By default there is no limit.",
+    "How many online devices may upgrade at once. By default only the waves limit that.",
     optional(integer(1, IN_FLIGHT_MAX)),
   ),
   waitForOffline,

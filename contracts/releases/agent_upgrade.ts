@@ -1,6 +1,6 @@
 /**
  * The documents of an agent upgrade: the operator's attempt, the device's status, and the candidate's self-test report.
- * `docs/reference/wire/README.md` describes them for other languages.
+ * `docs/reference/wire/documents.md` describes them for other languages.
  *
  * @module
  */
@@ -96,11 +96,11 @@ export const attemptArtifact: Decoder<AttemptArtifact> = object({
 });
 /** Where an attempt's artifact is, and how to verify it. */
 export type AttemptArtifact = {
-  /** Where to download it. */
+  /** Where to download it. The updater follows no redirect of an `https` URL. */
   readonly url: string;
-  /** Size limit in bytes, at most the built-in 100 MiB. */
+  /** The size limit of the download, in bytes. */
   readonly maxBytes: number;
-  /** The expected digest. */
+  /** The digest that the download must have. */
   readonly sha256: string;
 };
 
@@ -121,7 +121,7 @@ export const agentUpgradeAttempt: Decoder<AgentUpgradeAttempt> = object({
 /** An upgrade attempt. */
 export type AgentUpgradeAttempt = {
   readonly schema: number;
-  /** The attempt's UUID. */
+  /** Unique for each attempt. A device refuses a known id with different content. */
   readonly attemptId: string;
   /** The target device. */
   readonly deviceId: string;
@@ -131,13 +131,24 @@ export type AgentUpgradeAttempt = {
   readonly arch: Architecture;
   /** The binary to install. */
   readonly artifact: AttemptArtifact;
-  /** Digest of the release's version, artifact and revision, for the operator that reads it back. */
+  /** The release identity, which the status repeats for the operator. */
   readonly releaseIdentity?: string;
   /** Revision of the release, for the operator that reads it back. */
   readonly releaseRevision?: number;
 };
 
-/** Public phases. */
+/**
+ * The public phases of an agent upgrade.
+ *
+ * - `preparing`: The updater downloads, verifies and tests the candidate. The current agent keeps running.
+ * - `stopping`: The current agent is draining.
+ * - `starting`: The candidate is selected and starting.
+ * - `complete`: The candidate became ready and is committed. This phase is final.
+ * - `rolling-back`: The updater restores and starts the previous agent. This lasts as long as an outage keeps that
+ *   agent from READY.
+ * - `failed`: The previous agent is running, and the attempt is not retried. This phase is final.
+ * - `rollback-failed`: The device refuses every attempt until root repairs it.
+ */
 export const UPGRADE_PHASES = [
   "preparing",
   "stopping",
@@ -169,7 +180,14 @@ export const phaseTransition: Decoder<PhaseTransition> = object({
   code: optional(reason),
 });
 /** One timestamped phase change. */
-export type PhaseTransition = { readonly phase: UpgradePhase; readonly at: string; readonly code?: string };
+export type PhaseTransition = {
+  /** The phase that began. */
+  readonly phase: UpgradePhase;
+  /** When it began. */
+  readonly at: string;
+  /** Why it began. */
+  readonly code?: string;
+};
 
 const postMortemLine = text({ what: "a line", maxChars: POST_MORTEM_LINE_MAX_CHARS, minChars: 0 });
 
@@ -188,21 +206,30 @@ export const postMortemShape: Decoder<PostMortem> = object({
 });
 /** Diagnostics of a failed candidate. */
 export type PostMortem = {
-  /** `probe`, or `start`. */
+  /** `probe` if the candidate failed in its self-test, and `start` if it failed as a service. */
   readonly stage: "probe" | "start";
   /** systemd's result word: `exit-code`, `signal`, `timeout`, `protocol`, … */
   readonly result: string;
+  /** The code with which it exited. */
   readonly exitCode?: number;
+  /** The signal that killed it. */
   readonly signal?: string;
   /** The last `STATUS=` text of the process. */
   readonly statusText?: string;
-  /** The self-test check that failed, with its reason. */
-  readonly failedCheck?: { readonly name: string; readonly reason: string };
+  /** The self-test check that failed. */
+  readonly failedCheck?: {
+    /** The check's name. */
+    readonly name: string;
+    /** Why it failed. */
+    readonly reason: string;
+  };
   /** Last lines of output, oldest first. */
   readonly lastLines?: string[];
   /** From the start of the process to its end, in ms. */
   readonly durationMs?: number;
+  /** The systemd unit that ran it. */
   readonly unit?: string;
+  /** systemd's id of that run. */
   readonly invocationId?: string;
 };
 
@@ -241,28 +268,41 @@ export type AgentUpgradeStatus = {
   readonly attemptId?: string;
   /** KV revision of an intent that named no valid UUID. */
   readonly rejectedRevision?: number;
+  /** The device that wrote it. */
   readonly deviceId: string;
   /** Digest of the attempt's canonical JSON; absent when the intent could not be read as JSON. */
   readonly attemptDigest?: string;
+  /** As in the attempt. */
   readonly targetVersion?: string;
+  /** As in the attempt. */
   readonly artifactSha256?: string;
+  /** As in the attempt. */
   readonly releaseIdentity?: string;
+  /** The current phase. */
   readonly phase: UpgradePhase;
-  /** Typed reason of the phase. */
+  /** Why it is in that phase. */
   readonly reason?: string;
-  /** How a failure is classified. */
+  /** Set on a failure. If you do not know the reason, act on its class. */
   readonly failureClass?: FailureClass;
+  /** What it waits for, or why a rollback failed. */
   readonly detail?: string;
+  /** The first cause of a failure. */
   readonly error?: string;
+  /** When the attempt began. */
   readonly startedAt: string;
+  /** When the status last changed. */
   readonly updatedAt: string;
   /** How long the previous agent drained before it stopped, in ms. */
   readonly drainMs?: number;
+  /** The kernel's id of the boot, where known. */
   readonly bootId?: string;
+  /** systemd's id of the service's run, where known. */
   readonly invocationId?: string;
   /** The systemd unit whose journal has the details. */
   readonly journalUnit?: string;
+  /** The phases so far, oldest first. */
   readonly transitions: PhaseTransition[];
+  /** How the candidate failed, in at most 8,192 bytes as JSON. */
   readonly postMortem?: PostMortem;
   /** Bytes that the attempt downloaded, without headers; known once its preparation has ended. */
   readonly downloadedBytes?: number;
@@ -289,12 +329,18 @@ export const selfTestCheck: Decoder<SelfTestCheck> = object({
 });
 /** One self-test check. */
 export type SelfTestCheck = {
+  /** What was checked. */
   readonly name: string;
+  /** `ok`, `failed` or `skipped`. */
   readonly result: (typeof CHECK_RESULTS)[number];
   /** Why it failed or was skipped. */
   readonly reason?: string;
-  /** How a failure is classified: an unreachable NATS is `environment`, an unreadable config `version`. */
+  /**
+   * `environment` for an unreachable NATS or a file that cannot be read, and `version` for a file that cannot be
+   * decoded.
+   */
   readonly failureClass?: FailureClass;
+  /** How long it took. */
   readonly durationMs: number;
 };
 
@@ -310,9 +356,14 @@ export const selfTestReport: Decoder<SelfTestReport> = object({
 /** The report of `fleet-agent --self-test`. */
 export type SelfTestReport = {
   readonly schema: number;
+  /** The version that is compiled into the candidate. It must be the target version. */
   readonly version: string;
+  /** The architecture that it was built for. */
   readonly arch: Architecture;
+  /** Its build type. */
   readonly form?: BinaryForm;
+  /** Whether the updater may switch to it. */
   readonly passed: boolean;
+  /** The checks, in the order in which they ran. */
   readonly checks: SelfTestCheck[];
 };

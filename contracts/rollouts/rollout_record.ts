@@ -1,6 +1,13 @@
 /**
  * The rollout of a release or a deployment: the record that operators share, and its summary in the resource's status.
  *
+ * The record is private to the operators, and a client reads `status.rollout` instead. A release's record is in
+ * `release-rollout` under the release's name. Every other key of that bucket begins with `_`, which no name does. Those
+ * keys share the bucket because a new bucket would need new permissions in every login that lists buckets.
+ *
+ * The record lists devices by id, so its size is what limits the canaries, `maxInFlight` and a wave. That is why the
+ * last wave admits all devices, which needs no list.
+ *
  * @module
  */
 import { type Decoder, flag, integer, list, object, oneOf, optional } from "../core/codec.ts";
@@ -155,6 +162,7 @@ export type Canary = {
   readonly id: string;
   /** The agent process that was first seen running the version, and since when, by the broker's clock. */
   readonly soak?: {
+    /** Another process in the same `boot` is a restart. */
     readonly process: number;
     readonly since: string;
     readonly boot?: number;
@@ -249,6 +257,7 @@ export type RolloutRecord = {
   readonly hold?: RolloutHold;
   readonly dying?: number;
   readonly soaking?: number;
+  /** The UID of the release or deployment. */
   readonly releaseUid: string;
   /** The canaries that must pass. Empty once the rollout is open. */
   readonly members: Canary[];

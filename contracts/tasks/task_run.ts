@@ -2,6 +2,7 @@
  * `TaskRun`: a finite job on a frozen set of devices, with an immutable spec. Also its plan and its history record.
  *
  * A planner writes chunks under its own nonce, then creates the manifest. The plan is frozen once the manifest exists.
+ * Chunks under any other nonce come from an operator that lost the race, and are ignored.
  *
  * @module
  */
@@ -282,7 +283,7 @@ export type TaskLeftOut = {
 /** Why a run is over: its status reason, or `Deleted` if it was deleted before it ended. */
 export const TASK_HISTORY_REASONS = [...TASK_RUN_REASONS, "Deleted"] as const;
 
-/** Decodes the history record of a run that has ended or was deleted. */
+/** Decodes the record of a run that has ended or was deleted. The operator writes it before it withdraws any intent. */
 export const taskHistoryRecord = object({
   schema: integer(1),
   runId: uuid,

@@ -6,6 +6,7 @@
  */
 import { type Decoded, type Decoder, integer, object, oneOf } from "../core/codec.ts";
 import { deviceId, instant, shortText, uuid } from "../core/formats.ts";
+import { described } from "../core/schema.ts";
 import { type SystemUpgradeAttempt, systemUpgradeAttempt } from "./system_upgrade.ts";
 import { UPDATER_PROTOCOL } from "./updater_protocol.ts";
 
@@ -18,15 +19,20 @@ export const UNKNOWN_BOOT = "unknown";
 
 export const rebootAttempt = object({
   schema: integer(1),
-  attemptId: uuid,
-  runId: uuid,
-  deviceId,
-  operation: oneOf([REBOOT_V1] as const),
-  /** The last boot that the operator knows of. A device that cannot tell its uptime ends only this boot. */
-  bootId: shortText,
-  /** When the run was created, by the broker's clock. */
-  createdAt: instant,
-  expiresAt: instant,
+  attemptId: described("The same as 'runId'.", uuid),
+  runId: described("The UID of the 'TaskRun'.", uuid),
+  deviceId: described("The target device.", deviceId),
+  operation: described("What to do.", oneOf([REBOOT_V1] as const)),
+  bootId: described(
+    "The last boot that the operator knows of, or 'unknown'. A device that cannot tell its uptime ends only " +
+      "this boot.",
+    shortText,
+  ),
+  createdAt: described(
+    "When the task was created, by the broker's clock. A device that has booted since does not reboot.",
+    instant,
+  ),
+  expiresAt: described("The deadline for accepting it.", instant),
 });
 export type RebootAttempt = Decoded<typeof rebootAttempt>;
 

@@ -1,6 +1,6 @@
 /**
  * The documents of a system upgrade: the operator's attempt, and the status that the updater owns and the agent
- * publishes. `docs/reference/wire/README.md` describes both for other languages.
+ * publishes. `docs/reference/wire/documents.md` describes both for other languages.
  *
  * @module
  */
@@ -52,12 +52,13 @@ export const systemUpgradeAttemptShape: Decoder<SystemUpgradeAttempt> = object({
 /** An attempt of a system upgrade. */
 export type SystemUpgradeAttempt = {
   readonly schema: number;
-  /** Equal to the run's UID. */
+  /** The same as `runId`, so that a device runs a task at most once. */
   readonly attemptId: string;
-  /** UID of the run. */
+  /** The UID of the `TaskRun`, which is also the last token of the key. */
   readonly runId: string;
   /** The target device. */
   readonly deviceId: string;
+  /** What to do. */
   readonly operation: string;
   /** When the plan was made, by the broker's clock. */
   readonly createdAt: string;
@@ -76,7 +77,19 @@ export const systemUpgradeAttempt: Decoder<SystemUpgradeAttempt> = refined(
   },
 );
 
-/** Phases of a system upgrade, as recorded in the updater's ledger; the last two are terminal. */
+/**
+ * The phases of a system upgrade, as the updater's ledger records them.
+ *
+ * - `accepted`: The attempt is recorded in the ledger, so it can never run twice.
+ * - `checking`: The updater checks the clock, the disks and the state of dpkg.
+ * - `refreshing`: apt updates the package index.
+ * - `simulating`: The updater computes the changes, and checks that they are allowed.
+ * - `downloading`: apt downloads the packages.
+ * - `upgrading`: dpkg is running in a separate unit.
+ * - `rebooting`: The result is recorded, and the device is rebooting.
+ * - `succeeded`: The device has rebooted, or there was nothing to do. This phase is final.
+ * - `failed`: The attempt is not retried, and dpkg's changes remain. This phase is final.
+ */
 export const SYSTEM_UPGRADE_PHASES = [
   "accepted",
   "checking",
@@ -164,7 +177,12 @@ export const packageGroup: Decoder<PackageGroup> = object({
   names: list(packageName, PACKAGES_NAMED_MAX),
 });
 /** A package count and the first few names. */
-export type PackageGroup = { readonly count: number; readonly names: string[] };
+export type PackageGroup = {
+  /** How many packages there are. */
+  readonly count: number;
+  /** The first of them. */
+  readonly names: string[];
+};
 
 /** Decodes what an upgrade has changed so far. */
 export const systemUpgradeSummary: Decoder<SystemUpgradeSummary> = object({
@@ -186,15 +204,19 @@ export type SystemUpgradeSummary = {
   readonly upgraded?: PackageGroup;
   /** Newly installed packages. */
   readonly installed?: PackageGroup;
+  /** Packages that were removed. */
   readonly removed?: PackageGroup;
-  /** Held, kept back or deferred by phasing. */
+  /** Packages that were held, kept back or deferred by phasing. */
   readonly kept?: PackageGroup;
   /** Bytes of the archives that were fetched. */
   readonly downloadedBytes?: number;
-  /** Release of the running kernel. */
+  /** The release of the running kernel before the upgrade. */
   readonly kernelBefore?: string;
+  /** The same after the reboot. */
   readonly kernelAfter?: string;
+  /** The kernel's id of the boot before the upgrade. */
   readonly bootIdBefore?: string;
+  /** The same after the reboot. */
   readonly bootIdAfter?: string;
   /** True while the device boots a copy of its earlier kernel, because the new one may be incomplete. */
   readonly bootFallback?: boolean;
@@ -216,10 +238,13 @@ export const commandReportShape: Decoder<CommandReport> = object({
 export type CommandReport = {
   /** The command with its verb, such as `apt-get update`. */
   readonly command: string;
+  /** The code with which it exited. */
   readonly exitCode?: number;
+  /** The signal that killed it. */
   readonly signal?: string;
   /** Whether it was killed for exceeding its timeout. */
   readonly timedOut?: boolean;
+  /** How long it ran. */
   readonly durationMs?: number;
   /** Last lines of output, oldest first. */
   readonly lastLines?: string[];
@@ -236,8 +261,11 @@ export const systemUpgradeTransition: Decoder<SystemUpgradeTransition> = object(
 });
 /** One timestamped phase change. */
 export type SystemUpgradeTransition = {
+  /** The phase that began. */
   readonly phase: SystemUpgradePhase;
+  /** When it began. */
   readonly at: string;
+  /** Why it began. */
   readonly code?: string;
 };
 
@@ -285,30 +313,40 @@ export const systemUpgradeStatus: Decoder<SystemUpgradeStatus> = object({
 /** The status of a system upgrade. */
 export type SystemUpgradeStatus = {
   readonly schema: number;
+  /** As in the attempt. */
   readonly attemptId: string;
+  /** As in the attempt. */
   readonly runId: string;
+  /** The device that wrote it. */
   readonly deviceId: string;
   /** Digest of the attempt's canonical JSON; absent when the intent could not be read as JSON. */
   readonly attemptDigest?: string;
+  /** As in the attempt. */
   readonly operation?: string;
+  /** The current phase. */
   readonly phase: SystemUpgradePhase;
-  /** One of {@link SYSTEM_UPGRADE_REASONS}, or a reason added by a newer updater. */
+  /** Why it is in that phase. */
   readonly reason?: string;
+  /** Set on a failure. If you do not know the reason, act on its class. */
   readonly failureClass?: FailureClass;
   /** What it waits for. */
   readonly detail?: string;
   /** The first cause of a failure. */
   readonly error?: string;
+  /** When the attempt began. */
   readonly startedAt: string;
+  /** When the status last changed. */
   readonly updatedAt: string;
   /** When it ended. */
   readonly completedAt?: string;
+  /** The phases so far, oldest first. */
   readonly transitions: SystemUpgradeTransition[];
+  /** The changes so far. */
   readonly summary?: SystemUpgradeSummary;
-  /** The command that failed. */
+  /** The command that failed, in at most 8,192 bytes as JSON. */
   readonly failedCommand?: CommandReport;
   /** The systemd unit whose journal has the details. */
   readonly journalUnit?: string;
-  /** Added by the agent after a success, which does not count without it, and after `SourcesSkipped`. */
+  /** The first heartbeat that the broker acknowledged after a success, or after `SourcesSkipped`. */
   readonly firstHeartbeat?: FirstHeartbeat;
 };

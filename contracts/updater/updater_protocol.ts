@@ -58,7 +58,23 @@ export type DurablePhase = (typeof DURABLE_PHASES)[number];
 /** Reason of the transaction left by repairing a corrupt journal. The history of earlier attempts is lost. */
 export const JOURNAL_CORRUPT = "JournalCorrupt";
 
-/** Codes of a refused request. `docs/reference/wire/updater-socket.md` explains them and how a client should react. */
+/**
+ * The codes of a refused request, and how a client should react.
+ *
+ * - `E_REQUEST_TOO_LARGE`, `E_REQUEST_TIMEOUT`, `E_RESPONSE_TIMEOUT`, `E_TOO_MANY_CLIENTS`: A limit was exceeded. Wait
+ *   a second or more before you retry.
+ * - `E_REQUEST_INVALID`: The request is not one valid document.
+ * - `E_BUSY`, `E_QUARANTINED`, `E_ON_HOLD`: Poll `busy`, `quarantined` or `hold`, and then send the latest attempt.
+ * - `E_NO_RESERVE`: There is no disk space for the journal's reserve. Retry later.
+ * - `E_STOPPING`: The updater is stopping, and recovers any running attempt at its next start.
+ * - `E_CLOCK_INSANE`, `E_LEDGER_FULL`, `E_LEDGER_CORRUPT`: The clock is implausible, or the ledger is full of unexpired
+ *   attempts or needs repair. Retry until `expiresAt`.
+ * - `E_UUID_REUSED`, `E_WRONG_DEVICE`, `E_WRONG_ARCH`, `E_UNSUPPORTED_SCHEME`, `E_VERSION_SELECTED`, `E_LINK_UNUSABLE`,
+ *   `E_EXPIRED`, `E_LEDGER_LOST`, `E_UNSUPPORTED_OPERATION`: Report the attempt as `failed`, with the corresponding
+ *   reason.
+ * - `E_WRONG_BOOT`: The boot that the request names is over. Do not ask again.
+ * - `E_INTERNAL`: See the updater's log.
+ */
 export const UPDATER_ERROR_CODES = [
   "E_REQUEST_TOO_LARGE",
   "E_REQUEST_TIMEOUT",
@@ -177,12 +193,19 @@ export const transactionView: Decoder<TransactionView> = object({
 });
 /** The part of the journal that a starting agent needs. */
 export type TransactionView = {
+  /** The phase in the journal. */
   readonly phase: DurablePhase;
+  /** The attempt's id. */
   readonly attemptId: string;
+  /** The attempt's digest. */
   readonly attemptDigest: string;
+  /** During `activating`, a starting agent must have this version. */
   readonly targetVersion: string;
+  /** The binary of that version. */
   readonly targetPath: string;
+  /** The binary that a rollback restores. */
   readonly previousPath: string;
+  /** What the agent copies into NATS. */
   readonly status: AgentUpgradeStatus;
 };
 
@@ -212,7 +235,7 @@ export type UpdaterState = {
   readonly busy: boolean;
   /** Whether every new attempt is refused until root repairs the device. */
   readonly quarantined: boolean;
-  /** Null when there has been no transaction. */
+  /** The running or last agent upgrade. Null if there has been none. */
   readonly transaction: TransactionView | null;
   /**
    * The current or most recently accepted system upgrade; absent if there was none or the updater does not support
@@ -220,7 +243,12 @@ export type UpdaterState = {
    */
   readonly systemUpgrade?: SystemUpgradeStatus;
   /** The last reboot that this updater process accepted for a task. It is under way unless it has an `error`. */
-  readonly reboot?: { readonly attemptId: string; readonly error?: string };
+  readonly reboot?: {
+    /** As in the request. */
+    readonly attemptId: string;
+    /** Why it failed. */
+    readonly error?: string;
+  };
   /** Why the ledger cannot be trusted. System upgrades are refused until root repairs it. */
   readonly ledgerProblem?: string;
   /** Why no attempt can begin until root corrects the link that selects the agent. */
@@ -245,9 +273,13 @@ export const updaterRefusal: Decoder<UpdaterRefusal> = object({
 });
 /** A refusal. */
 export type UpdaterRefusal = {
+  /** Why the updater refused. */
   readonly code: UpdaterErrorCode;
+  /** The same in one line, for people. */
   readonly message: string;
+  /** The dotted path of the invalid field. */
   readonly field?: string;
+  /** The class to report if the attempt fails for this reason. */
   readonly failureClass: FailureClass;
   /** Whether the same request may succeed later. */
   readonly retryable: boolean;
@@ -263,10 +295,15 @@ export const attemptOutcome: Decoder<AttemptOutcome> = object({
 });
 /** The outcome of an earlier attempt. */
 export type AttemptOutcome = {
+  /** The attempt's id. */
   readonly attemptId: string;
+  /** The attempt's digest. */
   readonly attemptDigest: string;
+  /** `complete`, `failed` or `rollback-failed`. */
   readonly phase: UpgradePhase;
+  /** Why it ended so. */
   readonly reason?: string;
+  /** When it ended. */
   readonly at: string;
 };
 

@@ -26,7 +26,8 @@ export const registrySettings = object({
     absolutePath,
   ),
   system: described(
-    "A login to the system account, to close connections. Without it, revoked devices stay connected.",
+    "A login to the system account, to close connections. Without it, revoked devices stay connected. " +
+      "It must list every server of a cluster.",
     optional(natsSettings),
   ),
 });
@@ -52,7 +53,11 @@ export const tokenSettings = object({
   requiredClaim: described(
     "A claim that only an administrator can grant, such as a role.",
     object({
-      name: described("A top-level key, or a JSON Pointer such as /realm_access/roles.", grantedClaimName),
+      name: described(
+        "A top-level key, or a JSON Pointer such as /realm_access/roles. " +
+          "For Zitadel, urn:zitadel:iam:org:project:PROJECT:roles.",
+        grantedClaimName,
+      ),
       value: described(
         "The claim must equal this value, list it, or have it as a key.",
         text({ what: "text", maxChars: IDENTITY_TEXT_MAX_CHARS }),

@@ -9,7 +9,7 @@ import type { Condition, ResourceKind } from "../../contracts/resources/resource
 import { HOLD_REASONS } from "../../contracts/rollouts/rollout_record.ts";
 import { TASK_RUN_REASONS } from "../../contracts/tasks/task_run.ts";
 
-/** Every condition type that the operator writes, with its reasons. The wire reference is tested against this list. */
+/** Every condition type that the operator writes, with its reasons. The reference of resources is tested against this list. */
 export const CONDITION_REASONS = {
   Accepted: ["Accepted", "MatchExpressionsUnsupported", "InvalidSchedule", "InvalidSpec"],
   Ready: [

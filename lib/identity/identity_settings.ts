@@ -31,7 +31,8 @@ const shape = object({
     optional(list(identityWord, TOKEN_SCOPES_MAX)),
   ),
   tokenUrl: described(
-    "The token endpoint. Default: by discovery, or /oauth/v2/token below the issuer.",
+    "The token endpoint. Default: by discovery for client-credentials with scopes, " +
+      "and otherwise /oauth/v2/token below the issuer.",
     optional(issuerUrl),
   ),
   grant: described(

@@ -126,9 +126,10 @@ spec:
                           - compiled
                           - script
                       url:
-                        description: Where devices download it. An https or oci URL without spaces, up to 2048 characters. Must be an https or
-                          oci URL with a host, and without credentials or a fragment. Must name a host, a repository,
-                          and either a tag or a digest if it is an oci URL.
+                        description: Where devices download it. Ports of other protocols, such as 6000, are refused. An https or oci URL without
+                          spaces, up to 2048 characters. Must be an https or oci URL with a host, and without
+                          credentials or a fragment. Must name a host, a repository, and either a tag or a digest if it
+                          is an oci URL.
                         type: string
                         minLength: 1
                         maxLength: 2048
@@ -155,7 +156,7 @@ spec:
                         minimum: 1
                         maximum: 104857600
                 revision:
-                  description: Raise it to let failed devices try again. At least 1. Default 1.
+                  description: Raise it to start the rollout over, so that failed devices try again. At least 1. Default 1.
                   type: integer
                   format: int64
                   minimum: 1
@@ -218,14 +219,14 @@ spec:
                   maximum: 1000000
                   default: 0
                 soakSeconds:
-                  description: How long the first devices must run the version without a restart. By default, for two more heartbeats.
-                    From 0 to 86400.
+                  description: How long the canaries and the first wave must run the version without a restart. By default 45. From 0 to
+                    86400.
                   type: integer
                   format: int64
                   minimum: 0
                   maximum: 86400
                 maxInFlight:
-                  description: How many online devices may upgrade at once. By default there is no limit. From 1 to 4000.
+                  description: How many online devices may upgrade at once. By default only the waves limit that. From 1 to 4000.
                   type: integer
                   format: int64
                   minimum: 1

@@ -911,8 +911,8 @@ spec:
                   description: While true, no more devices get the workload.
                   type: boolean
                 soakSeconds:
-                  description: How long the first devices must run the workload without a restart. By default, for three heartbeat
-                    intervals. From 0 to 86400.
+                  description: How long the canaries and the first wave must run the workload without a restart. By default 90. From 0 to
+                    86400.
                   type: integer
                   format: int64
                   minimum: 0

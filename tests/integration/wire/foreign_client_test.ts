@@ -7,10 +7,10 @@ import { refuse } from "../../../updater/machine/refusal.ts";
 import { serveUpdaterSocket, type UpdaterHandlers } from "../../../updater/socket/server.ts";
 import { newerAttempt, statusComplete } from "../../../testing/samples/upgrade_documents.ts";
 import { WIRE_SAMPLES } from "../../../testing/samples/wire_samples.ts";
-import { readWirePages } from "../../golden/wire_pages.ts";
 import { canRun } from "../../../testing/run_program.ts";
 
-const page = await readWirePages();
+const read = (name: string) => Deno.readTextFileSync(new URL(`../../../docs/reference/wire/${name}`, import.meta.url));
+const page = read("README.md") + read("updater-socket.md");
 
 /** The page's code blocks of a language that hold a text. */
 function block(language: string, text: string): string {

@@ -1,0 +1,25 @@
+/**
+ * The tables of `docs/reference/configuration.md`.
+ *
+ * @module
+ */
+import { schemaOf } from "../../contracts/core/schema.ts";
+import { natsSettings } from "../../lib/bus/nats_settings.ts";
+import { kubernetesSettings } from "../../operator/config.ts";
+import { listenerSettings } from "../../operator/metrics/listener.ts";
+import { CONFIGURATIONS } from "../json_schemas/schema_files.ts";
+import { fieldTable } from "./fields.ts";
+
+/** The sections that several files have. */
+const SECTIONS = Object.entries({ nats: natsSettings, kubernetes: kubernetesSettings, metrics: listenerSettings });
+
+export function settingBlocks(): Record<string, string> {
+  const elsewhere = SECTIONS.map(([name, decoder]) => [schemaOf(decoder), `#${name}`] as const);
+  // The bounds are for tests, so the page only mentions them.
+  const has = (name: string) => name !== "bounds";
+  const tables = [...SECTIONS, ...Object.entries(CONFIGURATIONS)].map(([name, decoder]) => [
+    `${name} settings`,
+    fieldTable(schemaOf(decoder), { has, elsewhere }),
+  ]);
+  return Object.fromEntries(tables);
+}
