@@ -102,7 +102,8 @@ const sizeMiB = integer(1, CONTAINER_MEMORY_MAX_MIB);
 const dependency = object({
   name: described("Another container of the deployment.", containerName),
   condition: described(
-    "What to wait for: that it runs, passes its health check, or has exited with code 0. Default 'started'.",
+    "What to wait for. Default 'started'. For 'healthy', the other container needs a healthCheck. For " +
+      "'completed', which is an exit with code 0, it needs the restartPolicy 'no' or 'on-failure'.",
     optional(oneOf(["started", "healthy", "completed"])),
   ),
 });
@@ -117,8 +118,11 @@ export function fileAccess(defaultMode: string) {
 }
 
 const fileShape = object({
-  target: described("The file's path in the container.", mountTarget),
-  content: described("The content, as text.", optional(text({ what: "text", maxChars: FILE_MAX_CHARS, minChars: 0 }))),
+  target: described("The file's path in the container. It may lie inside a volume.", mountTarget),
+  content: described(
+    "The content, as text. An empty file gets one line break.",
+    optional(text({ what: "text", maxChars: FILE_MAX_CHARS, minChars: 0 })),
+  ),
   base64: described("The content, if it is not text.", optional(paddedBase64)),
   gzip: described(
     `The content, compressed with gzip, in base64. It may expand to ${GZIP_FILE_MAX_BYTES} bytes.`,
@@ -160,9 +164,12 @@ function capabilityList(names: readonly string[]) {
   return optional(list(described("A capability.", capability, { enum: names }), names.length));
 }
 const capabilities = object({
-  add: described("Added to Podman's defaults.", capabilityList(ADDABLE_CAPABILITIES)),
+  add: described(
+    "Capabilities to add to Podman's defaults: any except SYS_ADMIN.",
+    capabilityList(ADDABLE_CAPABILITIES),
+  ),
   drop: described(
-    "Capabilities to remove from Podman's defaults.",
+    "Capabilities to remove from Podman's defaults, or ALL.",
     capabilityList([...ADDABLE_CAPABILITIES, "SYS_ADMIN", "ALL"]),
   ),
 });
@@ -197,7 +204,7 @@ const ulimit = withRules(
 );
 
 const deviceValueShape = object({
-  from: described("The device's id, or one of its labels.", oneOf(["id", "label"])),
+  from: described("Whether the value is the device's id, or one of its labels.", oneOf(["id", "label"])),
   label: described("The label's key.", optional(labelKey)),
   default: described("The value on a device without that label.", optional(shortText)),
 });
@@ -220,16 +227,20 @@ export const CONTAINER_SETTINGS = {
     "Additional names of the container in the deployment's network, besides its name and hostname.",
     optional(list(hostName(HOST_NAME_MAX_CHARS), ALIASES_MAX)),
   ),
-  hostname: described("Its own host name. Defaults to its ID.", optional(hostName(OWN_HOST_NAME_MAX_CHARS))),
+  hostname: described(
+    "Its own host name, which is also a name in the deployment's network. Defaults to its ID.",
+    optional(hostName(OWN_HOST_NAME_MAX_CHARS)),
+  ),
   extraHosts: described("Lines for its /etc/hosts.", optional(list(extraHost, SETTINGS_MAX))),
   dependsOn: described(
-    "The containers that it waits for before it starts.",
+    "The containers that it waits for before it starts. They must not form a cycle.",
     optional(list(dependency, DEPENDENCIES_MAX)),
     keyedBy("name"),
   ),
   files: described("Configuration files, each mounted at its own target.", optional(containerFiles), keyedBy("target")),
   packedFiles: described(
-    "Files that would not fit otherwise: a list like 'files', as JSON, compressed with gzip, in base64.",
+    "Files that would not fit otherwise: a list like 'files' without 'gzip', as JSON of up to 1 MiB, " +
+      "compressed with gzip, in base64.",
     optional(paddedBase64),
   ),
   devices: described("Hardware that root has granted at installation.", optional(list(device, SETTINGS_MAX))),
@@ -238,18 +249,29 @@ export const CONTAINER_SETTINGS = {
     optional(map(environmentName, deviceValue, SETTINGS_MAX)),
   ),
   capabilities: described(
-    "Capabilities. With SYS_PTRACE and a bind of /proc, a container can read the device's key.",
+    "Linux capabilities, named without CAP_. With SYS_PTRACE and a bind of /proc, a container can read the " +
+      "device's key.",
     optional(capabilities),
   ),
-  sysctls: described("Settings of the container's own network.", optional(map(sysctlName, shortText, SETTINGS_MAX))),
+  sysctls: described(
+    "Kernel settings of the container's own network.",
+    optional(map(sysctlName, shortText, SETTINGS_MAX)),
+  ),
   tmpfs: described(
     "Folders in memory, each at its own target.",
     optional(list(tmpfs, SETTINGS_MAX)),
     keyedBy("target"),
   ),
   shmSizeMiB: described("The size of /dev/shm, in MiB. Default 64.", optional(sizeMiB)),
-  readOnlyRoot: described("Whether the image's files are read-only. Default false.", optional(flag)),
-  noNewPrivileges: described("Whether setuid programs gain nothing. Default false.", optional(flag)),
+  readOnlyRoot: described(
+    "Whether the image's files are read-only. Default false. If true, 'files' are read-only too, and cannot " +
+      "be executed.",
+    optional(flag),
+  ),
+  noNewPrivileges: described(
+    "Whether setuid programs are kept from gaining privileges. Default false.",
+    optional(flag),
+  ),
   ulimits: described("Resource limits of its processes.", optional(list(ulimit, ULIMITS.length)), keyedBy("name")),
   workingDir: described(
     "The folder that it starts in. Defaults to the image's.",

@@ -89,7 +89,7 @@ const volumeName = text({
 
 const volumeShape = object({
   type: described(
-    "'bind' mounts an existing path of the device; a 'named' volume is created on demand.",
+    "'bind' mounts an existing path of the device. A 'named' volume is created on demand, and never removed.",
     oneOf(["bind", "named"]),
   ),
   source: described(
@@ -139,9 +139,15 @@ const hostIp = refined(addressText, (address) => address.toLowerCase());
 /** Decodes one published port. */
 export const publishedPort: Decoder<PublishedPort> = object({
   containerPort: described("The port in the container.", integer(1, PORT_MAX)),
-  hostPort: described("The port on the device.", integer(1, PORT_MAX)),
+  hostPort: described(
+    "The port on the device. It must be unique in the deployment for its address and protocol.",
+    integer(1, PORT_MAX),
+  ),
   protocol: described("The transport protocol. Default tcp.", optional(oneOf(["tcp", "udp", "sctp"]))),
-  hostIp: described("The device address to listen on. Defaults to all.", optional(hostIp)),
+  hostIp: described(
+    "The device's address to listen on. Defaults to all, which conflicts with the same port on any other address.",
+    optional(hostIp),
+  ),
 });
 /** A container's port that is published on the device. */
 export type PublishedPort = {
@@ -154,7 +160,7 @@ export type PublishedPort = {
 /** Decodes a container's resource limits. */
 const containerLimits = object({
   memoryMiB: described(
-    "Memory in MiB. The kernel kills a container that exceeds it.",
+    "Memory in MiB. The kernel kills a container that uses more.",
     optional(integer(CONTAINER_MEMORY_MIN_MIB, CONTAINER_MEMORY_MAX_MIB)),
   ),
   cpuPercent: described("CPU time, in percent of one CPU.", optional(integer(1, CONTAINER_CPU_MAX_PERCENT))),
@@ -162,7 +168,7 @@ const containerLimits = object({
 
 /** Decodes a health check: a command whose exit code shows whether the container works. */
 const healthCheck = object({
-  command: described("Program and arguments, run in the container.", words),
+  command: described("A program in the container, and its arguments. The exit code 0 means healthy.", words),
   intervalSeconds: described(
     `Time between checks. Default ${HEALTH_INTERVAL_DEFAULT_S}.`,
     optional(integer(1, HEALTH_INTERVAL_MAX_S)),
@@ -176,7 +182,7 @@ const healthCheck = object({
     optional(integer(1, HEALTH_RETRIES_MAX)),
   ),
   startPeriodSeconds: described(
-    "Time after the start in which failures do not count. Default 0.",
+    "For how long after the start failures do not count. Default 0, but they never count in the first interval.",
     optional(integer(0, HEALTH_START_MAX_S)),
   ),
   restart: described("Whether the agent restarts the container while it is unhealthy. Default false.", optional(flag)),
@@ -197,14 +203,24 @@ const containerLabels = withRules(ownLabels, {
 /** A new field needs a new entry schema: see docs/development/architecture.md#a-field-of-a-container. */
 const containerShape = object({
   name: described("Unique within the deployment. Podman calls the container DEPLOYMENT.NAME.", containerName),
-  image: described("The image to run.", image),
-  pullPolicy: described("When to pull the image. Default 'missing'.", optional(oneOf(PULL_POLICIES))),
+  image: described(
+    "The image to run. If it has both a tag and a digest, the digest decides. localhost/... is an image that " +
+      "is already on the device.",
+    image,
+  ),
+  pullPolicy: described(
+    "Whether the agent pulls the image before it creates the container. Default 'missing'.",
+    optional(oneOf(PULL_POLICIES)),
+  ),
   entrypoint: described("Overrides the image's entrypoint.", optional(words)),
   command: described(
     "Overrides the image's command: the entrypoint's arguments, or the program if there is no entrypoint.",
     optional(words),
   ),
-  env: described("Environment variables.", optional(map(environmentName, environmentValue, ENVIRONMENT_MAX))),
+  env: described(
+    "Environment variables that are the same on every device.",
+    optional(map(environmentName, environmentValue, ENVIRONMENT_MAX)),
+  ),
   ports: described("Ports to publish on the device.", optional(list(publishedPort, PORTS_MAX))),
   volumes: described("What to mount, each at its own target.", optional(list(volume, VOLUMES_MAX)), keyedBy("target")),
   user: described(
@@ -216,21 +232,23 @@ const containerShape = object({
     })),
   ),
   networkMode: described(
-    "The container's network, if it has no sharedNetwork. Default 'private', unless Podman is configured otherwise on the device.",
+    "The container's network, if it has no sharedNetwork. Default 'private', unless Podman is configured " +
+      "otherwise on the device.",
     optional(oneOf(NETWORK_MODES)),
   ),
   restartPolicy: described(
-    "When Podman restarts it. Default 'always', the only policy that survives a reboot without the agent.",
+    "When Podman restarts it after it exits. Default 'always', the only policy that survives a reboot without " +
+      "the agent.",
     optional(oneOf(RESTART_POLICIES)),
   ),
   stopTimeoutSeconds: described(
-    `Time from SIGTERM to SIGKILL, in s. Default ${CONTAINER_STOP_DEFAULT_S}.`,
+    `The time from the stop signal to SIGKILL. Default ${CONTAINER_STOP_DEFAULT_S}.`,
     optional(integer(0, CONTAINER_STOP_MAX_S)),
   ),
   labels: described("Labels of the container in Podman.", optional(containerLabels)),
   limits: described("Resource limits. Default none.", optional(containerLimits)),
   healthCheck: described(
-    "The container is 'ready' once this succeeds. Default none, even if the image defines one.",
+    "Must pass before the container counts as running. The image's own check is ignored.",
     optional(healthCheck),
   ),
   secrets: described(
@@ -315,7 +333,7 @@ const containers = withRules(list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 
 }, DEPENDENCY_RULE);
 
 const workload = refined(
-  object({ containers: described("The containers that each target runs.", containers) }),
+  object({ containers: described("The containers. On each device they change together, or not at all.", containers) }),
   (value, path) => {
     const at = path === "" ? "containers" : `${path}.containers`;
     const named = firstRepeated(value.containers.map(({ name }) => name));

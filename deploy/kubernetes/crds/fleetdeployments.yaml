@@ -125,11 +125,11 @@ spec:
                     - containers
                   properties:
                     containers:
-                      description: The containers that each target runs. 1 to 64 items. Must not have two containers with the same name.
-                        DependsOn must name other containers of the deployment. Ports cannot be published with
-                        networkMode host or none. Secrets must not set a variable that env sets. DeviceEnv must not set
-                        a variable that env sets. Aliases need sharedNetwork. SharedNetwork cannot be set with
-                        networkMode. Sysctls cannot be set with networkMode host.
+                      description: The containers. On each device they change together, or not at all. 1 to 64 items. Must not have two
+                        containers with the same name. DependsOn must name other containers of the deployment. Ports
+                        cannot be published with networkMode host or none. Secrets must not set a variable that env
+                        sets. DeviceEnv must not set a variable that env sets. Aliases need sharedNetwork. SharedNetwork
+                        cannot be set with networkMode. Sysctls cannot be set with networkMode host.
                       type: array
                       minItems: 1
                       maxItems: 64
@@ -165,8 +165,9 @@ spec:
                             maxLength: 63
                             pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
                           image:
-                            description: The image to run. An image with its registry, such as registry.example/app:1.4, up to 456 characters. Must
-                              name a registry. Must have a tag or a digest.
+                            description: The image to run. If it has both a tag and a digest, the digest decides. localhost/... is an image that is
+                              already on the device. An image with its registry, such as registry.example/app:1.4, up to
+                              456 characters. Must name a registry. Must have a tag or a digest.
                             type: string
                             minLength: 1
                             maxLength: 456
@@ -177,7 +178,7 @@ spec:
                               - rule: self.matches(':[^/]*$')
                                 message: must have a tag or a digest
                           pullPolicy:
-                            description: When to pull the image. Default 'missing'.
+                            description: Whether the agent pulls the image before it creates the container. Default 'missing'.
                             type: string
                             enum:
                               - missing
@@ -203,8 +204,8 @@ spec:
                               maxLength: 4096
                               pattern: ^[^\x{0000}]*$
                           env:
-                            description: "Environment variables. Up to 128 entries. Each key: the name of an environment variable, up to 256
-                              characters. Each value: text, up to 8192 characters."
+                            description: "Environment variables that are the same on every device. Up to 128 entries. Each key: the name of an
+                              environment variable, up to 256 characters. Each value: text, up to 8192 characters."
                             type: object
                             maxProperties: 128
                             x-kubernetes-validations:
@@ -231,7 +232,7 @@ spec:
                                   minimum: 1
                                   maximum: 65535
                                 hostPort:
-                                  description: The port on the device. From 1 to 65535.
+                                  description: The port on the device. It must be unique in the deployment for its address and protocol. From 1 to 65535.
                                   type: integer
                                   format: int64
                                   minimum: 1
@@ -244,7 +245,8 @@ spec:
                                     - udp
                                     - sctp
                                 hostIp:
-                                  description: The device address to listen on. Defaults to all. An IP address, up to 45 characters.
+                                  description: The device's address to listen on. Defaults to all, which conflicts with the same port on any other
+                                    address. An IP address, up to 45 characters.
                                   type: string
                                   minLength: 1
                                   maxLength: 45
@@ -270,7 +272,7 @@ spec:
                                   message: can have uid and gid only with type named
                               properties:
                                 type:
-                                  description: "'bind' mounts an existing path of the device; a 'named' volume is created on demand."
+                                  description: "'bind' mounts an existing path of the device. A 'named' volume is created on demand, and never removed."
                                   type: string
                                   enum:
                                     - bind
@@ -327,7 +329,8 @@ spec:
                               - none
                               - private
                           restartPolicy:
-                            description: When Podman restarts it. Default 'always', the only policy that survives a reboot without the agent.
+                            description: When Podman restarts it after it exits. Default 'always', the only policy that survives a reboot without
+                              the agent.
                             type: string
                             enum:
                               - "no"
@@ -335,7 +338,7 @@ spec:
                               - always
                               - unless-stopped
                           stopTimeoutSeconds:
-                            description: Time from SIGTERM to SIGKILL, in s. Default 10. From 0 to 30.
+                            description: The time from the stop signal to SIGKILL. Default 10. From 0 to 30.
                             type: integer
                             format: int64
                             minimum: 0
@@ -364,7 +367,7 @@ spec:
                             type: object
                             properties:
                               memoryMiB:
-                                description: Memory in MiB. The kernel kills a container that exceeds it. From 8 to 1048576.
+                                description: Memory in MiB. The kernel kills a container that uses more. From 8 to 1048576.
                                 type: integer
                                 format: int64
                                 minimum: 8
@@ -376,13 +379,14 @@ spec:
                                 minimum: 1
                                 maximum: 25600
                           healthCheck:
-                            description: The container is 'ready' once this succeeds. Default none, even if the image defines one.
+                            description: Must pass before the container counts as running. The image's own check is ignored.
                             type: object
                             required:
                               - command
                             properties:
                               command:
-                                description: "Program and arguments, run in the container. 1 to 128 items. Each item: text, up to 4096 characters."
+                                description: "A program in the container, and its arguments. The exit code 0 means healthy. 1 to 128 items. Each item:
+                                  text, up to 4096 characters."
                                 type: array
                                 minItems: 1
                                 maxItems: 128
@@ -409,7 +413,8 @@ spec:
                                 minimum: 1
                                 maximum: 10
                               startPeriodSeconds:
-                                description: Time after the start in which failures do not count. Default 0. From 0 to 1800.
+                                description: For how long after the start failures do not count. Default 0, but they never count in the first interval.
+                                  From 0 to 1800.
                                 type: integer
                                 format: int64
                                 minimum: 0
@@ -483,7 +488,8 @@ spec:
                               maxLength: 253
                               pattern: ^\w(?:[\w-]*\w)?(?:\.\w(?:[\w-]*\w)?)*$
                           hostname:
-                            description: Its own host name. Defaults to its ID. A host name (letters, digits, _ and inner . -), up to 64 characters.
+                            description: Its own host name, which is also a name in the deployment's network. Defaults to its ID. A host name
+                              (letters, digits, _ and inner . -), up to 64 characters.
                             type: string
                             minLength: 1
                             maxLength: 64
@@ -511,7 +517,7 @@ spec:
                                   maxLength: 45
                                   pattern: ^(?:[0-9A-Fa-f.:]+|host-gateway)$
                           dependsOn:
-                            description: The containers that it waits for before it starts. Up to 16 items.
+                            description: The containers that it waits for before it starts. They must not form a cycle. Up to 16 items.
                             type: array
                             maxItems: 16
                             x-kubernetes-list-type: map
@@ -530,7 +536,9 @@ spec:
                                   maxLength: 63
                                   pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
                                 condition:
-                                  description: "What to wait for: that it runs, passes its health check, or has exited with code 0. Default 'started'."
+                                  description: What to wait for. Default 'started'. For 'healthy', the other container needs a healthCheck. For
+                                    'completed', which is an exit with code 0, it needs the restartPolicy 'no' or
+                                    'on-failure'.
                                   type: string
                                   enum:
                                     - started
@@ -553,14 +561,14 @@ spec:
                                   message: must have exactly one of content, base64 and gzip
                               properties:
                                 target:
-                                  description: The file's path in the container. An absolute path without a final slash, . or .. segments, colons and
-                                    commas, up to 1024 characters.
+                                  description: The file's path in the container. It may lie inside a volume. An absolute path without a final slash, . or
+                                    .. segments, colons and commas, up to 1024 characters.
                                   type: string
                                   minLength: 1
                                   maxLength: 1024
                                   pattern: ^(?:\/\.*[^\x{0000}-\x{001f}\x{007f}:,/.][^\x{0000}-\x{001f}\x{007f}:,/]*)+$
                                 content:
-                                  description: The content, as text. Text, up to 122880 characters.
+                                  description: The content, as text. An empty file gets one line break. Text, up to 122880 characters.
                                   type: string
                                   maxLength: 122880
                                 base64:
@@ -599,8 +607,9 @@ spec:
                                   minimum: 0
                                   maximum: 65535
                           packedFiles:
-                            description: "Files that would not fit otherwise: a list like 'files', as JSON, compressed with gzip, in base64. Base64
-                              on one line, up to 122880 characters. Must have a length that is a multiple of 4."
+                            description: "Files that would not fit otherwise: a list like 'files' without 'gzip', as JSON of up to 1 MiB, compressed
+                              with gzip, in base64. Base64 on one line, up to 122880 characters. Must have a length that
+                              is a multiple of 4."
                             type: string
                             minLength: 1
                             maxLength: 122880
@@ -648,7 +657,7 @@ spec:
                                   message: "must have label with from: label, and neither label nor default with from: id"
                               properties:
                                 from:
-                                  description: The device's id, or one of its labels.
+                                  description: Whether the value is the device's id, or one of its labels.
                                   type: string
                                   enum:
                                     - id
@@ -665,12 +674,13 @@ spec:
                                   maxLength: 128
                                   pattern: ^[^\x{0000}-\x{001f}\x{007f}]*$
                           capabilities:
-                            description: Capabilities. With SYS_PTRACE and a bind of /proc, a container can read the device's key.
+                            description: Linux capabilities, named without CAP_. With SYS_PTRACE and a bind of /proc, a container can read the
+                              device's key.
                             type: object
                             properties:
                               add:
-                                description: "Added to Podman's defaults. Up to 40 items. Each item: a capability such as NET_ADMIN, up to 32
-                                  characters."
+                                description: "Capabilities to add to Podman's defaults: any except SYS_ADMIN. Up to 40 items. Each item: a capability
+                                  such as NET_ADMIN, up to 32 characters."
                                 type: array
                                 maxItems: 40
                                 items:
@@ -720,8 +730,8 @@ spec:
                                     - SYS_TTY_CONFIG
                                     - WAKE_ALARM
                               drop:
-                                description: "Capabilities to remove from Podman's defaults. Up to 42 items. Each item: a capability such as NET_ADMIN,
-                                  up to 32 characters."
+                                description: "Capabilities to remove from Podman's defaults, or ALL. Up to 42 items. Each item: a capability such as
+                                  NET_ADMIN, up to 32 characters."
                                 type: array
                                 maxItems: 42
                                 items:
@@ -773,8 +783,8 @@ spec:
                                     - SYS_ADMIN
                                     - ALL
                           sysctls:
-                            description: "Settings of the container's own network. Up to 32 entries. Each key: a sysctl that begins with net., up to
-                              128 characters. Each value: one line of text, up to 128 characters."
+                            description: "Kernel settings of the container's own network. Up to 32 entries. Each key: a sysctl that begins with
+                              net., up to 128 characters. Each value: one line of text, up to 128 characters."
                             type: object
                             maxProperties: 32
                             x-kubernetes-validations:
@@ -823,10 +833,11 @@ spec:
                             minimum: 1
                             maximum: 1048576
                           readOnlyRoot:
-                            description: Whether the image's files are read-only. Default false.
+                            description: Whether the image's files are read-only. Default false. If true, 'files' are read-only too, and cannot be
+                              executed.
                             type: boolean
                           noNewPrivileges:
-                            description: Whether setuid programs gain nothing. Default false.
+                            description: Whether setuid programs are kept from gaining privileges. Default false.
                             type: boolean
                           ulimits:
                             description: Resource limits of its processes. Up to 16 items. Soft must not exceed hard.
