@@ -1,5 +1,6 @@
 /**
- * Decides on logins by key, and lets new keys join (docs/design/security.md#join-tokens).
+ * Decides on logins by key with the tables of `key_login_rules.ts`, and lets new keys join
+ * (docs/design/security.md#join-tokens).
  *
  * @module
  */
@@ -8,6 +9,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import { errorText, FleetError } from "../../contracts/core/errors.ts";
 import {
   claimedInventory,
+  type Credential,
   type JoinAnswer,
   type JoinRefusal,
   parseCredential,
@@ -18,7 +20,6 @@ import {
   type KeyRecord,
   KEYS,
   needsApproval,
-  tokenDigest,
   type TokenRecord,
   tokenRefusal,
   TOKENS,
@@ -28,6 +29,20 @@ import { sameJson } from "../../fleet/resources/same_json.ts";
 import { isSignedBy } from "../../lib/bus/device_key.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
+import { Mutex } from "../../lib/mutex.ts";
+import {
+  fleetIdOf,
+  isForgotten,
+  type KeyStanding,
+  keyStandingOf,
+  type LoginEvidence,
+  type LoginStep,
+  mayStartOver,
+  type ProvenToken,
+  provenToken,
+  stepFor,
+  tokenIdOf,
+} from "./key_login_rules.ts";
 import type { KeyAnswer, LoginRequest } from "./login_protocol.ts";
 import { claimedMembership, type Membership, type Receipts } from "./receipts.ts";
 import type { Registry } from "./registry.ts";
@@ -50,7 +65,7 @@ export class KeyLogins {
   /**
    * Joins run one at a time, because concurrent joins with the same token would only fail each other's compare-and-set.
    */
-  #lastJoin: Promise<unknown> = Promise.resolve();
+  readonly #joins = new Mutex();
 
   constructor(registry: Registry, receipts: Receipts, clock: Clock, log: Logger) {
     this.#registry = registry;
@@ -71,57 +86,78 @@ export class KeyLogins {
     const credential = parseCredential(request.token);
     if (credential === null || !accepts(publicKey, key)) return refuse("MalformedToken");
     if (nonce === "" || signature === "") return refuse("NoSignature", key);
+
+    const evidence = await this.#evidenceOf(request, credential);
+    const step = stepFor(evidence);
+    if (step.action === "refuse") return refuse(step.reason, key);
+    const record = await this.#recordAfter(step.action, request, evidence);
+    // The token has been deleted since it was read.
+    if (record === null) return refuse("UnknownJoinToken", key);
+    if (record === "Revoked" && credential.purpose === "device") return refuse("Revoked", key);
+    if (typeof record === "string") return { key, answer: { state: "refused", reason: record } };
+    if (needsApproval(record)) await this.#keepInventory(request, record);
+
+    const standing = keyStandingOf({
+      record,
+      isIdRevoked: this.#registry.isRevoked(record.deviceId),
+      claimsFormerId: credential.purpose !== "join" &&
+        claimedMembership(credential.receipt).deviceId === evidence.known?.formerId,
+    });
+    if (credential.purpose !== "device") return { key, answer: this.#answer(key, standing, record, evidence) };
+    if (standing !== "Admitted") return refuse(standing, key);
+    const expiresS = Math.floor(this.#clock.nowMs() / 1_000) + KEY_LOGIN_S;
+    return { admitted: true, deviceId: record.deviceId, expiresS };
+  }
+
+  async #evidenceOf(request: KeyRequest, credential: Credential): Promise<LoginEvidence> {
+    const { key, nonce, signature } = request;
     const { purpose } = credential;
     const receipt = purpose === "join" ? null : this.#receipts.verify(key, credential.receipt);
-    const token = purpose === "join" ? await this.#tokenFor(credential.token) : null;
+    const token = purpose === "join" ? await this.#readToken(credential.token) : null;
     const known = this.isCached(request) ? this.#registry.cachedKey(key) : await this.#read(key);
-    const fleetId = (receipt ?? token ?? known)?.fleetId;
-    if (fleetId !== undefined && !isSignedBy(key, signedText(purpose, fleetId, nonce), signature)) {
-      return refuse("BadSignature", key);
-    }
-    const standing = purpose === "join" && this.#yieldsTo(known, token?.tokenId) ? undefined : known;
-    const record = receipt !== null && isForgotten(receipt, known)
-      ? await this.#takeBack(request, receipt)
-      : standing ?? (token && await this.#inTurn(() => this.#join(request, token.tokenId)));
-    if (record === null) return refuse(purpose === "join" ? "UnknownJoinToken" : "UnknownDevice", key);
-    if (token !== null && (record === "TokenExpired" || record === "TokenUsedUp")) {
-      await this.#countRefusal(token.tokenId, key);
-    }
-    if (typeof record !== "string" && needsApproval(record)) await this.#keepInventory(request, record);
-    // A new receipt must name the fleet id that the device signs with. After the loss of the bucket, a new token has
-    // another id than the key's record.
-    const answer = this.#answer(key, typeof record === "string" ? record : { ...record, ...defined({ fleetId }) });
-    if (credential.purpose !== "device") return { key, answer };
-    if (answer.state !== "admitted") return refuse(answer.state === "waiting" ? "NotApproved" : "Revoked", key);
-    // The device still has the receipt of its former id, and would use that id's subjects. After a refusal it asks why,
-    // and so learns its new id.
-    if (claimedMembership(credential.receipt).deviceId === known?.formerId) return refuse("Renamed", key);
-    return {
-      admitted: true,
-      deviceId: answer.deviceId,
-      expiresS: Math.floor(this.#clock.nowMs() / 1_000) + KEY_LOGIN_S,
-    };
+    const fleetId = fleetIdOf({ known, receipt, token });
+    const isSigned = fleetId !== undefined && isSignedBy(key, signedText(purpose, fleetId, nonce), signature);
+    return { purpose, token, receipt, known, isSigned, isRevoked: (deviceId) => this.#registry.isRevoked(deviceId) };
   }
 
-  #answer(key: string, record: KeyRecord | JoinRefusal): JoinAnswer {
-    if (typeof record === "string") return { state: "refused", reason: record };
+  /** The key's record once the step is done, or a refusal that the client is told about. */
+  async #recordAfter(
+    action: Exclude<LoginStep["action"], "refuse">,
+    request: KeyRequest,
+    { known, receipt, token }: LoginEvidence,
+  ): Promise<KeyRecord | JoinRefusal | null> {
+    switch (action) {
+      case "tellRevoked":
+        return "Revoked";
+      case "takeBack":
+        return receipt && await this.#takeBack(request, receipt);
+      case "useKnownRecord":
+        return known ?? null;
+      case "join":
+        return token && await this.#joinInTurn(request, token.tokenId);
+    }
+  }
+
+  #answer(key: string, standing: KeyStanding, record: KeyRecord, evidence: LoginEvidence): JoinAnswer {
     const { deviceId } = record;
-    if (record.state === "revoked" || this.#registry.isRevoked(deviceId)) {
-      return { state: "refused", reason: "Revoked" };
+    switch (standing) {
+      case "Revoked":
+        return { state: "refused", reason: "Revoked" };
+      case "NotApproved":
+        return { state: "waiting", deviceId };
+      case "Renamed":
+      case "Admitted": {
+        // A new receipt must name the fleet id that the device signs with.
+        const fleetId = fleetIdOf(evidence) ?? record.fleetId;
+        return { state: "admitted", deviceId, receipt: this.#receipts.issue(key, { ...record, fleetId }) };
+      }
     }
-    if (needsApproval(record)) return { state: "waiting", deviceId };
-    return { state: "admitted", deviceId, receipt: this.#receipts.issue(key, record) };
-  }
-
-  /** Whether a key that waits for approval with one token may start over with another token. A revoked key may not. */
-  #yieldsTo(record: KeyRecord | undefined, tokenId: string | undefined): boolean {
-    return record?.state === "waiting" && record.tokenId !== tokenId && !this.#registry.isRevoked(record.deviceId);
   }
 
   /** The device gets its answer even if this fails. */
   async #countRefusal(tokenId: string, key: string): Promise<void> {
     try {
-      await this.#inTurn(() => recordRefusal(this.#registry.bucket, tokenId, key, this.#clock.nowMs()));
+      await this.#joins.hold(() => recordRefusal(this.#registry.bucket, tokenId, key, this.#clock.nowMs()));
     } catch (error) {
       this.#log.state("refusals", "cannot count a refused device", { error: errorText(error) }, "warn");
     }
@@ -142,16 +178,13 @@ export class KeyLogins {
     return (await KEYS.get(this.#registry.bucket, key))?.record;
   }
 
-  /** Null unless the secret is right. */
-  async #tokenFor(token: string): Promise<Omit<Membership, "deviceId"> | null> {
-    const [tokenId = ""] = token.split(".");
-    const record = (await TOKENS.get(this.#registry.bucket, tokenId))?.record;
-    return record?.secretSha256 === tokenDigest(token) ? { tokenId, fleetId: record.fleetId } : null;
+  async #readToken(token: string): Promise<ProvenToken | null> {
+    const stored = await TOKENS.get(this.#registry.bucket, tokenIdOf(token));
+    return provenToken(token, stored?.record);
   }
 
   /** Puts a device that the registry has forgotten on the waiting list: its revocation may be forgotten too. */
-  async #takeBack({ client, key }: KeyRequest, receipt: Membership): Promise<KeyRecord | JoinRefusal> {
-    if (this.#registry.isRevoked(receipt.deviceId)) return "Revoked";
+  async #takeBack({ client, key }: KeyRequest, receipt: Membership): Promise<KeyRecord> {
     const { bucket } = this.#registry;
     const stored = await KEYS.get(bucket, key);
     if (stored !== null && !isForgotten(receipt, stored.record)) return stored.record;
@@ -167,9 +200,9 @@ export class KeyLogins {
     return record;
   }
 
-  #inTurn<T>(step: () => Promise<T>): Promise<T> {
-    const result = this.#lastJoin.then(step);
-    this.#lastJoin = result.catch(() => {});
+  async #joinInTurn(request: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
+    const result = await this.#joins.hold(() => this.#join(request, tokenId));
+    if (result === "TokenExpired" || result === "TokenUsedUp") await this.#countRefusal(tokenId, request.key);
     return result;
   }
 
@@ -186,7 +219,9 @@ export class KeyLogins {
       // the key's record. And a token that a restore has yet to mark as unconfirmed is not used.
       const [known, isRestoring] = await Promise.all([KEYS.get(bucket, key), this.#registry.isRestoring()]);
       if (isRestoring) throw new FleetError("a restore has not finished", { code: "E_STATE", retry: "transient" });
-      if (known !== null && !this.#yieldsTo(known.record, tokenId)) return known.record;
+      if (known !== null && !mayStartOver(known.record, tokenId, this.#registry.isRevoked(known.record.deviceId))) {
+        return known.record;
+      }
       if (stored === null) return null;
       const { record: token, revision } = stored;
       if (token.revokedAt !== undefined) return "TokenRevoked";
@@ -242,11 +277,4 @@ function logFields(key: string, { address, deviceId, tokenId }: KeyRecord) {
 
 function mustWait({ requiresApproval, unconfirmed }: TokenRecord): boolean {
   return requiresApproval || unconfirmed === true;
-}
-
-/** Whether the registry lacks an admission that the receipt proves. A backup may have the key from before its approval. */
-function isForgotten(receipt: Membership, record: KeyRecord | undefined): boolean {
-  if (record === undefined) return true;
-  const isKnownId = receipt.deviceId === record.deviceId || receipt.deviceId === record.formerId;
-  return record.state === "waiting" || (record.state !== "revoked" && !isKnownId);
 }
