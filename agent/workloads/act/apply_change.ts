@@ -9,6 +9,13 @@ import { bounded } from "../../../contracts/core/formats.ts";
 import { pause } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { EngineContainer } from "../../podman/port.ts";
+import { rehearsalOf, successorName } from "../container_labels.ts";
+import { type FormerIds, listOwn } from "../former_ids.ts";
+import { withMemoryNote } from "../out_of_memory.ts";
+import { type ChangePlan, type Incoming, type Outgoing, pullKeyOf } from "../plan/plan_change.ts";
+import type { Problem } from "../plan/plan_containers.ts";
+import { hasEnded, onlyRemoves, type SlotPlan } from "../plan/plan_slots.ts";
+import { awaitedBy, presentIn } from "../plan/start_order.ts";
 import {
   type Applied,
   type ApplyOptions,
@@ -21,13 +28,6 @@ import {
   StepFailure,
   WORKLOAD_SETTLE_MS,
 } from "./apply_steps.ts";
-import { rehearsalOf, successorName } from "../container_labels.ts";
-import { type FormerIds, listOwn } from "../former_ids.ts";
-import { withMemoryNote } from "../out_of_memory.ts";
-import { type ChangePlan, type Incoming, type Outgoing, pullKeyOf } from "../plan/plan_change.ts";
-import type { Problem } from "../plan/plan_containers.ts";
-import { hasEnded, onlyRemoves, type SlotPlan } from "../plan/plan_slots.ts";
-import { awaitedBy, presentIn } from "../plan/start_order.ts";
 
 /** Interval between checks of new containers during their trial, in ms. */
 const CONTAINER_LOOK_MS = 1_000;

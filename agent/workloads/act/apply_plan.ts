@@ -6,17 +6,17 @@
  */
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
-import type { ChangeOptions } from "./apply_change.ts";
-import { type Applied, type ApplyOptions, applySteps, fetchImages, outcomeOf } from "./apply_steps.ts";
-import type { DeploymentChanges } from "./deployment_changes.ts";
 import type { HeldState } from "../desired_state.ts";
 import type { FormerIds } from "../former_ids.ts";
 import type { MutationGate } from "../mutation_gate.ts";
+import type { PodmanOutage } from "../observe/podman_outage.ts";
+import type { RestartCounts } from "../observe/restart_counts.ts";
 import { isRemoved } from "../plan/plan_containers.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
-import type { PodmanOutage } from "../observe/podman_outage.ts";
-import type { RestartCounts } from "../observe/restart_counts.ts";
+import type { ChangeOptions } from "./apply_change.ts";
+import { type Applied, type ApplyOptions, applySteps, fetchImages, outcomeOf } from "./apply_steps.ts";
+import type { DeploymentChanges } from "./deployment_changes.ts";
 import type { SlotAttempts } from "./slot_attempts.ts";
 
 interface PlanOptions extends ApplyOptions, Pick<ChangeOptions, "provenMs" | "replan" | "signal"> {

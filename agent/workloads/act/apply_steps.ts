@@ -3,20 +3,20 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
-import type { DeploymentReason } from "../../../contracts/deployments/fleet_deployment.ts";
-import { bounded } from "../../../contracts/core/formats.ts";
 import { exposureText } from "../../../contracts/containers/workload_rules.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import type { DeploymentReason } from "../../../contracts/deployments/fleet_deployment.ts";
 import { DiskFullError, engineError, ignoreRefusal } from "../../podman/engine_error.ts";
 import type { ExposedBinds } from "../../podman/exposed_binds.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import { containerSpec } from "../container_labels.ts";
-import type { ContainerSurvey } from "../observe/container_survey.ts";
-import type { DeliveredSecrets } from "./delivered_secrets.ts";
 import type { ImagePuller } from "../images/image_puller.ts";
 import type { MutationGate } from "../mutation_gate.ts";
+import type { ContainerSurvey } from "../observe/container_survey.ts";
 import type { Problem } from "../plan/plan_containers.ts";
 import type { SlotPlan, Step } from "../plan/plan_slots.ts";
+import type { DeliveredSecrets } from "./delivered_secrets.ts";
 import { canRepair } from "./repair_check.ts";
 
 /** Delay before checking containers after a change, in ms: most broken ones exit by then. */

@@ -7,16 +7,16 @@
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
-import type { AnonymousVolumes } from "../observe/anonymous_volumes.ts";
-import type { Applied } from "./apply_steps.ts";
 import { LABELS } from "../container_labels.ts";
-import type { DeliveredSecrets } from "./delivered_secrets.ts";
-import type { DeploymentChanges } from "./deployment_changes.ts";
 import type { FormerIds } from "../former_ids.ts";
-import type { ImagePuller } from "../images/image_puller.ts";
 import type { FetchedImages } from "../images/fetched_images.ts";
+import type { ImagePuller } from "../images/image_puller.ts";
+import type { AnonymousVolumes } from "../observe/anonymous_volumes.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
 import { presentIn } from "../plan/start_order.ts";
+import type { Applied } from "./apply_steps.ts";
+import type { DeliveredSecrets } from "./delivered_secrets.ts";
+import type { DeploymentChanges } from "./deployment_changes.ts";
 
 interface CleanupOptions {
   readonly deviceId: string;

@@ -5,19 +5,19 @@
  * @module
  */
 import { Buffer } from "node:buffer";
-import { decodeBytes, type Decoder } from "../../../contracts/core/codec.ts";
-import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { deliveredLogin, deliveredSecret, registryOf } from "../../../contracts/containers/secrets.ts";
+import { decodeBytes, type Decoder } from "../../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { RegistryLogin } from "../../../lib/oci/registry_auth.ts";
 import { engineError } from "../../podman/engine_error.ts";
 import type { EngineContainer, SecretStore } from "../../podman/port.ts";
 import { ownershipOf } from "../container_labels.ts";
-import { belongsTo, workloadOf } from "../plan/deployment_record.ts";
+import { deliveredVersion } from "../desired/plain_workload.ts";
 import type { HeldState } from "../desired_state.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
-import { deliveredVersion } from "../desired/plain_workload.ts";
+import { belongsTo, workloadOf } from "../plan/deployment_record.ts";
 
 /** Reads the device's document of that version from `device-secrets`; null if there is none. @throws `E_BUS_*` */
 export type ReadDelivered = (version: string) => Promise<Uint8Array | null>;

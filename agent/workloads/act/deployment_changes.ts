@@ -7,19 +7,19 @@
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { EngineContainer } from "../../podman/port.ts";
-import { applyChange, type ChangeOptions } from "./apply_change.ts";
-import type { Applied } from "./apply_steps.ts";
 import type { Ownership } from "../container_labels.ts";
-import { abandoned, begun, committed, stopping } from "../plan/deployment_record.ts";
 import type { HeldState } from "../desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "../kept_workloads.ts";
+import type { RestartCounts } from "../observe/restart_counts.ts";
+import { abandoned, begun, committed, stopping } from "../plan/deployment_record.ts";
 import { type ChangePlan, wantsFreedPort } from "../plan/plan_change.ts";
 import type { PassPlan, Trial } from "../plan/plan_pass.ts";
 import type { RecordsPlan } from "../plan/plan_records.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
-import type { RestartCounts } from "../observe/restart_counts.ts";
-import { SlotAttempts, type SlotAttemptsOptions } from "./slot_attempts.ts";
 import { hasMissedWindow } from "../plan/start_deadline.ts";
+import { applyChange, type ChangeOptions } from "./apply_change.ts";
+import type { Applied } from "./apply_steps.ts";
+import { SlotAttempts, type SlotAttemptsOptions } from "./slot_attempts.ts";
 
 /** Interval between checks of a workload that may still be rolled back, in ms. Each check sees one crash at most. */
 const WATCH_LOOK_MS = 10_000;

@@ -8,9 +8,9 @@ import { backoffMs } from "../../../lib/deadline.ts";
 import { WORKLOAD_RETRY_MAX_MS, WORKLOAD_RETRY_MIN_MS } from "../../config.ts";
 import type { Ownership } from "../container_labels.ts";
 import type { KeptRollback } from "../kept_workloads.ts";
+import { RESTART_STABLE_MS } from "../observe/restart_counts.ts";
 import type { Problem } from "../plan/plan_containers.ts";
 import { slotKey, type SlotPlan } from "../plan/plan_slots.ts";
-import { RESTART_STABLE_MS } from "../observe/restart_counts.ts";
 
 /**
  * Number of early tries to replace a serving container with the same new one. Each failure costs seconds of downtime,

@@ -7,13 +7,13 @@
  * @module
  */
 import { defaultSecretTarget } from "../../../contracts/containers/container_conflicts.ts";
-import { entrySchemaOf } from "../../../contracts/deployments/entry_schema.ts";
-import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
-import { missingLabel, whyUnfit } from "../../../contracts/deployments/device_fitness.ts";
-import { sha256Hex } from "../../../contracts/core/digest.ts";
-import { bounded } from "../../../contracts/core/formats.ts";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { type DeviceValues, VALUES_ENTRY_SCHEMA } from "../../../contracts/containers/secrets.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { bounded } from "../../../contracts/core/formats.ts";
+import { missingLabel, whyUnfit } from "../../../contracts/deployments/device_fitness.ts";
+import { entrySchemaOf } from "../../../contracts/deployments/entry_schema.ts";
+import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
 import type { HeldEntry, HeldState } from "../desired_state.ts";
 
 /** How much of a secret's own name fits: Podman 4 allows 64 characters. The version alone makes a name unique. */

@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
-import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
 import { type WorkloadContainer, workloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import type { DeviceValues } from "../../../contracts/containers/secrets.ts";
+import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
 import { containerOf, entryOf, heldOf } from "../../../testing/samples/workload_samples.ts";
 import { deliveredVersion, plainState } from "./plain_workload.ts";
 

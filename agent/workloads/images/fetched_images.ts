@@ -10,8 +10,8 @@ import type { RegistryLogin } from "../../../lib/oci/registry_auth.ts";
 import { FETCHED_IMAGES_MAX } from "../../config.ts";
 import { DiskFullError, LostDownloadError, pullFailure, RegistryLimitError } from "../../podman/engine_error.ts";
 import type { ContainerEngine, EngineContainer, PullOptions } from "../../podman/port.ts";
-import type { KeptImages } from "../plan/deployment_record.ts";
 import type { FetchedImage, UnfitImage } from "../kept_workloads.ts";
+import type { KeptImages } from "../plan/deployment_record.ts";
 import type { PullReports } from "./pull_reports.ts";
 
 /** The first wait before an image that did not fit is tried again, in ms. It doubles each time. */

@@ -5,8 +5,8 @@
  * @module
  */
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
-import type { DeploymentStatus } from "../../../contracts/deployments/fleet_deployment.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
+import type { DeploymentStatus } from "../../../contracts/deployments/fleet_deployment.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import type { HeldEntry, HeldState } from "../desired_state.ts";

@@ -12,14 +12,14 @@
 import type { EngineContainer } from "../../podman/port.ts";
 import { applyPlan } from "../act/apply_plan.ts";
 import { WORKLOAD_SETTLE_MS } from "../act/apply_steps.ts";
-import { keptImages } from "../plan/deployment_record.ts";
 import { listContainers } from "../observe/list_containers.ts";
-import type { LoopParts } from "./loop_parts.ts";
+import { keptImages } from "../plan/deployment_record.ts";
 import { planContainers } from "../plan/plan_containers.ts";
 import { type Observed, type PassPlan, planPass } from "../plan/plan_pass.ts";
 import { planRecords } from "../plan/plan_records.ts";
 import { type DamageFacts, type SlotPlan, withoutRepairs } from "../plan/plan_slots.ts";
 import { report } from "../report/report_plan.ts";
+import type { LoopParts } from "./loop_parts.ts";
 
 /** Whether the next pass follows at once, or when something wakes the loop or a timer ends. */
 type NextPass = "at-once" | "when-due";

@@ -12,10 +12,10 @@ import { isFleetError } from "../../../contracts/core/errors.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import { ignoreRefusal, isOtherRefusal } from "../../podman/engine_error.ts";
 import type { AnonymousVolume, ContainerEngine, EngineContainer } from "../../podman/port.ts";
-import type { AnonymousVolumes } from "./anonymous_volumes.ts";
 import { labelsOf, type Ownership, ownershipOf, podmanName } from "../container_labels.ts";
 import { type EndedJob, endedJob } from "../kept_workloads.ts";
 import { type Inspection, slotKey, type SlotPlan } from "../plan/plan_slots.ts";
+import type { AnonymousVolumes } from "./anonymous_volumes.ts";
 
 type Engine = Pick<ContainerEngine, "imageDigest" | "imageId" | "inspect">;
 

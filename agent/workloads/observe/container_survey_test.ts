@@ -1,8 +1,8 @@
 /** What becomes of anonymous volumes, and of containers and images that a power failure has damaged. */
 import { assert, assertEquals, assertNotEquals, assertStringIncludes } from "@std/assert";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
-import { containerOf, entryOf } from "../../../testing/samples/workload_samples.ts";
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
+import { containerOf, entryOf } from "../../../testing/samples/workload_samples.ts";
 import { engineError } from "../../podman/engine_error.ts";
 import { NOTHING_KEPT } from "../kept_workloads.ts";
 

@@ -9,8 +9,8 @@
  */
 import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import type { EngineContainer } from "../../podman/port.ts";
-import { runOf } from "../plan/deployment_record.ts";
 import type { KeptWorkloads, LastStop } from "../kept_workloads.ts";
+import { runOf } from "../plan/deployment_record.ts";
 import { wasInterrupted } from "../plan/plan_slots.ts";
 
 /**

@@ -5,8 +5,8 @@
  */
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import type { EngineContainer } from "../../podman/port.ts";
-import type { ContainerSurvey } from "./container_survey.ts";
 import { type ListingOptions, listOwn } from "../former_ids.ts";
+import type { ContainerSurvey } from "./container_survey.ts";
 import type { InterruptedRuns } from "./interrupted_runs.ts";
 import type { PodmanOutage } from "./podman_outage.ts";
 

@@ -7,16 +7,16 @@
  * @module
  */
 import { containerContent, rollsBack, sameContainers } from "../../../contracts/containers/container_content.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { canonicalDigest } from "../../../contracts/core/digest.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
-import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { isRehearsal, matchesSpec, type Ownership, podmanName, specDigests } from "../container_labels.ts";
+import { hasFormerSecret } from "../desired/plain_workload.ts";
 import type { HeldEntry } from "../desired_state.ts";
 import { type DeploymentRecord, STOPPED_MAX, type Workload } from "../kept_workloads.ts";
 import { withMemoryNote } from "../out_of_memory.ts";
-import { hasFormerSecret } from "../desired/plain_workload.ts";
 
 /** How long after a change the device rolls back a workload that keeps crashing, in ms. */
 export const WATCH_MS = 10 * 60_000;

@@ -7,8 +7,8 @@ import { containerContent } from "../../../contracts/containers/container_conten
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { enginePolicyOf } from "../container_labels.ts";
-import { belongsTo, containerOf, isNamed, revisionOf } from "./deployment_record.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
+import { belongsTo, containerOf, isNamed, revisionOf } from "./deployment_record.ts";
 import {
   hasEnded,
   hasSucceeded,

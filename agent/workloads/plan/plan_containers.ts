@@ -9,13 +9,13 @@
  *
  * @module
  */
-import type { DeploymentReason } from "../../../contracts/deployments/fleet_deployment.ts";
 import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
+import type { DeploymentReason } from "../../../contracts/deployments/fleet_deployment.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { ownershipOf } from "../container_labels.ts";
-import { aimOf, reviewed, revisionOf, withoutFormerSecrets, workloadOf } from "./deployment_record.ts";
 import type { HeldState } from "../desired_state.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
+import { aimOf, reviewed, revisionOf, withoutFormerSecrets, workloadOf } from "./deployment_record.ts";
 import { type ChangePlan, planChange } from "./plan_change.ts";
 import {
   type DamageFacts,

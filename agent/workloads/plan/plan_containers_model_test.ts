@@ -6,11 +6,11 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
-import { engineError } from "../../podman/engine_error.ts";
 import type { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
 import { DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { containerOf, entryOf, heldOf, madeFrom } from "../../../testing/samples/workload_samples.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
+import { engineError } from "../../podman/engine_error.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import {
   matchesSpec,

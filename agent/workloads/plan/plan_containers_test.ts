@@ -1,4 +1,5 @@
 import { assert, assertEquals } from "@std/assert";
+import { defined } from "../../../contracts/core/defined.ts";
 import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import { DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import {
@@ -11,10 +12,9 @@ import {
 } from "../../../testing/samples/workload_samples.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { labelsOf } from "../container_labels.ts";
-import { defined } from "../../../contracts/core/defined.ts";
-import { workloadOf } from "./deployment_record.ts";
 import type { HeldEntry, HeldState } from "../desired_state.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
+import { workloadOf } from "./deployment_record.ts";
 import { type ContainerPlan, NO_DAMAGE, planContainers } from "./plan_containers.ts";
 import type { Inspection, Step } from "./plan_slots.ts";
 

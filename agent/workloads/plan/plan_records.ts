@@ -3,8 +3,8 @@
  *
  * @module
  */
-import { afterListing, failedToGoBack, type SeenInService } from "./deployment_record.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
+import { afterListing, failedToGoBack, type SeenInService } from "./deployment_record.ts";
 import type { ChangePlan } from "./plan_change.ts";
 import type { PassPlan } from "./plan_pass.ts";
 import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";

@@ -7,9 +7,9 @@ import { bounded } from "../../../contracts/core/formats.ts";
 import { RESTART_SCHEMA, type RestartAnswer, type RestartTarget } from "../../../contracts/history/restart.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { matchesSpec, specDigests } from "../container_labels.ts";
-import { runOf } from "./deployment_record.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import { withMemoryNote } from "../out_of_memory.ts";
+import { runOf } from "./deployment_record.ts";
 import { hasEnded, isAwaitedJob, type SlotPlan } from "./plan_slots.ts";
 
 export interface Restarted {

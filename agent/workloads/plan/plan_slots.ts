@@ -7,8 +7,8 @@
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import type { AnonymousVolume, EngineContainer } from "../../podman/port.ts";
 import { type Ownership, ownershipOf, podmanName, specDigests } from "../container_labels.ts";
-import { belongsTo, containerOf, isNamed, type Owned, runOf, seemsInService } from "./deployment_record.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
+import { belongsTo, containerOf, isNamed, type Owned, runOf, seemsInService } from "./deployment_record.ts";
 
 export type Step =
   /** Ensures that the image is on the device. `meanwhile` is a stopped container to run until then. */

@@ -8,8 +8,8 @@
  */
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import type { EngineContainer } from "../../podman/port.ts";
-import { belongsTo, containerOf, type Owned } from "./deployment_record.ts";
 import type { Workload } from "../kept_workloads.ts";
+import { belongsTo, containerOf, type Owned } from "./deployment_record.ts";
 import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
 
 type Dependency = NonNullable<WorkloadContainer["dependsOn"]>[number];

@@ -11,8 +11,8 @@ import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import type { MutationGate } from "../mutation_gate.ts";
-import type { SlotPlan } from "../plan/plan_slots.ts";
 import type { ContainerBackoff, RestartCounts } from "../observe/restart_counts.ts";
+import type { SlotPlan } from "../plan/plan_slots.ts";
 
 interface CrashLoopsOptions {
   readonly engine: Pick<ContainerEngine, "start" | "stop">;

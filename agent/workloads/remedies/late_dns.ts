@@ -4,15 +4,15 @@
  *
  * @module
  */
-import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine, EngineContainer } from "../../podman/port.ts";
 import { ownershipOf } from "../container_labels.ts";
-import { belongsTo, containerOf, type Owned } from "../plan/deployment_record.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
+import { belongsTo, containerOf, type Owned } from "../plan/deployment_record.ts";
 
 interface LateDnsOptions {
   readonly deviceId: string;

@@ -14,11 +14,11 @@ import { namesTakenPort } from "../../podman/engine_error.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { rehearse } from "../act/apply_change.ts";
 import { type ApplyOptions, StepFailure } from "../act/apply_steps.ts";
+import type { SlotAttempts } from "../act/slot_attempts.ts";
 import type { Problem } from "../plan/plan_containers.ts";
 import type { PassPlan } from "../plan/plan_pass.ts";
 import { isAwaitedJob, type SlotPlan } from "../plan/plan_slots.ts";
 import type { Remedy, RequestedRestarts } from "./requested_restarts.ts";
-import type { SlotAttempts } from "../act/slot_attempts.ts";
 
 /** The shortest time between two checks, in ms. Podman starts a process for each device node. */
 const CHECK_INTERVAL_MS = 10_000;

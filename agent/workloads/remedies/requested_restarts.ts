@@ -11,13 +11,13 @@ import type { RestartAnswer, RestartTarget } from "../../../contracts/history/re
 import { pause } from "../../../lib/async.ts";
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
-import { applyRestart, type RestartOutcome } from "./apply_restart.ts";
 import type { ApplyOptions } from "../act/apply_steps.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import { type ListingOptions, listOwn } from "../former_ids.ts";
+import type { RestartCounts } from "../observe/restart_counts.ts";
 import { exitOf, planRestart, refusal, type RestartPlan, switchRefusal } from "../plan/plan_restart.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
-import type { RestartCounts } from "../observe/restart_counts.ts";
+import { applyRestart, type RestartOutcome } from "./apply_restart.ts";
 
 interface RequestedRestartsOptions extends ListingOptions {
   readonly clock: Clock;

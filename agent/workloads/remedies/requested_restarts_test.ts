@@ -1,6 +1,6 @@
 import { assert, assertEquals, assertMatch, assertNotEquals } from "@std/assert";
-import { defined } from "../../../contracts/core/defined.ts";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import {
   RESTART_BEGINS_WITHIN_MS,
   type RestartAnswer,

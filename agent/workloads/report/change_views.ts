@@ -5,12 +5,12 @@
  * @module
  */
 import { bounded } from "../../../contracts/core/formats.ts";
-import { type DeploymentView, deploymentViews, type SlotFacts, withHealth } from "./deployment_view.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import { type ChangePlan, pullKeyOf, slotsAfter } from "../plan/plan_change.ts";
 import { isRemoved, type Problem } from "../plan/plan_containers.ts";
 import { changesOf, type PassPlan, type Trial } from "../plan/plan_pass.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
+import { type DeploymentView, deploymentViews, type SlotFacts, withHealth } from "./deployment_view.ts";
 
 /** What is known about changes besides the plan. */
 interface ChangeFacts {

@@ -3,8 +3,12 @@
  *
  * @module
  */
+import { image as imageReference } from "../../../contracts/containers/image_reference.ts";
+import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
+import { valuesDigest } from "../../../contracts/containers/secrets.ts";
 import { accepts } from "../../../contracts/core/codec.ts";
 import { defined } from "../../../contracts/core/defined.ts";
+import { bounded, uuid } from "../../../contracts/core/formats.ts";
 import { CONTAINERS_OFF } from "../../../contracts/deployments/device_fitness.ts";
 import type {
   ContainerState,
@@ -12,10 +16,6 @@ import type {
   DeploymentReason,
   DeploymentStatus,
 } from "../../../contracts/deployments/fleet_deployment.ts";
-import { bounded, uuid } from "../../../contracts/core/formats.ts";
-import { image as imageReference } from "../../../contracts/containers/image_reference.ts";
-import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
-import { valuesDigest } from "../../../contracts/containers/secrets.ts";
 import type { EngineContainer, PullProgress } from "../../podman/port.ts";
 import { matchesSpec, specDigests } from "../container_labels.ts";
 import type { HeldEntry, HeldState } from "../desired_state.ts";

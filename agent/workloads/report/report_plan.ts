@@ -4,19 +4,19 @@
  * @module
  */
 import { defined } from "../../../contracts/core/defined.ts";
-import { viewsWithChanges } from "./change_views.ts";
-import type { Comebacks } from "./comebacks.ts";
-import type { ContainerSurvey } from "../observe/container_survey.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
-import { type DeploymentView, missedView, missingImages, type SlotFacts } from "./deployment_view.ts";
-import type { ImagePuller } from "../images/image_puller.ts";
+import type { SlotAttempts } from "../act/slot_attempts.ts";
 import type { FetchedImages } from "../images/fetched_images.ts";
-import type { PassPlan } from "../plan/plan_pass.ts";
-import type { SlotPlan } from "../plan/plan_slots.ts";
+import type { ImagePuller } from "../images/image_puller.ts";
 import type { Prefetch } from "../images/prefetch.ts";
 import type { PullReports } from "../images/pull_reports.ts";
+import type { ContainerSurvey } from "../observe/container_survey.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
-import type { SlotAttempts } from "../act/slot_attempts.ts";
+import type { PassPlan } from "../plan/plan_pass.ts";
+import type { SlotPlan } from "../plan/plan_slots.ts";
+import { viewsWithChanges } from "./change_views.ts";
+import type { Comebacks } from "./comebacks.ts";
+import { type DeploymentView, missedView, missingImages, type SlotFacts } from "./deployment_view.ts";
 import type { StatusPublisher } from "./status_publisher.ts";
 
 interface ReportParts {

@@ -9,8 +9,8 @@ import { deploymentStatusFilter, deploymentStatusKey } from "../../../contracts/
 import { canonicalJson } from "../../../contracts/core/canonical_json.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import { errorText, FleetError, isFleetError } from "../../../contracts/core/errors.ts";
-import { type DeploymentStatus, deploymentStatus } from "../../../contracts/deployments/fleet_deployment.ts";
 import { DEPLOYMENT_STATUS_MAX_BYTES } from "../../../contracts/core/limits.ts";
+import { type DeploymentStatus, deploymentStatus } from "../../../contracts/deployments/fleet_deployment.ts";
 import { Backoff, WakeUp } from "../../../lib/async.ts";
 import type { Bus, KvBucket } from "../../../lib/bus/port.ts";
 import type { Clock } from "../../../lib/deadline.ts";
