@@ -48,7 +48,7 @@ export const EXIT_MEANINGS: readonly (readonly [ExitCode, string])[] = [
   [EXIT.badDocument, "invalid manifest; nothing was applied"],
   [EXIT.artifactRefused, "a device would reject the artifact"],
   [EXIT.blocked, "a release or deployment is held, paused or stuck, or a task has ended without meeting the condition"],
-  [EXIT.unfinished, "a wait timed out, or a rollout is still under way"],
+  [EXIT.unfinished, "a wait timed out, or a rollout, revocation, replacement or server migration is unfinished"],
   [EXIT.urgent, "status found something that needs a person now"],
   [EXIT.defect, "internal error (a bug in fleetctl)"],
   [EXIT.interrupted, "interrupted (143 for SIGTERM, 129 for SIGHUP)"],

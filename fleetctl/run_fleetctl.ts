@@ -6,6 +6,7 @@
 import { Command, CommanderError } from "commander";
 import { defined } from "../contracts/core/defined.ts";
 import { isFleetError } from "../contracts/core/errors.ts";
+import { NATS_CONNECT_TIMEOUT_MS } from "../contracts/core/limits.ts";
 import { RESOURCE_KINDS } from "../contracts/resources/resource.ts";
 import { KINDS } from "../fleet/kinds/registry.ts";
 import { printable } from "../lib/printable.ts";
@@ -175,7 +176,7 @@ function addConnectionOptions(root: Command): void {
     .option("--context <name>", "use Kubernetes, with this kubeconfig context")
     .option("-n, --namespace <name>", "use Kubernetes, in this namespace")
     .option("--config <file>", "read connection settings from this JSON file")
-    .option("--timeout <seconds>", "how long to wait for the server (default: 15)")
+    .option("--timeout <seconds>", `how long to wait for the server (default: ${NATS_CONNECT_TIMEOUT_MS / 1_000})`)
     // Parsed late, because `wait` and `--wait` give the option a meaning of their own.
     .hook("preAction", (_, command) => {
       const { timeout } = root.opts();

@@ -1,12 +1,13 @@
 /**
- * The body of `docs/reference/fleetctl.md`, from fleetctl's command tree.
+ * The options and commands of `docs/reference/fleetctl.md` from fleetctl's command tree, and the table of exit codes.
  *
  * @module
  */
 import { type Argument, Command, type Option } from "commander";
+import { EXIT_MEANINGS } from "../../fleetctl/errors.ts";
 import { addCommands } from "../../fleetctl/run_fleetctl.ts";
 import { CommandRunner, type FleetctlWorld } from "../../fleetctl/runner.ts";
-import { prose } from "./markdown.ts";
+import { code, prose, table } from "./markdown.ts";
 
 /** An option that this many commands describe alike is explained once, at the top. */
 const SHARED_BY_MIN = 3;
@@ -30,13 +31,16 @@ const upperCased = (placeholder: string) => placeholder.replaceAll(/[<>]/g, "").
 /** Its choices vary by command, so the usage line lists them. */
 const isOutput = ({ long }: Option) => long === "--output";
 
-function optionTerm({ short, long, argChoices }: Option): string {
-  return `[${short ?? long}${argChoices ? ` ${argChoices.join("|")}` : ""}]`;
+/** An option with its value, as a usage line names it. */
+function optionTerm({ short, long, flags, argChoices }: Option): string {
+  const placeholder = upperCased(/<.*>/.exec(flags)?.[0] ?? "");
+  return `${short ?? long} ${argChoices?.join("|") ?? placeholder}`.trimEnd();
 }
 
 function optionItem(option: Option): string {
   const flags = option.flags.replace(/<.*>/, upperCased);
-  return `* \`${flags}\`: ${prose(help.optionDescription(option).replaceAll('"', ""))}`;
+  const description = prose(help.optionDescription(option)).replaceAll(/"(.*?)"/g, (_, value) => code(value));
+  return `* ${code(flags)}: ${description}`;
 }
 
 function argumentTerm(argument: Argument): string {
@@ -47,7 +51,7 @@ function argumentTerm(argument: Argument): string {
 /** A command whose arguments Commander cannot express has a usage of its own, which the help prefers too. */
 function argumentTerms(command: Command): string[] {
   const usage = command.usage().replace("[options] ", "");
-  if (/[A-Z]{2}/.test(usage)) return [usage.replaceAll(/<\w+>|\[\w+\.{3}\]/g, upperCased)];
+  if (/[A-Z]{2}/.test(usage)) return [usage];
   return command.registeredArguments.map(argumentTerm);
 }
 
@@ -57,7 +61,8 @@ function section(command: Command, shared: ReadonlySet<string>): string {
   const usage = [
     `fleetctl ${path}`,
     ...argumentTerms(command),
-    ...optionsOf(command).filter(isInUsage).map(optionTerm),
+    ...optionsOf(command).filter(({ mandatory }) => mandatory).map(optionTerm),
+    ...optionsOf(command).filter(isInUsage).map((option) => `[${optionTerm(option)}]`),
   ];
   const items = optionsOf(command).filter((option) => !isInUsage(option)).map(optionItem);
   const description = prose(command.description()).replace(/\.?$/, ".");
@@ -71,12 +76,12 @@ export function commandBlocks(): Record<string, string> {
   const commands = leaves(root);
   const uses = Map.groupBy(commands.flatMap(optionsOf).filter((option) => !isOutput(option)), optionItem);
   const shared = new Set(uses.entries().filter(([, { length }]) => length >= SHARED_BY_MIN).map(([item]) => item));
-  const parts = [
-    "Every command takes these options:",
-    optionsOf(root).map(optionItem).join("\n"),
-    "A command takes these where its usage line names them:",
-    [...shared, "* `-o, --output FORMAT`: output format (default: table)"].sort().join("\n"),
-    ...commands.map((command) => section(command, shared)),
-  ];
-  return { commands: parts.join("\n\n") };
+  // `--version` is no option of a command: fleetctl refuses it after one.
+  const connection = optionsOf(root).filter(({ long }) => long !== "--version");
+  return {
+    "connection options": connection.map(optionItem).join("\n"),
+    "shared options": [...shared, "* `-o, --output FORMAT`: output format (default: `table`)"].sort().join("\n"),
+    "commands": commands.map((command) => section(command, shared)).join("\n\n"),
+    "exit codes": table(["Code", "Meaning"], EXIT_MEANINGS.map(([exitCode, meaning]) => [`${exitCode}`, meaning])),
+  };
 }

@@ -1,5 +1,5 @@
 /**
- * Fills in the generated blocks of `docs/reference/` from the descriptions in the code: `./dev docs`.
+ * Fills in the generated blocks of the manual from the descriptions in the code: `./dev docs`.
  *
  * A block is what stands between the lines `<!-- generated: NAME -->` and `<!-- end -->`. People write the rest of a page.
  *
@@ -13,16 +13,16 @@ import { resourceBlocks } from "./resources.ts";
 import { settingBlocks } from "./settings.ts";
 import { wireBlocks } from "./wire.ts";
 
-export const REFERENCE_FOLDER = new URL("../../docs/reference/", import.meta.url);
+export const DOCS_FOLDER = new URL("../../docs/", import.meta.url);
 
 const BLOCK_REGEXP = /^(<!-- generated: (.+) -->\n)[^]*?^(<!-- end -->)$/gm;
 
 /**
- * What each page should hold, by its path in {@link REFERENCE_FOLDER}.
+ * What each page with such blocks should hold, by its path in {@link DOCS_FOLDER}.
  *
  * @throws {Error} unless every block is on exactly one page
  */
-export function referencePages(): Map<string, string> {
+export function generatedPages(): Map<string, string> {
   const subjects = [commandBlocks, containerBlocks, metricBlocks, resourceBlocks, settingBlocks, wireBlocks];
   const unplaced = new Map(subjects.flatMap((blocks) => Object.entries(blocks())));
   const fill = (_: string, start: string, name: string, end: string) => {
@@ -32,15 +32,15 @@ export function referencePages(): Map<string, string> {
     return `${start}${block}\n${end}`;
   };
   const pages = new Map<string, string>();
-  for (const path of readdirSync(REFERENCE_FOLDER, { recursive: true, encoding: "utf8" })) {
+  for (const path of readdirSync(DOCS_FOLDER, { recursive: true, encoding: "utf8" })) {
     if (!path.endsWith(".md")) continue;
-    const page = Deno.readTextFileSync(new URL(path, REFERENCE_FOLDER));
-    pages.set(path, page.replaceAll(BLOCK_REGEXP, fill));
+    const page = Deno.readTextFileSync(new URL(path, DOCS_FOLDER));
+    if (page.includes("<!-- generated: ")) pages.set(path, page.replaceAll(BLOCK_REGEXP, fill));
   }
   if (unplaced.size > 0) throw new Error(`No page has a place for these blocks: ${[...unplaced.keys()].join(", ")}`);
   return pages;
 }
 
 if (import.meta.main) {
-  for (const [path, page] of referencePages()) Deno.writeTextFileSync(new URL(path, REFERENCE_FOLDER), page);
+  for (const [path, page] of generatedPages()) Deno.writeTextFileSync(new URL(path, DOCS_FOLDER), page);
 }

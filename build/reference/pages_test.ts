@@ -1,8 +1,8 @@
 import { assertEquals } from "@std/assert";
-import { REFERENCE_FOLDER, referencePages } from "./pages.ts";
+import { DOCS_FOLDER, generatedPages } from "./pages.ts";
 
-Deno.test("the generated blocks of the reference match the code; if not, run ./dev docs", () => {
-  for (const [path, page] of referencePages()) {
-    assertEquals(Deno.readTextFileSync(new URL(path, REFERENCE_FOLDER)), page, path);
+Deno.test("the generated blocks of the manual match the code; if not, run ./dev docs", () => {
+  for (const [path, page] of generatedPages()) {
+    assertEquals(Deno.readTextFileSync(new URL(path, DOCS_FOLDER)), page, path);
   }
 });

@@ -73,7 +73,8 @@ type ApplyOptions = ChangeOptions & OutputOptions;
 
 export function addApply(root: Command, runner: CommandRunner): void {
   const apply = root.command("apply").description("create or update resources from files")
-    .option("-f, --file <file>", "YAML or JSON file, folder, or - for standard input; repeatable", collect);
+    .usage("[options] -f FILE")
+    .option("-f, --file <file>", "YAML or JSON file, folder, or - for standard input; required, repeatable", collect);
   addChangeOptions(apply).addOption(outputOption(["table", "json"]))
     .addHelpText("after", HELP)
     .action(async ({ file: files = [], ...options }: ApplyOptions & { file?: string[] }) => {

@@ -37,6 +37,7 @@ interface DeleteOptions extends ChangeOptions {
 
 export function addDelete(root: Command, runner: CommandRunner): void {
   const command = addChangeOptions(root.command("delete")).description("delete resources")
+    .usage("[options] KIND NAMES...")
     .addArgument(kindArgument()).argument("[names...]", "resource names")
     .option("--ignore-not-found", "succeed even if a resource does not exist")
     .addHelpText("after", HELP)

@@ -31,6 +31,7 @@ Examples:
 
 export function addDescribe(root: Command, runner: CommandRunner): void {
   root.command("describe").description("show a resource's details, and advice on its problems")
+    .usage("[options] KIND NAMES...")
     .addArgument(kindArgument()).argument("[names...]", "resource names, or host names of devices")
     .addOption(outputOption(["table", "json", "yaml", "wide", JSONPATH]))
     .addHelpText("after", HELP)

@@ -71,7 +71,7 @@ interface ImportOptions extends ChangeOptions {
 
 export function addImport(root: Command, runner: CommandRunner): void {
   root.command("import").description("load the resources from the output of 'fleetctl export'")
-    .requiredOption("-f, --file <file>", "output of 'fleetctl export', or - for standard input")
+    .requiredOption("-f, --file <file>", "output of 'fleetctl export', or - for standard input; required")
     .addOption(new Option("--keep", "keep the resources that are not in the file").conflicts("prune"))
     .option("--prune", "delete the resources that are not in the file, and unfinished tasks from before a move")
     .option("--dry-run", "show what would be imported and deleted and the effect on devices, but change nothing")

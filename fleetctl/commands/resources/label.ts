@@ -53,7 +53,7 @@ type Resource = ResourceOf[ResourceKind];
 
 export function addLabel(root: Command, runner: CommandRunner): void {
   addChangeOptions(root.command("label")).description("add, change or remove labels")
-    .usage("[options] <kind> [names...] LABEL=VALUE... LABEL-...")
+    .usage("[options] KIND [NAMES...] [LABEL=VALUE...] [LABEL-...]")
     .addArgument(kindArgument()).argument("[names...]", "resource names, then LABEL=VALUE to set or LABEL- to remove")
     .addOption(selectorOption()).option("--all", "label all resources of the kind")
     .option("--overwrite", "allow changing a label that has another value")

@@ -69,7 +69,7 @@ export function addWait(root: Command, runner: CommandRunner): void {
     .addArgument(kindArgument()).argument("[names...]", "resource names")
     .requiredOption(
       "--for <goal>",
-      "condition=TYPE[=STATUS], jsonpath={PATH}[=VALUE], create or delete; repeatable",
+      "condition=TYPE[=STATUS], jsonpath={PATH}[=VALUE], create or delete; required, repeatable",
       (text, earlier: Goal[] = []) => [...earlier, parseGoal(text)],
     )
     .addOption(selectorOption()).option("--all", "wait for all resources of the kind")

@@ -40,7 +40,11 @@ export function addFromCompose(deployment: Command, runner: CommandRunner): void
   const command = deployment.command("from-compose");
   command.description("print a deployment's manifest, converted from a Compose file")
     .argument("<file...>", "Compose files; a later file overrides earlier files")
-    .requiredOption("--name <name>", "the deployment's name", (name) => checkedName(command, "FleetDeployment", name))
+    .requiredOption(
+      "--name <name>",
+      "the deployment's name; required",
+      (name) => checkedName(command, "FleetDeployment", name),
+    )
     .option(
       "--group <group>",
       `group whose devices run the deployment; repeatable (default: the file's ${ROLLOUT_KEY}.groups)`,

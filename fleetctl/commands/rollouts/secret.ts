@@ -88,7 +88,7 @@ export function addSecret(root: Command, runner: CommandRunner): void {
       secret.command(name).description(description).argument("[name]", "the secret's name").allowExcessArguments()
         .option("--registry <host>", "the login to this registry, instead of a named secret")
         .addOption(new Option("--group <group>", "for the devices in this group").conflicts("device"))
-        .option("--device <id>", "for this device"),
+        .option("--device <id>", "for this device; either this or --group is required"),
     ).addHelpText("after", help);
   const waitOption = () =>
     new Option("--wait", "wait until the deployments that use the secret are ready with this value")
