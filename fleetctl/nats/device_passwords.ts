@@ -4,12 +4,13 @@
  * @module
  */
 import { FleetError } from "../../contracts/core/errors.ts";
+import { servedBy } from "./served.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { note } from "../render/terminal.ts";
 import { passwordOf, readPlan, savedSecrets, writeServerConfigs } from "./control_files.ts";
 import type { Folder } from "./folder.ts";
 import { backupDue, commitChange, type Surroundings } from "./folder_change.ts";
-import { lockouts, servedBy } from "./lockouts.ts";
+import { lockouts } from "./lockouts.ts";
 import { hasCallout, type Plan } from "./plan.ts";
 
 /** @param known The password that the device has already */

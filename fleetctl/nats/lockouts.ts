@@ -7,66 +7,14 @@ import { existsSync, statSync } from "node:fs";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { authorityDigest, type ServerTrust } from "../../contracts/devices/server_move.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
+import type { Served } from "./served.ts";
 import { certificatesIn, trustedAuthorities } from "../../lib/http/trusted_authorities.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { REGISTRY_USER } from "./accounts.ts";
 import { anchorsOf, coveredHosts, lastIssuer, rejection } from "./certificates.ts";
-import { AUTHORITY, CA_FILE, passwordDevices, PLAN_FILE, SERVER_CONFIG } from "./control_files.ts";
+import { AUTHORITY } from "./control_files.ts";
 import { type FleetTrust, INSTALLED_TRUST, NO_MOVES } from "./device_trust.ts";
-import type { Folder } from "./folder.ts";
-import { address, hasCallout, plan as planDecoder, serverName, tokenSettingsOf } from "./plan.ts";
-import { settingIn } from "./server_config.ts";
-
-/** What devices rely on. Undefined or empty where the folder does not say. */
-export type Served = ReturnType<typeof servedBy>;
 
 const EVERY_ADDRESS = ["0.0.0.0", "::"];
-
-/** Prefers the generated files to the plan, which someone may have edited or deleted. */
-export function servedBy(folder: Folder) {
-  const plan = folder.json(PLAN_FILE, planDecoder);
-  const fields = (name: string) => folder.json(name, Object) ?? {};
-  const hosts = [fields("dashboard/fleetctl.json").servers ?? []].flat()
-    .flatMap((url) => /^tls:\/\/\[?(.+?)\]?:\d+$/.exec(url)?.[1] ?? []);
-  const config = folder.read(SERVER_CONFIG) ?? "";
-  const chain = folder.read(`${serverName(0)}/cert.pem`) ?? "";
-  const listen = settingIn(config, "listen") ?? (plan ? address(plan.listen[0] ?? "", plan.port) : undefined);
-  const authorization = settingIn(config, "authorization");
-  const planned = plan === null ? undefined : tokenSettingsOf(plan);
-  const asksCallout = authorization ? "auth_callout" in authorization : plan !== null && hasCallout(plan);
-  const admitsKeys = authorization ? config.includes(`"${REGISTRY_USER}"`) : asksCallout;
-  const { issuer, audience, requiredClaim, deviceIdClaim } = fields("callout/callout.json").tokens ?? planned ?? {};
-  // Without keys, a callout has nothing but an issuer to go by.
-  const usesTokens = asksCallout && (issuer !== undefined || !admitsKeys);
-  const store = settingIn(config, "jetstream")?.store_dir ?? (plan ? `${plan.dataDir}/${serverName(0)}` : undefined);
-  const trusted = folder.read(CA_FILE) ?? folder.read(`${serverName(0)}/node-ca.pem`) ?? "";
-  return {
-    /** The folder knows neither the devices of an issuer, nor those that have joined or carry a join token. */
-    hasDevices: asksCallout || passwordDevices(folder).length > 0,
-    hosts: hosts.length > 0 ? hosts : plan?.host ?? [],
-    earlierHosts: plan?.earlierHosts ?? [],
-    listen: plan && plan.listen.length > 1 ? plan.listen : [listen?.replace(/^\[|\]?:\d+$/g, "") ?? ""],
-    port: listen?.replace(/.*:/, ""),
-    websocketPort: settingIn(config, "websocket")?.listen?.replace(/.*:/, "") ?? plan?.websocketPort?.toString(),
-    websocketUrl: plan?.websocketUrl,
-    store,
-    /** Whether the servers run on other machines, whose data cannot be seen from here. */
-    isRemote: plan !== null && (plan.host.length > 1 || plan.targetDir !== folder.path),
-    admitsKeys,
-    issuer: usesTokens ? `${issuer} (audience ${audience})` : undefined,
-    claims: `${requiredClaim?.name}=${requiredClaim?.value} and the id in ${deviceIdClaim ?? "device_id"}`,
-    chain,
-    isChainGenerated: chain === folder.read(`${serverName(0)}/node-cert.pem`),
-    key: folder.read(`${serverName(0)}/key.pem`) ?? "",
-    trusted,
-    /** The generated CA, as clients have it. */
-    authority: certificatesIn(trusted)[0] ?? "",
-    hasAuthorityKey: folder.read(AUTHORITY.key) !== null,
-    admins: plan?.admin ?? [],
-    viewers: plan?.viewer ?? [],
-    logins: String(config.match(/"(?:user|password)": .*/g)),
-  };
-}
 
 /** Called only if the server's certificate changes to another private CA. @throws {FleetError} if it cannot tell */
 type ReadTrust = () => Promise<FleetTrust>;

@@ -7,6 +7,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { join, resolve } from "node:path";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { kebab } from "../../../fleet/display/format.ts";
+import { type Served, servedBy } from "../../nats/served.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import { writtenText } from "../../../lib/config/written_text.ts";
 import { certificatesIn } from "../../../lib/http/trusted_authorities.ts";
@@ -34,7 +35,7 @@ import {
 import { type FleetTrust, NO_MOVES, readFleetTrust } from "../../nats/device_trust.ts";
 import { Folder } from "../../nats/folder.ts";
 import { backupDue, commitChange, previewChange } from "../../nats/folder_change.ts";
-import { lockouts, type Served, servedBy } from "../../nats/lockouts.ts";
+import { lockouts } from "../../nats/lockouts.ts";
 import { address, DEFAULT_FOLDER, type Plan, plan as planDecoder, PLAN_DEFAULTS, serverName } from "../../nats/plan.ts";
 import { note } from "../../render/terminal.ts";
 import { type CommandRunner, type FleetctlWorld, requireActiveStore } from "../../runner.ts";

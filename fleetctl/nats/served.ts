@@ -1,0 +1,138 @@
+/**
+ * What a control plane's folder offers to devices: addresses, stored data, logins and certificates.
+ *
+ * Each fact comes from the generated files if they have it, because the server runs with those. The plan, which someone
+ * may have edited or deleted, only fills the gaps.
+ *
+ * @module
+ */
+import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
+import { REGISTRY_USER } from "./accounts.ts";
+import { AUTHORITY, CA_FILE, passwordDevices, PLAN_FILE, SERVER_CONFIG } from "./control_files.ts";
+import type { Folder } from "./folder.ts";
+import { address, hasCallout, type Plan, plan as planDecoder, serverName, tokenSettingsOf } from "./plan.ts";
+import { settingIn } from "./server_config.ts";
+
+/** What devices rely on. Undefined or empty where the folder does not say. */
+export type Served = ReturnType<typeof servedBy>;
+
+interface Sources {
+  readonly folder: Folder;
+  readonly plan: Plan | null;
+  /** The first server's configuration; empty if it is missing. */
+  readonly config: string;
+}
+
+/** Captures the host of `tls://HOST:PORT`, without the brackets of an IPv6 address. */
+const SERVER_URL = /^tls:\/\/\[?(.+?)\]?:\d+$/;
+/** The lines of a server's configuration that give a user's name or password. */
+const LOGIN_LINES = /"(?:user|password)": .*/g;
+
+export function servedBy(folder: Folder) {
+  const sources = { folder, plan: folder.json(PLAN_FILE, planDecoder), config: folder.read(SERVER_CONFIG) ?? "" };
+  return {
+    ...hostsOf(sources),
+    ...listenersOf(sources),
+    ...storageOf(sources),
+    ...loginsOf(sources),
+    ...certificatesOf(folder),
+  };
+}
+
+/** The names by which devices reach the servers. */
+function hostsOf({ folder, plan }: Sources) {
+  // The server's own configuration lacks them, but the dashboard connects by the same names.
+  const urls = [folder.json("dashboard/fleetctl.json", Object)?.servers ?? []].flat();
+  const hosts = urls.flatMap((url) => SERVER_URL.exec(url)?.[1] ?? []);
+  return {
+    hosts: hosts.length > 0 ? hosts : plan?.host ?? [],
+    earlierHosts: plan?.earlierHosts ?? [],
+    websocketUrl: plan?.websocketUrl,
+  };
+}
+
+function listenersOf({ config, plan }: Sources) {
+  const planned = plan === null ? undefined : address(plan.listen[0] ?? "", plan.port);
+  const listener = settingIn(config, "listen") ?? planned;
+  const websocketListener = settingIn(config, "websocket")?.listen;
+  const hasAddressPerServer = plan !== null && plan.listen.length > 1;
+  return {
+    listen: hasAddressPerServer ? plan.listen : [hostIn(listener ?? "")],
+    port: portIn(listener),
+    websocketPort: portIn(websocketListener) ?? plan?.websocketPort?.toString(),
+  };
+}
+
+/** The host of `HOST:PORT`, without the brackets of an IPv6 address. */
+function hostIn(listener: string): string {
+  return listener.replace(/^\[|\]?:\d+$/g, "");
+}
+
+function portIn(listener: string | undefined): string | undefined {
+  return listener?.replace(/.*:/, "");
+}
+
+function storageOf({ config, folder, plan }: Sources) {
+  const planned = plan === null ? undefined : `${plan.dataDir}/${serverName(0)}`;
+  return {
+    store: settingIn(config, "jetstream")?.store_dir ?? planned,
+    /** Whether the servers run on other machines, whose data cannot be seen from here. */
+    isRemote: plan !== null && (plan.host.length > 1 || plan.targetDir !== folder.path),
+  };
+}
+
+function loginsOf(sources: Sources) {
+  const { config, folder, plan } = sources;
+  const { admitsKeys, asksCallout } = calloutOf(sources);
+  const tokens = issuerTokensOf(sources);
+  // Without keys, a callout has nothing but an issuer to go by.
+  const usesTokens = asksCallout && (tokens.hasIssuer || !admitsKeys);
+  return {
+    /** The folder knows neither the devices of an issuer, nor those that have joined or carry a join token. */
+    hasDevices: asksCallout || passwordDevices(folder).length > 0,
+    admitsKeys,
+    issuer: usesTokens ? tokens.issuer : undefined,
+    claims: tokens.claims,
+    admins: plan?.admin ?? [],
+    viewers: plan?.viewer ?? [],
+    /** Changes whenever a user or a password does. */
+    logins: String(config.match(LOGIN_LINES)),
+  };
+}
+
+/** Whether the server asks a callout about logins, and whether that callout can read the registry of device keys. */
+function calloutOf({ config, plan }: Sources): { asksCallout: boolean; admitsKeys: boolean } {
+  const authorization = settingIn(config, "authorization");
+  if (authorization) {
+    return { asksCallout: "auth_callout" in authorization, admitsKeys: config.includes(`"${REGISTRY_USER}"`) };
+  }
+  const isPlanned = plan !== null && hasCallout(plan);
+  return { asksCallout: isPlanned, admitsKeys: isPlanned };
+}
+
+/** What the callout requires of an issuer's tokens, in words that can be both compared and shown. */
+function issuerTokensOf({ folder, plan }: Sources) {
+  const planned = plan === null ? undefined : tokenSettingsOf(plan);
+  const settings = folder.json("callout/callout.json", Object)?.tokens ?? planned;
+  const { audience, deviceIdClaim, issuer, requiredClaim } = settings ?? {};
+  return {
+    hasIssuer: issuer !== undefined,
+    issuer: `${issuer} (audience ${audience})`,
+    claims: `${requiredClaim?.name}=${requiredClaim?.value} and the id in ${deviceIdClaim ?? "device_id"}`,
+  };
+}
+
+function certificatesOf(folder: Folder) {
+  const ofFirstServer = (name: string) => folder.read(`${serverName(0)}/${name}`);
+  const chain = ofFirstServer("cert.pem") ?? "";
+  const trusted = folder.read(CA_FILE) ?? ofFirstServer("node-ca.pem") ?? "";
+  return {
+    chain,
+    isChainGenerated: chain === ofFirstServer("node-cert.pem"),
+    key: ofFirstServer("key.pem") ?? "",
+    trusted,
+    /** The generated CA, as clients have it. */
+    authority: certificatesIn(trusted)[0] ?? "",
+    hasAuthorityKey: folder.read(AUTHORITY.key) !== null,
+  };
+}
