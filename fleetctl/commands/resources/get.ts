@@ -51,6 +51,7 @@ Examples:
   fleetctl get devices -l site=lab -o name | xargs fleetctl describe`;
 
 type GetOptions = TableOptions & DeviceFilters & { readonly containers?: boolean; readonly watch?: boolean };
+type GetQuery = NamedResources & GetOptions;
 
 export function addGet(root: Command, runner: CommandRunner): void {
   const get = root.command("get").description(`list ${kindsText("plural")}`).addArgument(kindArgument());
@@ -90,7 +91,7 @@ function addListOptions(command: Command, isForDevices: boolean): Command {
   );
 }
 
-function runList(root: Command, query: NamedResources & GetOptions, runner: CommandRunner): Promise<void> {
+function runList(root: Command, query: GetQuery, runner: CommandRunner): Promise<void> {
   const filter = firstDeviceFilter(query);
   if (filter !== undefined && query.kind !== "Device") root.error(`${filter} is only for devices`);
   if (query.containers && (query.kind !== "Device" || query.output === "name")) {
@@ -100,54 +101,108 @@ function runList(root: Command, query: NamedResources & GetOptions, runner: Comm
 }
 
 /** Unlike `fleetctl watch`, it does not wait for a name to appear. */
-async function getAndWatch(options: NamedResources & GetOptions, context: CommandContext, signal: AbortSignal) {
+async function getAndWatch(options: GetQuery, context: CommandContext, signal: AbortSignal) {
   const [missing] = options.names.length === 0 ? [] : (await findResources(options, context)).missing;
   if (missing !== undefined) return await notFound(options.kind, missing, context);
   return await watchCommand({ ...options, asGet: true, isWanted: deviceMatcher(options) }, context, signal);
 }
 
-export async function getCommand(options: NamedResources & GetOptions, context: CommandContext): Promise<ExitCode> {
-  const { terminal } = context;
-  const { kind, names, selector, output } = options;
-  const { plural, emptyHint } = KINDS[kind];
-  const skipped: MalformedChange[] = [];
-  const { found, missing } = await findResources(options, context, (change) => skipped.push(change));
-  const selected = found.filter((resource) => isSelected(resource, selector));
-  const isFiltered = firstDeviceFilter(options) !== undefined;
-  const readable = isFiltered ? await filterDevices(ofKind(selected, "Device"), options, context) : selected;
-  const unreadable = skipped.flatMap(({ remains }) => remains && isSelected(remains, selector) ? [remains] : []);
-  // Scripts rely on the shape of a list's items, so an unreadable resource is printed only if it was asked for by name.
-  const resources = [...readable, ...names.length === 0 ? [] : unreadable.map(storedDocument)];
-  const printJson = jsonPrinter(output);
-  if (options.containers) {
-    const isNoneFound = missing.length > 0 && found.length === 0;
-    const isTable = output === "table" || output === "wide" || output === "name";
-    if (!isNoneFound || !isTable) await printContainers(ofKind(readable, "Device"), options, context);
-  } else if (printJson) {
-    const document = names.length === 1 ? resources[0] : { ...listEnvelope(kind), items: resources };
-    if (document !== undefined) await terminal.out(printJson(document));
-  } else if (output === "yaml") await terminal.out(yamlStream(resources));
-  else if (output === "name") await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));
-  else if (readable.length + unreadable.length > 0) await printTable(kind, readable, unreadable, options, context);
-  else if (isFiltered && found.length > 0) await note(terminal, "no device matches");
-  else if (missing.length + skipped.length === 0) {
-    const hasSelector = Object.keys(selector).length > 0;
-    await note(terminal, hasSelector ? `no ${plural} have these labels` : `there are no ${plural} yet; ${emptyHint}`);
-  }
-  for (const { name, problem, remains } of skipped.slice(0, FLEETCTL_PROBLEMS_MAX)) {
-    const isShown = remains !== undefined && (names.length > 0 || output === "table" || output === "wide");
-    await note(
-      terminal,
-      `warning: ${isShown ? "" : "skipping "}unreadable ${qualifiedName(kind, name)}: ${remains?.problem ?? problem}`,
-    );
-  }
-  const more = skipped.length - FLEETCTL_PROBLEMS_MAX;
-  if (more > 0) await note(terminal, `warning: and ${more} more`);
-  if (await context.fleet.isRestoreHeld()) {
+/** What the store has for a query. */
+interface Listing {
+  /** The readable resources that match the selector and the filters. */
+  readonly readable: ResourceOf[ResourceKind][];
+  /** What is left of the unreadable resources that match the selector. */
+  readonly unreadable: readonly UnreadableResource<ResourceKind>[];
+  /** Every unreadable document, whether or not it matches. */
+  readonly skipped: readonly MalformedChange[];
+  /** The names in the query that do not exist. */
+  readonly missing: readonly string[];
+  /** Whether any readable resource was found, before the selector and the filters were applied. */
+  readonly isAnyFound: boolean;
+}
+
+export async function getCommand(query: GetQuery, context: CommandContext): Promise<ExitCode> {
+  const { fleet, terminal } = context;
+  const listing = await readListing(query, context);
+  if (query.containers) await printContainerList(listing, query, context);
+  else await printResources(listing, query, context);
+  for (const warning of unreadableWarnings(listing.skipped, query)) await note(terminal, `warning: ${warning}`);
+  if (await fleet.isRestoreHeld()) {
     await note(terminal, "warning: NATS was restored, and statuses may be the backup's until 'fleetctl nats resume'");
   }
-  for (const name of missing) await notFound(kind, name, context);
-  return missing.length === 0 ? EXIT.ok : EXIT.notFound;
+  for (const name of listing.missing) await notFound(query.kind, name, context);
+  return listing.missing.length === 0 ? EXIT.ok : EXIT.notFound;
+}
+
+async function readListing(query: GetQuery, context: CommandContext): Promise<Listing> {
+  const { selector } = query;
+  const skipped: MalformedChange[] = [];
+  const { found, missing } = await findResources(query, context, (change) => skipped.push(change));
+  const selected = found.filter((resource) => isSelected(resource, selector));
+  const readable = hasDeviceFilter(query) ? await filterDevices(ofKind(selected, "Device"), query, context) : selected;
+  const unreadable = skipped.flatMap(({ remains }) => remains && isSelected(remains, selector) ? [remains] : []);
+  return { readable, unreadable, skipped, missing, isAnyFound: found.length > 0 };
+}
+
+function hasDeviceFilter(query: GetQuery): boolean {
+  return firstDeviceFilter(query) !== undefined;
+}
+
+function isTable({ output }: GetQuery): boolean {
+  return output === "table" || output === "wide";
+}
+
+async function printContainerList(
+  { isAnyFound, missing, readable }: Listing,
+  query: GetQuery,
+  context: CommandContext,
+) {
+  // A person learns enough from the errors about the names, but a script still gets an empty list.
+  const isEveryNameMissing = missing.length > 0 && !isAnyFound;
+  if (isEveryNameMissing && isTable(query)) return;
+  await printContainers(ofKind(readable, "Device"), query, context);
+}
+
+async function printResources(listing: Listing, query: GetQuery, context: CommandContext) {
+  const { readable, unreadable } = listing;
+  if (!isTable(query)) return await printForScripts(listing, query, context);
+  if (readable.length + unreadable.length > 0) {
+    return await printTable(query.kind, readable, unreadable, query, context);
+  }
+  const reason = whyEmpty(listing, query);
+  if (reason !== undefined) await note(context.terminal, reason);
+}
+
+async function printForScripts({ readable, unreadable }: Listing, query: GetQuery, { terminal }: CommandContext) {
+  const { kind, names, output } = query;
+  // Scripts rely on the shape of a list's items, so an unreadable resource is printed only if it was asked for by name.
+  const resources = names.length === 0 ? readable : [...readable, ...unreadable.map(storedDocument)];
+  if (output === "yaml") return await terminal.out(yamlStream(resources));
+  const printJson = jsonPrinter(output);
+  if (printJson === undefined) {
+    return await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));
+  }
+  const document = names.length === 1 ? resources[0] : { ...listEnvelope(kind), items: resources };
+  if (document !== undefined) await terminal.out(printJson(document));
+}
+
+/** Undefined if a warning or an error explains the empty table. */
+function whyEmpty({ isAnyFound, missing, skipped }: Listing, query: GetQuery): string | undefined {
+  const { emptyHint, plural } = KINDS[query.kind];
+  if (isAnyFound && hasDeviceFilter(query)) return "no device matches";
+  if (missing.length + skipped.length > 0) return undefined;
+  if (Object.keys(query.selector).length > 0) return `no ${plural} have these labels`;
+  return `there are no ${plural} yet; ${emptyHint}`;
+}
+
+function unreadableWarnings(skipped: readonly MalformedChange[], query: GetQuery): string[] {
+  const showsRemains = query.names.length > 0 || isTable(query);
+  const warnings = skipped.slice(0, FLEETCTL_PROBLEMS_MAX).map(({ name, problem, remains }) => {
+    const what = remains !== undefined && showsRemains ? "unreadable" : "skipping unreadable";
+    return `${what} ${qualifiedName(query.kind, name)}: ${remains?.problem ?? problem}`;
+  });
+  const more = skipped.length - FLEETCTL_PROBLEMS_MAX;
+  return more > 0 ? [...warnings, `and ${more} more`] : warnings;
 }
 
 async function printTable<K extends ResourceKind>(
