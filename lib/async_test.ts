@@ -67,12 +67,11 @@ Deno.test("work that renews its slice lets timers fire", async () => {
   let fired = false;
   setTimeout(() => fired = true, 0);
   const slice = new EventLoopSlice(5);
-  const startMs = performance.now();
-  while (!fired) {
-    if (slice.isOver) await slice.renew();
-    else await Promise.resolve();
-    assert(performance.now() - startMs < 5_000, "a timer waits for ever");
+  for (let renewals = 0; renewals < 100 && !fired; renewals++) {
+    while (!slice.isOver) await Promise.resolve();
+    await slice.renew();
   }
+  assert(fired, "a timer waits for ever");
 });
 
 Deno.test("a slice is over after its time and not before", async () => {

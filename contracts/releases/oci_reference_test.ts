@@ -1,6 +1,7 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertLess } from "@std/assert";
 import { OCI_REPOSITORY_MAX_CHARS, OCI_TAG_MAX_CHARS } from "../core/limits.ts";
 import { ociReferenceText, parseOciReference } from "./oci_reference.ts";
+import { processorMsOf } from "../../testing/processor_time.ts";
 import { pure } from "../../testing/pure.ts";
 
 const DIGEST = `sha256:${"0a".repeat(32)}`;
@@ -79,11 +80,12 @@ pure("a repository and a tag are accepted up to their limits", () => {
 });
 
 pure("input crafted for regex backtracking is handled at once", () => {
-  const startedMs = performance.now();
-  for (const part of ["a-", "a_", "a.", "a/", "a--", "-"]) {
-    problemOf(`oci://host/${part.repeat(1_000)}:b`);
-    problemOf(`oci://${part.repeat(1_000)}/a:b`);
-    problemOf(`oci://host/${part.repeat(100)}!:b`);
-  }
-  assertEquals(performance.now() - startedMs < 1_000, true);
+  const usedMs = processorMsOf(() => {
+    for (const part of ["a-", "a_", "a.", "a/", "a--", "-"]) {
+      problemOf(`oci://host/${part.repeat(1_000)}:b`);
+      problemOf(`oci://${part.repeat(1_000)}/a:b`);
+      problemOf(`oci://host/${part.repeat(100)}!:b`);
+    }
+  });
+  assertLess(usedMs, 1_000);
 });

@@ -1,5 +1,6 @@
-import { assertEquals, assertThrows } from "@std/assert";
+import { assertEquals, assertLess, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/core/errors.ts";
+import { processorMsOf } from "../../testing/processor_time.ts";
 import {
   loginOf,
   OCI_CHALLENGE_MAX_CHARS,
@@ -38,11 +39,12 @@ Deno.test("parseChallenges() parses a header at its limit quickly", () => {
     const header = `${start}${"y".repeat(OCI_CHALLENGE_MAX_CHARS + extra - start.length - 1)}"`;
     assertEquals(parseChallenges(header).length, extra > 0 ? 0 : 1);
   }
-  const startedMs = performance.now();
-  for (const part of ["a ", "a=", 'a="', "\\", "a,", ", ", 'a="\\', "a b ", "\t"]) {
-    parseChallenges(part.repeat(OCI_CHALLENGE_MAX_CHARS / part.length));
-  }
-  assertEquals(performance.now() - startedMs < 1_000, true);
+  const usedMs = processorMsOf(() => {
+    for (const part of ["a ", "a=", 'a="', "\\", "a,", ", ", 'a="\\', "a b ", "\t"]) {
+      parseChallenges(part.repeat(OCI_CHALLENGE_MAX_CHARS / part.length));
+    }
+  });
+  assertLess(usedMs, 1_000);
 });
 
 const SCOPE = "repository:a/b:pull";

@@ -1,4 +1,5 @@
 import { assert, assertEquals, assertMatch, assertRejects } from "@std/assert";
+import { setImmediate } from "node:timers/promises";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import type { Credential, JoinAnswer } from "../../contracts/membership/joining.ts";
@@ -267,12 +268,16 @@ Deno.test("a callout that acts on a handover's revocation refuses the old key, h
   assert(joined.state === "admitted");
   await waitUntil("the cache", () => registry.cachedKey(A.publicKey));
 
-  delay = systemClock.sleep(50);
+  const keysArrive = Promise.withResolvers<void>();
+  delay = keysArrive.promise;
   const stateAtRevocation = new Promise((resolve) => {
     registry.onRevocation = () => resolve(registry.cachedKey(A.publicKey)?.state);
   });
   await KEYS.change(world.bucket, A.publicKey, (key) => ({ ...key, state: "revoked", replacedAt: NOW }));
   await REVOCATIONS.write(world.bucket, joined.deviceId, { revokedAt: NOW });
+  // The bus is in memory, so one turn of the event loop delivers whatever is not held back.
+  await setImmediate();
+  keysArrive.resolve();
   assertEquals(await stateAtRevocation, "revoked");
   await world.bucket.delete(REVOCATIONS.key(joined.deviceId));
   await waitUntil("the revocation to end", () => !registry.isRevoked(joined.deviceId));

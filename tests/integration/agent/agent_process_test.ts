@@ -165,11 +165,10 @@ Deno.test("the agent process drains within its timeout while NATS is frozen", ()
     const agent = await fixture.startReady();
     fixture.updater.script.place(attemptOf(1), "activating");
     await fixture.nats.pause();
-    const startedMs = performance.now();
+    // An agent that has not ended by then is killed, and so does not exit with 0.
     const code = await agent.stop(30_000);
     fixture.nats.resume();
     assertEquals(code, 0);
-    assert(performance.now() - startedMs < 30_000);
     const drain = JSON.parse(await Deno.readTextFile(`${fixture.root}/var/lib/harmony-fleet/agent/last-drain.json`));
     assertEquals(drain.attemptId, uuidOf(1));
   }));

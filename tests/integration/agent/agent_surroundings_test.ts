@@ -1,5 +1,5 @@
 import { X509Certificate } from "node:crypto";
-import { assert, assertEquals } from "@std/assert";
+import { assertEquals } from "@std/assert";
 import { credentialsExpireAt } from "../../../agent/reporting/vitals.ts";
 import { readinessStepOf } from "../../../contracts/devices/readiness.ts";
 import { tlsConfig } from "../../../testing/servers/nats/server_config.ts";
@@ -64,9 +64,8 @@ Deno.test("the agent process exits promptly on SIGTERM during startup, with 0 on
     await fixture.nats.kill9();
     const connecting = fixture.start();
     await waitUntil("the nats step", () => connecting.statuses.some((status) => status.startsWith("[n")), 30_000);
-    const startedMs = performance.now();
-    assertEquals(await connecting.stop(), 0);
-    assert(performance.now() - startedMs < 10_000);
+    // An agent that goes on connecting is killed, and so does not exit with 0.
+    assertEquals(await connecting.stop(10_000), 0);
   }));
 
 Deno.test("credentialsExpireAt() returns the earliest expiry of the configured certificates and tokens", async () => {

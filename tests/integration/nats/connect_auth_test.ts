@@ -22,6 +22,7 @@ async function withServer(config: string, body: (outcome: (auth: BusAuth) => Pro
       return "connected";
     } catch (error) {
       assert(error instanceof BusConnectError, String(error));
+      assert(!error.message.includes(`within ${LOGIN_TIMEOUT_MS} ms`), "the login ran into its timeout");
       return `${error.step} ${error.code}`;
     }
   };
@@ -130,11 +131,9 @@ Deno.test("a secret file is read up to its limit, and a larger or missing one fa
 
 Deno.test("a login fails at once if the server closes instead of answering", async () => {
   await withServer(usersConfig([{ user: "u", password: "p" }]), async (outcome) => {
-    const startMs = performance.now();
     // Longer than the server's line of control.
     const password = { value: "p".repeat(8_192) };
     assertEquals(await outcome({ kind: "password", user: "u", password }), "nats E_BUS_UNREACHABLE");
-    assert(performance.now() - startMs < LOGIN_TIMEOUT_MS / 2);
   });
 });
 

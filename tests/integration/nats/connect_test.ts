@@ -1,6 +1,5 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/core/errors.ts";
-import { NATS_CONNECT_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
 import { BusConnectError } from "../../../lib/bus/bus_error.ts";
 import { connectBus, connectBusWithin, type FailedAttempt } from "../../../lib/bus/client/connect.ts";
 import { NATS_INFO_MAX_BYTES } from "../../../lib/bus/transport/dial.ts";
@@ -12,8 +11,8 @@ import { testBusOptions } from "../../../testing/servers/nats/test_bus.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
 /** The step and code with which a connection fails. */
-async function failure(options: BusOptions): Promise<string> {
-  const error = await assertRejects(() => connectBus(options), BusConnectError);
+async function failure(options: BusOptions, says = ""): Promise<string> {
+  const error = await assertRejects(() => connectBus(options), BusConnectError, says);
   assertEquals([error.retry, error.failureClass], ["transient", "environment"]);
   assert(!error.message.endsWith("."), error.message);
   return `${error.step} ${error.code}`;
@@ -46,9 +45,7 @@ Deno.test("connectBus() names the failed step when the peer is not NATS, is sile
   });
   await withPeer(startFakePeer(saying("")), async (options) => {
     const hasty = { ...options, bounds: { ...options.bounds, connectTimeoutMs: 1_000 } };
-    const startMs = performance.now();
-    assertEquals(await failure(hasty), "nats E_BUS_UNREACHABLE");
-    assert(performance.now() - startMs < NATS_CONNECT_TIMEOUT_MS);
+    assertEquals(await failure(hasty, "within 1000 ms"), "nats E_BUS_UNREACHABLE");
   });
   await withPeer(startFakePeer(() => Promise.resolve()), async (options) => {
     assertEquals(await failure(options), "nats E_BUS_UNREACHABLE");
@@ -205,23 +202,21 @@ Deno.test("connectBusWithin() gives up at the end of its window with the last er
   const peer = startFakePeer(saying(""));
   await peer.stop();
   const failed: FailedAttempt[] = [];
-  const startMs = performance.now();
   const error = await assertRejects(
     () => connectBusWithin(testBusOptions(peer), { windowMs: 400, onAttempt: (attempt) => void failed.push(attempt) }),
     BusConnectError,
   );
   assertEquals(error.step, "network");
-  assert(performance.now() - startMs < 30_000);
   assertEquals(failed.at(-1)?.retryInMs, null);
-  assert(failed.slice(0, -1).every(({ retryInMs }) => retryInMs !== null));
+  assert(failed.slice(0, -1).every(({ retryInMs }) => retryInMs !== null && retryInMs <= 400));
 });
 
 Deno.test("connectBusWithin() cuts the last attempt short at the end of its window", async () => {
   const peer = startFakePeer(saying(""));
   const options = testBusOptions(peer, { bounds: { connectTimeoutMs: 60_000 } });
-  const startMs = performance.now();
-  await assertRejects(() => connectBusWithin(options, { windowMs: 300 }), BusConnectError);
-  assert(performance.now() - startMs < 30_000);
+  const error = await assertRejects(() => connectBusWithin(options, { windowMs: 300 }), BusConnectError);
+  const timeoutMs = Number(/within (\d+) ms/.exec(error.message)?.[1]);
+  assert(timeoutMs <= 300, error.message);
   await peer.stop();
 });
 

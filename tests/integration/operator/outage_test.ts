@@ -54,7 +54,8 @@ testOnNats("a broker that stops answering is waited for", async (world, server) 
   await world.groups("d1", ["edge"]);
   await world.untilDevice("d1", ({ liveness }) => liveness === "Online");
   await server.pause();
-  await new Promise((resolve) => setTimeout(resolve, 1_000));
+  // The length of the freeze is the subject: the device could turn stale in this time.
+  await new Promise((resolve) => setTimeout(resolve, TEST_BOUNDS.staleAfterMs));
   server.resume();
   await world.release("stable");
   await world.untilRelease("stable", { current: 1 });

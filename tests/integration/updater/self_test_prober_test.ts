@@ -1,5 +1,5 @@
 /** Real processes: what a candidate's self-test may do, and what is left of it afterwards. */
-import { assert, assertEquals, assertLess, assertStringIncludes } from "@std/assert";
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { PROBE_OUTPUT_MAX_BYTES, PROBE_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
 import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
@@ -125,9 +125,8 @@ Deno.test("a descendant that holds the output open does not delay the verdict", 
   withWorld(async ({ directory, script, probe }) => {
     for (const [index, start] of ["sleep 600", "setsid sleep 600"].entries()) {
       const path = await script(SAY_REPORT, `${start} & echo $! > ${directory}/holder-${index}`);
-      const startMs = performance.now();
-      assertEquals(verdict(await probe(path)), "passed");
-      assertLess(performance.now() - startMs, 10_000);
+      // This clock stands still, so the verdict cannot come from a timeout.
+      assertEquals(verdict(await probe(path, { clock: new FakeClock() })), "passed");
       const pid = Number(await Deno.readTextFile(`${directory}/holder-${index}`));
       await waitUntil("the descendant is gone", () => processInfo(pid)?.ended !== false);
     }
