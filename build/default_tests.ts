@@ -5,7 +5,7 @@
  */
 
 interface Omission {
-  /** What the run calls these tests. */
+  /** What these tests are about. */
   readonly what: string;
   /** The suite that runs these tests. */
   readonly suite: string;
@@ -16,7 +16,17 @@ interface Omission {
 /** The default run has every test that is not listed here, so a new test is in it until somebody decides otherwise. */
 export const OMISSIONS: readonly Omission[] = [
   {
-    what: "the integration tests with Kubernetes, Podman or Docker Compose",
+    what: "the store in Kubernetes",
+    suite: "conformance",
+    paths: ["tests/conformance/resource_store_kubernetes_test.ts"],
+  },
+  {
+    what: "most seeds of the fleet's model",
+    suite: "simulation",
+    paths: ["tests/simulation/fleet/every_episode_test.ts"],
+  },
+  {
+    what: "Kubernetes, Podman, Docker Compose, Prometheus's alerts and NATS clusters",
     suite: "integration",
     paths: [
       "tests/integration/kubernetes/with_policy_test.ts",
@@ -24,15 +34,22 @@ export const OMISSIONS: readonly Omission[] = [
       "tests/integration/kubernetes/image_test.ts",
       "tests/integration/podman/",
       "tests/integration/fleetctl/compose_differential_test.ts",
+      "tests/integration/metrics/alerts_test.ts",
+      "tests/integration/cluster/",
     ],
+  },
+  {
+    what: "a connection that is cut after each message in turn",
+    suite: "integration",
+    paths: ["tests/integration/nats/cut_points_test.ts"],
   },
   {
     what: "the builds, installer, dashboard, demo, manual's examples and failing upgrades",
     suite: "e2e",
     paths: ["tests/e2e/"],
   },
-  { what: "the tests with earlier releases", suite: "compatibility", paths: ["tests/compatibility/"] },
-  { what: "the tests of the lab", suite: "lab", paths: ["tests/lab/", "tests/vm/"] },
+  { what: "earlier releases", suite: "compatibility", paths: ["tests/compatibility/"] },
+  { what: "the lab", suite: "lab", paths: ["tests/lab/", "tests/vm/"] },
 ];
 
 /** The default run has this one test of the `e2e` suite, to show that the real programs work together. */
@@ -46,7 +63,7 @@ export function runsByDefault(path: string): boolean {
 /** What the default run says about the tests that it has left out. */
 export function omissionLines(): string[] {
   return [
-    "left out, and run by ./dev test --all:",
+    "left out the tests of these subjects, which ./dev test --all runs:",
     ...OMISSIONS.map(({ suite, what }) => `  ${what} (./dev test ${suite})`),
   ];
 }

@@ -48,10 +48,10 @@ const IDLE_SAMPLE_MS = 700;
 /** The shards fill every processor already, so the spare threads of nats-server and other Go programs only cost time. */
 const GO_SETTINGS = { GOMAXPROCS: "1", GOGC: "400" };
 /**
- * The programs read the system's CA store for every TLS connection. The tests of these folders make many, and bring
- * their own CAs, so they get an empty store. Others install packages, and need the real one.
+ * The programs read the system's CA store for every TLS connection and HTTP client. The tests of these folders make
+ * many, and bring their own CAs, so they get an empty store. Others install packages, and need the real one.
  */
-const OWN_AUTHORITIES_REGEXP = /^tests\/(?:conformance|integration|e2e\/(?:dashboard|demo|upgrade))\b/;
+const OWN_AUTHORITIES_REGEXP = /^tests\/(?:conformance|simulation|integration|e2e\/(?:dashboard|demo|upgrade))\b/;
 
 /** The files of the repository, as {@link testSuites} takes them. */
 interface Tree {
