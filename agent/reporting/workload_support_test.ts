@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { dirname } from "node:path";
+import { DESIRED_ENTRY_SCHEMA_NEWEST } from "../../contracts/deployments/entry_schema.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { agentConfig } from "../config.ts";
 import { SupportProbe } from "./workload_support.ts";
@@ -19,7 +20,7 @@ Deno.test("the agent reports grants, the lowest port and missing packages as the
       { version: () => Promise.resolve(version), lacksMemoryController: () => Promise.resolve(false) },
       (port) => port >= limit && taken.push(port) > 0,
     );
-  const [old, base] = [probe("4.3.1"), { enabled: true, schema: 5, windows: true }];
+  const [old, base] = [probe("4.3.1"), { enabled: true, schema: DESIRED_ENTRY_SCHEMA_NEWEST, windows: true }];
   assertEquals((await probe("5.4.2").read()).missingPackages, ["aardvark-dns", "nftables"]);
   await write("/usr/sbin/nft");
   assertEquals(await old.read(), { ...base, lowestPort: 1_024, missingPackages: ["aardvark-dns", "iptables"] });
