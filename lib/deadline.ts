@@ -200,7 +200,12 @@ export interface BackoffOptions {
  * @returns whole ms
  */
 export function backoffMs(failures: number, options: BackoffOptions): number {
-  const { minMs, maxMs, random = Math.random } = options;
-  const ceilingMs = Math.min(maxMs, minMs * 2 ** Math.max(0, failures));
-  return Math.round(random() * ceilingMs);
+  const { random = Math.random } = options;
+  return Math.round(random() * doubledMs(failures, options));
+}
+
+/** A backoff without jitter: `minMs`, doubled `times` times, and at most `maxMs`. */
+export function doubledMs(times: number, limits: { readonly minMs: number; readonly maxMs?: number }): number {
+  const { minMs, maxMs = Infinity } = limits;
+  return Math.min(maxMs, minMs * 2 ** Math.max(0, times));
 }

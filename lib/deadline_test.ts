@@ -2,7 +2,7 @@ import { assert, assertEquals, assertRejects, assertStrictEquals } from "@std/as
 import { FleetError } from "../contracts/core/errors.ts";
 import { FakeClock, settle } from "../testing/fakes/fake_clock.ts";
 import { SkippingClock } from "../testing/fakes/skipping_clock.ts";
-import { backoffMs, IdleLimit, systemClock, TIMER_MAX_MS, withDeadline } from "./deadline.ts";
+import { backoffMs, doubledMs, IdleLimit, systemClock, TIMER_MAX_MS, withDeadline } from "./deadline.ts";
 
 Deno.test("withDeadline() returns the work's result and leaves no timer", async () => {
   const clock = new FakeClock();
@@ -166,4 +166,9 @@ Deno.test("backoffMs() spreads pauses over the whole range", () => {
     const pauseMs = backoffMs(2, options);
     assert(pauseMs >= 0 && pauseMs <= 400);
   }
+});
+
+Deno.test("doubledMs() doubles exactly, and stops only at a maximum that is given", () => {
+  assertEquals([0, 1, 3, 4].map((times) => doubledMs(times, { minMs: 100, maxMs: 1_000 })), [100, 200, 800, 1_000]);
+  assertEquals(doubledMs(10, { minMs: 100 }), 102_400);
 });

@@ -15,4 +15,9 @@ export class Mutex {
     this.#last = result.catch(() => {});
     return result;
   }
+
+  /** Resolves when the tasks that are running or queued now have settled. Never rejects. */
+  async settled(): Promise<void> {
+    await this.#last;
+  }
 }

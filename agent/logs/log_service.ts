@@ -22,6 +22,7 @@ import { untilAborted } from "../../lib/async.ts";
 import type { Bus, IncomingRequest } from "../../lib/bus/port.ts";
 import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
+import { Mutex } from "../../lib/mutex.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { podmanName, successorName } from "../workloads/container_labels.ts";
 import type { AgentLines } from "./agent_lines.ts";
@@ -57,7 +58,7 @@ interface Found extends LogEnd {
 
 export class LogService {
   readonly #options: LogServiceOptions;
-  #queue = Promise.resolve();
+  readonly #answers = new Mutex();
   /** The reply subjects of the requests whose answers have not reached the server yet. */
   readonly #unanswered = new Set<string>();
 
@@ -71,7 +72,7 @@ export class LogService {
     const onRequest = (request: IncomingRequest) => this.#take(request, bus, signal);
     await bus.serve?.({ subject: logsSubject(deviceId), onRequest }, signal)
       .catch((error) => log.warn("cannot serve logs", { error: errorText(error) }));
-    await this.#queue;
+    await this.#answers.settled();
   }
 
   #take(request: IncomingRequest, bus: Pick<Bus, "flush">, signal: AbortSignal): void {
@@ -91,9 +92,11 @@ export class LogService {
       await untilAborted(bus.flush(SEND_TIMEOUT_MS), signal).catch(() => {});
     };
     this.#unanswered.add(request.reply);
-    this.#queue = this.#queue.then(send)
-      .catch((error) => log.warn("cannot send logs", { error: errorText(error) }))
-      .finally(() => this.#unanswered.delete(request.reply));
+    void this.#answers.hold(() =>
+      send()
+        .catch((error) => log.warn("cannot send logs", { error: errorText(error) }))
+        .finally(() => this.#unanswered.delete(request.reply))
+    );
   }
 
   /** Any failure becomes a refusal. */

@@ -15,7 +15,7 @@ import { HEARTBEAT_JITTER_MS } from "../../contracts/core/limits.ts";
 import type { FirstHeartbeat } from "../../contracts/updater/system_upgrade.ts";
 import { onAbort, pause, WakeUp } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
-import type { Clock } from "../../lib/deadline.ts";
+import { type Clock, doubledMs } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { DeviceFacts } from "./device_info.ts";
 import type { Metering } from "./metering.ts";
@@ -106,7 +106,9 @@ export class HeartbeatLoop {
       failures = isDone ? 0 : failures + 1;
       // Jitter only delays: an early heartbeat would cost traffic, and every operator allows for a late one.
       const usualMs = intervalMs + Math.min(HEARTBEAT_JITTER_MS, intervalMs / 10) * random();
-      const retryMs = failures === 0 ? Infinity : RETRY_FIRST_MS * 2 ** (failures - 1) * (1 - random() / 2);
+      const retryMs = failures === 0
+        ? Infinity
+        : doubledMs(failures - 1, { minMs: RETRY_FIRST_MS }) * (1 - random() / 2);
       const quietMs = (this.#quietUntilMs ?? Infinity) - clock.monotonicMs();
       await this.#pause(Math.min(usualMs, retryMs, quietMs), gapMs, signal);
     }

@@ -7,6 +7,7 @@
  */
 import { pause } from "../async.ts";
 import { type Clock, systemClock } from "../deadline.ts";
+import { Mutex } from "../mutex.ts";
 import { matchesFilter } from "./key.ts";
 import type { KvBucket, WatchEvent } from "./port.ts";
 import { isAtOrPast, isSameWrite, type Position, START } from "./position.ts";
@@ -37,7 +38,7 @@ interface Run {
 export class WatchProgress {
   readonly #clock: Clock;
   #run: Run | undefined;
-  #lastCheck: Promise<boolean> = Promise.resolve(false);
+  readonly #checks = new Mutex();
   /** The check that has not sent its request yet. One that has may miss a write that precedes a new call. */
   #nextCheck: Promise<boolean> | undefined;
 
@@ -80,7 +81,7 @@ export class WatchProgress {
    */
   catchUp(): Promise<boolean> {
     if (!this.#run?.isCurrent) return Promise.resolve(false);
-    return this.#nextCheck ??= this.#lastCheck = this.#lastCheck.then(() => {
+    return this.#nextCheck ??= this.#checks.hold(() => {
       this.#nextCheck = undefined;
       // The caller's own read reports an outage.
       return this.#check().catch(() => false);

@@ -9,7 +9,7 @@ import { BUCKETS } from "../../../contracts/buckets.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { keySubject, noticeSubject } from "../../../contracts/subjects.ts";
 import { Backoff, onAbort, pause } from "../../async.ts";
-import { backoffMs, systemClock } from "../../deadline.ts";
+import { backoffMs, doubledMs, systemClock } from "../../deadline.ts";
 import type { BusCore } from "../messaging/bus_core.ts";
 import { checkKey, matchesFilter } from "../key.ts";
 import { LastingSubscription } from "../messaging/lasting_subscription.ts";
@@ -162,8 +162,9 @@ export class DeviceWatch {
   #rereadMs(quietRereads: number): number {
     const { backoff, bounds, isMetered } = this.#core.options;
     const { atRest, first, metered } = REREAD_HEARTBEATS;
-    const heartbeats = Math.min(first * 2 ** quietRereads, isMetered ? metered : atRest);
-    return bounds.watchHeartbeatMs * heartbeats * (1 - backoff.random() / 2);
+    const minMs = first * bounds.watchHeartbeatMs;
+    const maxMs = (isMetered ? metered : atRest) * bounds.watchHeartbeatMs;
+    return doubledMs(quietRereads, { minMs, maxMs }) * (1 - backoff.random() / 2);
   }
 
   #onNotice(message: Msg): void {

@@ -8,7 +8,7 @@
  */
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { pause, WakeUp } from "../../async.ts";
-import type { Clock } from "../../deadline.ts";
+import { type Clock, doubledMs } from "../../deadline.ts";
 import type { BusEntry } from "../port.ts";
 import { isSameWrite, type Position, START } from "../position.ts";
 
@@ -163,7 +163,7 @@ export class NoticeFollower {
     // A notice that arrived during the read needs a read of its own.
     if (this.#awaited.get(keys) !== awaited) return;
     if (revision >= awaited.announced.revision || ++awaited.reads >= NOTICE_READS_MAX) this.#awaited.delete(keys);
-    else awaited.dueMs = this.#options.clock.monotonicMs() + NOTICE_READ_GAP_MS * 2 ** awaited.reads;
+    else awaited.dueMs = this.#options.clock.monotonicMs() + doubledMs(awaited.reads, { minMs: NOTICE_READ_GAP_MS });
   }
 
   #needsListing(keys: string, entry: BusEntry | null, isReread: boolean): boolean {

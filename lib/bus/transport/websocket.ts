@@ -91,7 +91,10 @@ class WebSocketStream implements ByteStream {
   readonly #conn: ByteStream;
   /** What is left of the current frame's payload. */
   #leftBytes = 0;
-  /** Keeps a pong out of the middle of another frame. */
+  /**
+   * Keeps a pong out of the middle of another frame. Unlike a `Mutex`, it fails every write after one that has failed,
+   * because that one may have left half a frame on the wire.
+   */
   #sending = Promise.resolve();
 
   constructor(conn: ByteStream) {

@@ -13,6 +13,7 @@ import { shortText } from "../../../contracts/core/formats.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
 import type { Logger } from "../../../lib/log.ts";
+import { Mutex } from "../../../lib/mutex.ts";
 
 /** Size at which the process adapter trims the agent's output, in bytes. */
 export const AGENT_OUTPUT_MAX_BYTES = 4 * 1_024 * 1_024;
@@ -42,7 +43,7 @@ export class ProcessRecordFile {
   readonly #fs: FileSystem;
   readonly #path: string;
   readonly #log: Logger;
-  #last: Promise<void> = Promise.resolve();
+  readonly #writes = new Mutex();
 
   constructor(fs: FileSystem, path: string, log: Logger) {
     this.#fs = fs;
@@ -75,11 +76,11 @@ export class ProcessRecordFile {
 
   /** Resolves when all pending writes are done. */
   settled(): Promise<void> {
-    return this.#last;
+    return this.#writes.settled();
   }
 
   #then(what: string, work: () => Promise<void>): void {
-    this.#last = this.#last.then(work).catch((error) => {
+    this.#writes.hold(work).catch((error) => {
       // Log the code: the message names a new temporary file each time, which would defeat deduplication.
       const code = isFleetError(error) ? error.code : errorText(error);
       this.#log.state("process record", `process record not ${what}`, { code }, "warn");
