@@ -5,7 +5,7 @@ import { FleetError } from "../../contracts/core/errors.ts";
 import type { Credential, JoinAnswer } from "../../contracts/membership/joining.ts";
 import { approve } from "../../fleet/logins/admission.ts";
 import { KEYS, REVOCATIONS, TOKENS } from "../../fleet/logins/records.ts";
-import { createToken, revokeToken, type TokenTerms } from "../../fleet/logins/tokens.ts";
+import { confirmToken, createToken, distrustTokens, revokeToken, type TokenTerms } from "../../fleet/logins/tokens.ts";
 import { DeviceKey, newDeviceSeed } from "../../lib/bus/device_key.ts";
 import type { KvBucket, RestoreHold } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
@@ -42,6 +42,7 @@ async function openWorld(disturb = (bucket: KvBucket) => bucket) {
     };
     return {
       registry,
+      decide,
       async join(
         key: DeviceKey,
         { fleetId, token }: { fleetId: string; token: string },
@@ -124,6 +125,26 @@ Deno.test("no key joins while a restore is under way", async () => {
   const [{ join }, token] = [await world.callout(), await world.token()];
   world.hold = "restoring";
   await assertRejects(() => join(A, token), FleetError, "a restore has not finished");
+});
+
+Deno.test("after a restore, a token's new devices wait for approval until a person confirms the token", async () => {
+  await using world = await openWorld();
+  const { join } = await world.callout();
+  const token = await world.token({ uses: 2 });
+  await distrustTokens(world.bucket, Date.parse(NOW));
+  assertEquals((await join(A, token)).state, "waiting");
+  await confirmToken(world.bucket, token.id);
+  assertEquals((await join(B, token)).state, "admitted");
+});
+
+Deno.test("a token's id with a wrong secret lets no key join, and spends no use", async () => {
+  await using world = await openWorld();
+  const { decide } = await world.callout();
+  const { fleetId, id } = await world.token();
+  const verdict = await decide(A, fleetId, { purpose: "join", token: `${id}.${"0".repeat(64)}`, inventory: {} });
+  assertEquals(verdict, { admitted: false, reason: "UnknownJoinToken", subject: A.publicKey });
+  assertEquals(await KEYS.list(world.bucket), []);
+  assertEquals((await TOKENS.get(world.bucket, id))?.record.used, 0);
 });
 
 Deno.test("a token's waiting devices fill only its own share of the list, and leave it when it is revoked", async () => {
