@@ -106,7 +106,7 @@ export function sitePath(site: string): string {
   return withQuery("/devices", { q: `${SITE_LABEL}=${site}` });
 }
 
-/** Takes apart the subject of a finding, such as `release/agent-1-5`. */
+/** Takes apart the subject of a finding, such as `release/agent`. */
 export function parseSubject(subject: string) {
   const [word = "", name = ""] = subject.split("/");
   const kind = RESOURCE_KINDS.find((known) => KINDS[known].singular === word);

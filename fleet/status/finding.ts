@@ -90,7 +90,7 @@ export interface Finding {
   readonly code: FindingCode;
   /** Whether it is worth waking someone. */
   readonly urgent: boolean;
-  /** `fleet`, or a kind and a name, such as `release/agent-1-5` or `site/harbour`. */
+  /** `fleet`, or a kind and a name, such as `release/agent` or `site/harbour`. */
   readonly subject: string;
   readonly what: string;
   /** The cause and the evidence, one line each. */

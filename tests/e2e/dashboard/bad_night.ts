@@ -70,7 +70,7 @@ export class BadNight {
       const isFirstArm = arch === "aarch64" && index < 130;
       const site = index % 36 === 0 ? "old-harbour" : `station-${index % 36}`;
       const at = this.#ago(index < 3 ? 159 : index < 130 ? 97 : 94 - 50 * (index / reached) ** 0.9);
-      const attempt = { releaseName: "agent-2-4", targetVersion: "2.4.0", startedAt: at, updatedAt: at };
+      const attempt = { releaseName: "edge-agent", targetVersion: "2.4.0", startedAt: at, updatedAt: at };
       const error = `cannot open /dev/ttyAMA0: permission denied${this.#taint}`;
       const progress: Partial<DeviceStatus> = isFirstArm && index < 26
         ? { desiredReason: "RolledBack", upgrade: { ...attempt, phase: "failed", reason: "ExitedBeforeReady", error } }
@@ -87,7 +87,7 @@ export class BadNight {
           hostName: `counter-${index}`,
           model: `${TILL_INVENTORY.model}${this.#taint}`.slice(0, 128),
         },
-        desiredRelease: "agent-2-4",
+        desiredRelease: "edge-agent",
         ...index % 17 !== 3 && { systemUpgradedAt: this.#ago((index % 7 === 4 ? 44 : 2) * DAY) },
         ...progress,
         ...isFirstArm && index >= 26 && { restartingSince: this.#ago(44 + index / 60) },
@@ -112,10 +112,10 @@ export class BadNight {
     const rollout = { identity: digest("a"), ...canaries, ...times, hold, dying: 8, waves };
     const held = { type: "Held", status: "True", reason: hold.reason, message, observedGeneration: 2 } as const;
     const conditions = [{ ...held, lastTransitionTime: this.#ago(44) }];
-    const { spec } = release({ name: "agent-2-4", version: "2.4.0", soakSeconds: 3_600, maxInFlight: 100 });
+    const { spec } = release({ name: "edge-agent", version: "2.4.0", soakSeconds: 3_600, maxInFlight: 100 });
     const status = sampleReleaseStatus({ ...counts, rollout, conditions });
-    yield this.#resource("AgentRelease", "agent-2-4", uuid(1), spec, status);
-    const { key, record } = goodRollout("AgentRelease", "agent-2-4", uuid(1));
+    yield this.#resource("AgentRelease", "edge-agent", uuid(1), spec, status);
+    const { key, record } = goodRollout("AgentRelease", "edge-agent", uuid(1));
     yield [BUCKETS.taskHistory, key, json({ ...record, startedAt: this.#ago(30 * DAY) }), 0];
     const transitions = ["preparing", "stopping", "starting", "complete"].map((phase, step) => ({
       phase,

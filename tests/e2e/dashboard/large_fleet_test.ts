@@ -15,12 +15,12 @@ browserTest("the dashboard answers while it reads 100,000 devices, and its pages
     60_000,
     100,
   );
-  assertMatch(partial[0], /Checking the fleet.*agent-2-4/s);
+  assertMatch(partial[0], /Checking the fleet.*edge-agent/s);
   page.setDefaultTimeout(240_000);
   await page.goto(dashboard.url);
   await sees(page, "main", "of 100,000 devices online", "2,778 of 2,778 devices fell silent");
   assert((await front()).length < 50_000);
-  await page.goto(`${dashboard.url}/releases/agent-2-4?phase=targets&page=999`);
+  await page.goto(`${dashboard.url}/releases/edge-agent?phase=targets&page=999`);
   await page.getByRole("link", { name: "Next", exact: true }).click();
   await sees(page, "#devices", "99,901–100,000 of 100,000", "till-99999");
   assertEquals(await page.locator("#devices tbody tr").count(), 100);

@@ -21,8 +21,8 @@ const PAGES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
     `connection refused${MARKUP}`,
     `12 MiB free${MARKUP}`,
   ],
-  "/releases": ["agent-2-4"],
-  "/releases/agent-2-4?phase=rolled-back": ["ExitedBeforeReady on", `permission denied${MARKUP}`, "Wave 1 of aarch64"],
+  "/releases": ["edge-agent"],
+  "/releases/edge-agent?phase=rolled-back": ["ExitedBeforeReady on", `permission denied${MARKUP}`, "Wave 1 of aarch64"],
   "/deployments": [`Requests${MARKUP}`, /IMAGES\s*GROUPS/],
   "/deployments/timetable": ["ImageUnavailable on 3 devices", MARKUP],
   "/runs": ["60 system upgrades ended", "Started by hand", /next: .+, .+, /, "1–50 of 60"],
@@ -35,7 +35,7 @@ const PAGES: Readonly<Record<string, readonly (string | RegExp)[]>> = {
   "/devices?unpatched=30": ["69 of 360 devices", "44d"],
   "/devices?unpatched=ever": ["21 of 360 devices", "never"],
   "/devices?by=site": ["36 sites"],
-  "/devices/till-00001": ["To 2.4.0, from release agent-2-4", `Debian${MARKUP}`, "timetable: ImageUnavailable"],
+  "/devices/till-00001": ["To 2.4.0, from release edge-agent", `Debian${MARKUP}`, "timetable: ImageUnavailable"],
   [`/devices?q=${encodeURIComponent(MARKUP)}&page=-1`]: ["No device matches"],
   [`/releases/${encodeURIComponent(`${MARKUP}\u202e`)}`]: [`There is no release named ${MARKUP}\\u202e`],
 };
@@ -66,7 +66,7 @@ browserTest("a team's dashboard", async (page, t) => {
     const rows = "new Set([...document.querySelector('.year').children].map((month) => month.offsetTop)).size";
     assertEquals(await page.evaluate(rows), 1, "the year's strip wraps");
     await page.setViewportSize({ width: 1_280, height: 800 });
-    assertEquals((await page.request.post(`${dashboard.url}/actions/release-pause/agent-2-4`)).status(), 404);
+    assertEquals((await page.request.post(`${dashboard.url}/actions/release-pause/edge-agent`)).status(), 404);
   });
 
   await t.step("shows problems before charts, and one line for a rollout that is held", async () => {
@@ -74,7 +74,7 @@ browserTest("a team's dashboard", async (page, t) => {
     await sees(page, "figure:has(.plot)", "os-north");
     const order = "[...document.querySelectorAll('.columns > :first-child > *')].map(({id}) => id)";
     assertEquals(await page.evaluate(order), ["urgent", "can-wait-until-morning", "under-way"]);
-    await sees(page, "figure:not(:has(.plot))", /agent-2-4\s+Held/);
+    await sees(page, "figure:not(:has(.plot))", /edge-agent\s+Held/);
     const cause = page.getByText("429 Too Many Requests");
     assert(await cause.isHidden());
     await page.locator("summary", { hasText: "timetable" }).press("Enter");
@@ -101,7 +101,7 @@ browserTest("a team's dashboard", async (page, t) => {
   });
 
   await t.step("has a list of the same length behind each count", async () => {
-    for (const path of ["/", "/releases/agent-2-4", "/runs/os-north", "/deployments/timetable"]) {
+    for (const path of ["/", "/releases/edge-agent", "/runs/os-north", "/deployments/timetable"]) {
       await open(path);
       await sees(page, ".shares, .counts", /\d/);
       const links = await page.evaluate<string[][]>(
@@ -119,7 +119,7 @@ browserTest("a team's dashboard", async (page, t) => {
     await open("/");
     for (const key of ["Tab", "Enter", "Tab", "Tab", "Tab", "Enter"]) await page.keyboard.press(key);
     await sees(page, "#spoken", "Copied");
-    assertEquals(await page.evaluate("navigator.clipboard.readText()"), "fleetctl release undo agent-2-4");
+    assertEquals(await page.evaluate("navigator.clipboard.readText()"), "fleetctl release undo edge-agent");
     // No operator runs here, so this run stays unhandled.
     const earlier = new EmbeddedStore(resources, { nowMs: () => Date.now() - 900_000 });
     await earlier.create("TaskRun", { name: "unhandled", labels: {}, spec: runSpec() });

@@ -47,7 +47,9 @@ else {
     for (const asset of ["style.css", "live.js", "icon.svg"]) assertEquals(answers.get(root + asset), 200, asset);
 
     const addresses = "[...document.querySelectorAll('[href], [src], form')].map((e) => e.href ?? e.src ?? e.action)";
-    for (const path of ["", "devices/", "devices/till-00001", "releases/agent-2-4?phase=targets", "runs", "no/such/"]) {
+    for (
+      const path of ["", "devices/", "devices/till-00001", "releases/edge-agent?phase=targets", "runs", "no/such/"]
+    ) {
       await page.goto(root + path);
       await sees(page, "h1", /\w/);
       const found = await page.evaluate<string[]>(addresses);
