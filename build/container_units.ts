@@ -1,6 +1,10 @@
 /**
  * The files with which a device cleans up after Podman and starts containers at boot, and stops them at shutdown.
  *
+ * A unit of the agent's user deletes the temporary copies that Podman leaves in `/var/tmp`. A rule for
+ * `systemd-tmpfiles` would match other users' folders too, and a `TMPDIR` would override the device's own choice. The
+ * unit does not follow `image_copy_tmp_dir`.
+ *
  * @module
  */
 

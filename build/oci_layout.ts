@@ -1,6 +1,8 @@
 /**
  * An OCI image layout with the agent's artifacts, for `oci://` releases (OCI Image Specification 1.1).
  *
+ * It has two platform indexes, `VERSION` and `VERSION-script`.
+ *
  * @module
  */
 

@@ -2,6 +2,8 @@
  * `./dev package`: builds the content of the npm package in `dist/package/`. npm runs it before it packs the tree, and
  * when it installs from Git.
  *
+ * The demo ships as separate bundles, which `fleetctl demo` starts. That keeps its test servers out of `fleetctl`.
+ *
  * @module
  */
 import { execFileSync } from "node:child_process";

@@ -2,6 +2,9 @@
  * The dashboard's web server, which `fleetctl dashboard` and `fleet-operator dashboard` both start. It has no users of
  * its own: it has a key for one person, or a proxy for a team.
  *
+ * The browser polls with an ETag, because a stream for each tab would use up a browser's six connections to a host. The
+ * page of a log does not poll, since that would cost the device traffic for as long as a tab stays open.
+ *
  * @module
  */
 import { type Context, Hono, type MiddlewareHandler } from "hono";

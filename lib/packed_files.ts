@@ -2,6 +2,8 @@
  * `packedFiles` of a container: its files, compressed together. A folder of similar files shrinks to a thirtieth, where
  * each file alone would shrink to a third.
  *
+ * Raising the limit of a workload instead would enlarge resources, entries and history records for everyone.
+ *
  * @module
  */
 import { Buffer } from "node:buffer";

@@ -2,6 +2,9 @@
  * `fleet-operator dashboard` and its `dashboard.json`. It is a process of its own, so a slow page never delays an
  * intent, and its login needs no right to write.
  *
+ * It listens on TCP only, because a Unix socket would need the permission to write files, which `fleet-operator` gives
+ * up.
+ *
  * @module
  */
 import { type Decoded, decodeError, flag, integer, object, oneOf, optional, refined } from "../contracts/core/codec.ts";

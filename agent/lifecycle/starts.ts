@@ -4,6 +4,8 @@
  *
  * The file is not synced: a crash loop would wear the disk, and losing it only restarts the count.
  *
+ * The agent counts its own crashes, because systemd does not pass its count on.
+ *
  * @module
  */
 import { canonicalJson } from "../../contracts/core/canonical_json.ts";

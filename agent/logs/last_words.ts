@@ -4,6 +4,9 @@
  * Each container name has one file, `SEQUENCE-DIGEST.json`. The sequence says which is the oldest without a clock, and
  * the name itself could be too long for a file.
  *
+ * The lines are saved before every removal, and not only in a rollback, so the code that changes containers knows
+ * nothing of logs.
+ *
  * @module
  */
 import { Buffer } from "node:buffer";

@@ -2,6 +2,8 @@
  * Looks for new server addresses and CAs, tries them on a second connection, and adopts them only if they lead to this
  * fleet. The first connection is not touched: it uses them when it next reconnects.
  *
+ * A trial proves that one of the new addresses works, and not that all do.
+ *
  * @module
  */
 import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";

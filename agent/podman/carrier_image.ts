@@ -3,6 +3,9 @@
  * run. Podman pulls the carrier from a registry on the loopback interface. When Podman then pulls the real image, it
  * finds all layers present.
  *
+ * With an archive in place of a carrier, the agent would have to read Podman's private files to know which layers are
+ * missing. Loading the real image from an archive would also bypass the signature policy for its registry.
+ *
  * @module
  */
 import { Buffer } from "node:buffer";

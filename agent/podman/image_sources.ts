@@ -1,6 +1,8 @@
 /**
  * Where Podman would get an image, by the rules of containers-registries.conf(5) and containers-policy.json(5).
  *
+ * The list of registries and mirrors comes from Podman's API, so the agent needs no TOML parser.
+ *
  * @module
  */
 import { type Decoded, flag, list, map, nullable, object, optional } from "../../contracts/core/codec.ts";

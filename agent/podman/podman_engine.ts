@@ -97,7 +97,10 @@ interface PodmanEngineOptions {
   readonly downloads?: DownloadSettings | undefined;
   /** The file that reserves disk space. Without it, none is reserved. */
   readonly reserveFile?: string | undefined;
-  /** Told of a container before its removal. If set, new containers log to a file, which a system user can read. */
+  /**
+   * Told of a container before its removal. If set, new containers log to a file, which a system user can read. The log
+   * driver is not part of a container's digest, so no container is recreated for it.
+   */
   readonly lastWords?: { save(id: string, failedWith?: number): Promise<void> } | undefined;
   /** Where this process sees the root of Podman's machine, for tests. */
   readonly machineRoot?: string;

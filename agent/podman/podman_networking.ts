@@ -41,9 +41,10 @@ const LOW_PORTS = { [`net.ipv4.${LOW_PORTS_SETTING}`]: "0" };
 
 const DNS_PORT = 53;
 /**
- * All addresses, as the wildcard of IPv4 written in IPv6. Rootless Podman listens on it as on `0.0.0.0`. But netavark adds
- * no forwarding rule for it, and its rule for port 53 would catch the queries of every container to Podman's name server.
- * Unlike `::`, it also works if the kernel has no IPv6.
+ * All addresses, as the wildcard of IPv4 written in IPv6. Rootless Podman listens on it as on `0.0.0.0`. But netavark
+ * adds no forwarding rule for it, and its rule for port 53 would catch the queries of every container to Podman's name
+ * server. Unlike `::`, it also works if the kernel has no IPv6. Refusing port 53 instead would force users to give a
+ * `hostIp`, which differs by device.
  */
 const UNFORWARDED_WILDCARD = "::ffff:0.0.0.0";
 

@@ -8,7 +8,10 @@
  */
 import { dirname, join } from "node:path";
 
-/** The runtime has no call for `syncfs`, and syncing file by file would miss those of a container's other users. */
+/**
+ * The runtime has no call for `syncfs`, and syncing file by file would miss those of a container's other users. Asking
+ * the updater to sync would need a new updater on every device.
+ */
 const SYNC = "/bin/sync";
 
 export interface StorageLocation {

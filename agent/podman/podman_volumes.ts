@@ -1,6 +1,9 @@
 /**
  * Prepares a container's volumes before it starts, and tidies them before it is removed. `mount_points.ts` decides how.
  *
+ * Podman's mount option `U` could set a volume's owner too. But it would change the owner of all data, and would do so
+ * before the mount points exist.
+ *
  * @module
  */
 import { posix } from "node:path";

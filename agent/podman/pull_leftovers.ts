@@ -2,6 +2,9 @@
  * Keeps a record of what each pull may leave in Podman's storage, and removes that once nothing wants it
  * (docs/design/downloads.md#what-a-pull-leaves-behind).
  *
+ * A signature policy that rejects images by default rejects the carrier too, so the agent then cannot remove the layers
+ * of a failed pull.
+ *
  * @module
  */
 import { sha256Hex } from "../../contracts/core/digest.ts";

@@ -1,6 +1,13 @@
 /**
  * Whether a pull fits on the disk. Podman copies each layer to a temporary file, and unpacks it from there.
  *
+ * No estimate can tell for sure: a zstd layer need not state its size, and small files take far more room than their
+ * bytes. So in doubt the agent lets Podman try.
+ *
+ * The agent's sandbox hides `/var/tmp`, so the agent assumes that Podman's temporary files are on the same disk as
+ * Podman's storage. If they are not, a pull can need more room in `/var/tmp` than Podman alone would, by the size of
+ * the compressed layers.
+ *
  * @module
  */
 import { statfs } from "node:fs/promises";

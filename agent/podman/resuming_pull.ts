@@ -3,6 +3,20 @@
  * cannot do. Podman's pull runs afterwards, and still decides what the image is and whether it may run
  * (docs/design/downloads.md#image-pulls).
  *
+ * The download runs in the agent's own process. A child process would return its memory when it ends, but the agent
+ * would need the permission to start the runtime, which amounts to all permissions. A worker thread leaves more memory
+ * behind than it saves.
+ *
+ * Some faults of Podman and of registries remain:
+ *
+ * - Podman repeats a refused request by itself, at least once a minute whatever `Retry-After` says, and may go on for
+ *   some minutes after the agent has hung up.
+ * - Podman takes an image's configuration from the first source that delivers the manifest, and its API cannot skip a
+ *   mirror. So a mirror that serves only manifests blocks the pull, even if the agent got the layers from the registry.
+ * - If Distribution, as a mirror, loses its source in the middle of a layer, it appends its error text to the body.
+ *   Only the digest shows that, so the layer starts over. Dropping the last bytes after every break would keep the
+ *   worst links from advancing.
+ *
  * @module
  */
 import type { Decoded } from "../../contracts/core/codec.ts";

@@ -2,6 +2,8 @@
  * Heartbeats report that the device is alive, its vitals, and what blocks or defers its work. The same loop keeps the
  * device info up to date. On a metered link it skips most heartbeats while nothing changes, and announces that first.
  *
+ * Each heartbeat is a whole document, because older operators judge disks and clocks by each one.
+ *
  * @module
  */
 import { deviceKey } from "../../contracts/buckets.ts";
@@ -27,7 +29,10 @@ export const HEARTBEAT_MIN_GAP_MS = 1_000;
 const METERED_INTERVALS = 30;
 /** How long a metered device keeps the usual pace after its start or a change, in usual intervals: 15 minutes. */
 const SETTLE_INTERVALS = 30;
-/** An acknowledgement adds a quarter to a heartbeat's cost, so only one routine heartbeat in this many asks for it. */
+/**
+ * An acknowledgement adds a quarter to a heartbeat's cost, so only one routine heartbeat in this many asks for it. An
+ * agent may therefore need 10 minutes to notice that its heartbeats are refused.
+ */
 const ACKNOWLEDGED_ONE_IN = 20;
 /** From the acknowledgements of its first heartbeats the bus learns the fleet's size, and so how to spread a reconnect. */
 const ACKNOWLEDGED_FIRST = 10;

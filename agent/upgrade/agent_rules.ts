@@ -2,6 +2,9 @@
  * The pure rules of an agent upgrade, in the order in which they apply: read the intent, decide about it, interpret the
  * updater's response, and work out the status to publish.
  *
+ * If an old attempt becomes the intent again, the agent publishes the recorded outcome of that attempt, because readers
+ * want the status of the current intent.
+ *
  * @module
  */
 import {

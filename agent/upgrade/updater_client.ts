@@ -45,7 +45,8 @@ export interface UpdaterClient {
    */
   upgrade(document: unknown, timeoutMs: number, signal: AbortSignal): Promise<UpdaterResponse>;
   /**
-   * Asks the updater to end an attempt that is still downloading. An older updater ignores that.
+   * Asks the updater to end an attempt that is still downloading. An older updater ignores that. It is sent as a field
+   * of the `status` request, because older updaters ignore an unknown field, but refuse an unknown request.
    *
    * @throws {FleetError} like {@link status}
    */

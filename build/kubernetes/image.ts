@@ -1,6 +1,9 @@
 /**
  * Builds the operator's container image as an OCI layout, without a daemon or a base image: `./dev image`.
  *
+ * The image holds only Deno, the build machine's C libraries and a script build of the operator. It is therefore for
+ * the build machine's architecture. To get a fix of a C library into the image, update that machine and build again.
+ *
  * @module
  */
 import { execFile } from "node:child_process";

@@ -219,6 +219,8 @@ const deviceValue = withRules(
 );
 
 export const CONTAINER_SETTINGS = {
+  // This is a field of its own, because another value of `networkMode` would break code that is typed against the
+  // library.
   sharedNetwork: described(
     "Whether it joins the deployment's own network, where containers find each other by name. Default false.",
     optional(flag),

@@ -1,6 +1,8 @@
 /**
  * Whether a device can run a workload. The agent, rollouts and previews all ask here, so they cannot disagree.
  *
+ * The agent cannot look into `/dev`, so a preview knows what is granted, but not what is plugged in.
+ *
  * @module
  */
 import { entrySchemaOf } from "./entry_schema.ts";

@@ -2,6 +2,9 @@
  * The document with which an administrator gives all devices new server addresses, a further CA, or both
  * (docs/design/connections.md#server-migration).
  *
+ * Its generation only rises, so a restored backup does not move devices back. Nothing is withdrawn by a timer: a person
+ * withdraws the old settings, after looking at how many devices have moved.
+ *
  * @module
  */
 import {

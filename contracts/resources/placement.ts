@@ -33,6 +33,9 @@ export const targetSelector: Decoder<TargetSelector> = described(
       },
     ),
   }),
+  // If server-side apply merged two writers' selectors, the result would be one that neither has asked for. The lists
+  // of groups, artifacts and containers are atomic too: otherwise two writers would authorize both their groups, and a
+  // new version could keep an old artifact.
   { "x-kubernetes-map-type": "atomic" },
 );
 /** A selector. */

@@ -240,7 +240,8 @@ drop_records() {
   [ ! -d "$STATE/saved" ] || { mv -T "$STATE/saved" "$STATE/scratch" && sync "$STATE"; }
 }
 
-# Completes the switch if the trial was passed, and undoes the trial otherwise. Safe to repeat.
+# Completes the switch if the trial was passed, and undoes the trial otherwise. Safe to repeat. The next boot may run a
+# later version of this script, so every later version must understand `passed` and `saved`.
 settle() {
   if [ -e "$STATE/passed" ]; then
     switch_over && systemctl daemon-reload || return

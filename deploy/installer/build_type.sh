@@ -43,7 +43,8 @@ detect_form() {
 
 can_use_scripts() { in_release "bin/script/$1" && find_deno; }
 
-# try_compiled PROGRAM PATH: verifies and runs the program, and sets trial_failure if it fails.
+# try_compiled PROGRAM PATH: verifies and runs the program, and sets trial_failure if it fails. The page size alone does
+# not tell whether a program runs.
 try_compiled() {
   trial_failure=''
   if [ "$dry" = no ]; then

@@ -1,7 +1,9 @@
 # Reads and edits JSON documents.
 #
-# A device may have no JSON tool, and an image's programs may be of another architecture. So a document is handled as its
-# members, one per line: a name such as nats.servers, a tab, and the value as JSON.
+# A device may have no JSON tool, and an image's programs may be of another architecture. So a document is handled as
+# its members, one per line: a name such as nats.servers, a tab, and the value as JSON. If the installer remembered its
+# options instead of editing the files, it would lose edits made by hand, and would know nothing about devices that an
+# earlier version has set up.
 
 # json_members [with-lists]: prints the members of the object on standard input, or fails. A list is one value, unless
 # its items are asked for, as in checks.1.name.

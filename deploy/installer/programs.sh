@@ -76,7 +76,8 @@ borrow() {
   chmod 755 "$staged"
 }
 
-# Stages a local Deno, because the agent's user may not have access to its directory.
+# Stages a local Deno, because the agent's user may not have access to its directory. The copy belongs to root, because
+# root must not execute a file that a user can change.
 stage_deno() {
   staged=$root$DENO
   ! cmp -s -- "$deno_file" "$staged" || return 0

@@ -1,4 +1,5 @@
-# Stores the proxy, and shares it with apt and Podman.
+# Stores the proxy, and shares it with apt and Podman. The units read it with EnvironmentFile=, because every user can
+# see Environment=.
 
 # Go and curl read the lower-case names, and prefer them.
 proxy_document() {

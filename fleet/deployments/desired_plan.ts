@@ -100,6 +100,7 @@ export function planEntries<D extends PlacedDeployment>(
     subject !== null && !known.has(token) && !isGone(name, facts) && facts.retains?.(name ?? "", subject) !== false
   );
   const kept = retained.filter(({ uid }) => held.entries.has(uid));
+  // The agent rejects a larger set entirely, so a device gets the oldest deployments that fit.
   const room = Math.max(0, DESIRED_ENTRIES_MAX - unknown.length - kept.length);
   const wanted = placed.length <= room ? placed : placed.sort(byAge).slice(0, room);
   const stays = new Set([...[...wanted, ...kept].map(({ uid }) => uid), ...unknown.map(([token]) => token)]);

@@ -1,5 +1,12 @@
 /**
- * Hands a device's name to the new key of a reflashed machine (docs/design/security.md).
+ * Hands a device's name to the new key of a reflashed machine.
+ *
+ * Each of the two ids is revoked for a moment, since only callouts may close connections. The old key's record stays
+ * revoked. The new key's record keeps its former id, so that a receipt for that id is not taken for the sign of a
+ * restore.
+ *
+ * `device approve --as` cannot do this, because it knows only devices that wait for approval, and a mistyped `--as`
+ * must lock nobody out.
  *
  * @module
  */

@@ -2,6 +2,8 @@
  * The records of the `device-logins` bucket: join tokens, their refusals, the keys of devices, and revoked device ids. The
  * callout, the operator and `fleetctl` all write them, each time by compare-and-set.
  *
+ * The record of a key that has been admitted is never deleted, so that a revoked key stays out.
+ *
  * @module
  */
 import { createHash } from "node:crypto";

@@ -2,6 +2,9 @@
  * What became of a schedule's ticks. Its status knows only the latest run and the latest skip, and may have forgotten
  * even those after an import, a move or a restore. The history keeps a tick from running twice then.
  *
+ * A restore of NATS loses the latest history too, so `fleetctl nats resume` records its own time, and schedules skip
+ * earlier ticks.
+ *
  * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";

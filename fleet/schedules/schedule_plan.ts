@@ -4,6 +4,14 @@
  * A run takes three writes: a claim in the schedule's status, the run, and the status that records it. The claim is a
  * compare-and-set and only its writer creates the run, so operators that disagree about what is due cannot both act.
  *
+ * A request to run now is a field of the spec, so that it goes through the same claim, and also works with `kubectl`.
+ *
+ * The status stores the last handled tick, and not the last run, so neither a run that ends nor a run that is deleted
+ * reopens a tick. Only a run that is deleted before any operator has recorded it is created again.
+ *
+ * A run names its schedule in a label. With an owner reference, Kubernetes would delete the runs along with their
+ * schedule.
+ *
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";

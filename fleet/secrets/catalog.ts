@@ -82,7 +82,11 @@ export class SecretCatalog {
     return this.#named.get(`secret ${name}`)?.groups.values() ?? [];
   }
 
-  /** The records that apply to a device, best first: the device's own value, then its groups' values in ASCII order. */
+  /**
+   * The records that apply to a device, best first: the device's own value, then its groups' values in ASCII order.
+   * Refusing an overlap would let a change of groups stop a device's deployments. Taking the newest value would let one
+   * group's rotation take over another group's devices.
+   */
   candidates(type: SecretRef["type"], name: string, recipient: Recipient): KnownSecret[] {
     return this.#recordsFor(type, name, recipient).filter(({ versions }) => versions.length > 0);
   }

@@ -1,6 +1,8 @@
 /**
  * How much of each bucket the deployments need once they have reached all their targets.
  *
+ * What a bucket holds now would not tell, because earlier rollouts may still be under way.
+ *
  * @module
  */
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";

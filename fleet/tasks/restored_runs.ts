@@ -7,7 +7,11 @@
 import type { TaskRun, TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { SCHEDULE_UID_LABEL } from "../../contracts/tasks/task_schedule.ts";
 
-/** Velero, and the tools built on it, put it on everything that they restore. */
+/**
+ * Velero, and the tools built on it, put it on everything that they restore. The label alone is enough to refuse a run,
+ * because the history that would prove an earlier run may be lost as well. A backup holds a run that never started only
+ * if it was taken in those few seconds.
+ */
 const RESTORE_LABEL = "velero.io/restore-name";
 
 /** How long after a cluster's first device a run may still be part of its restore. */

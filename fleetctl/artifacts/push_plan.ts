@@ -1,6 +1,9 @@
 /**
  * Reads the files of a push and builds its OCI documents. The same files always give the same digests.
  *
+ * `release create` can therefore show its preview before it pushes, and a release that is refused or declined does not
+ * use up its tag.
+ *
  * @module
  */
 import type { ReleaseArtifact } from "../../contracts/releases/agent_release.ts";

@@ -4,6 +4,9 @@
  * An absolute path means the device. A relative one means the project's folder, which no device has: its files travel
  * in the manifest, and a named volume keeps what containers write there.
  *
+ * A writable folder needs both. Authors rarely write `:ro`, so configuration and data look alike, and files alone would
+ * lose the data with each new container.
+ *
  * @module
  */
 import { posix, relative, resolve } from "node:path";

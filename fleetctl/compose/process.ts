@@ -84,6 +84,8 @@ function restartPolicyOf(service: Field): string | undefined {
     service.note(
       "has no restart, so it gets on-failure; give a server 'restart: always', to start at boot without the agent",
     );
+    // Compose's default is `no`. But nobody is there to start a crashed server, and `always` would repeat a job for
+    // ever.
     return "on-failure";
   }
   const [name = "", attempts] = field.text()?.split(":") ?? [];

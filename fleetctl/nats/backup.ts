@@ -176,7 +176,10 @@ export async function restore(
   return createdAt;
 }
 
-/** What keeps devices out: the revocations, and the keys, of which some may have been replaced. */
+/**
+ * What keeps devices out: the revocations, and the keys, of which some may have been replaced. A restore keeps these,
+ * because undoing a revocation again is cheaper than letting a stolen device in.
+ */
 interface LockedOut {
   readonly revoked: readonly Stored<RevocationRecord>[];
   readonly keys: readonly Stored<KeyRecord>[];

@@ -59,6 +59,11 @@ export function ownFolder(
   }
 }
 
+/**
+ * Passwords are not hashed, although nats-server warns about that. Whoever can read `nats.conf` can also read the
+ * server's key and data, whereas bcrypt would let anyone use up the server's CPU. Deriving all passwords from one
+ * secret would give a revoked id its stolen password back.
+ */
 const newSecret = () => randomBytes(32).toString("hex");
 
 export function passwordOf(folder: Folder, owner: string): string {

@@ -2,6 +2,10 @@
  * Finds out which CAs the devices trust. The control plane's folder cannot tell, because `fleetctl nats move` changes
  * that from any machine.
  *
+ * No trial on a device can prove an additional CA that the server does not use yet, so devices report which CAs they
+ * trust. If `fleetctl nats init` cannot read these reports, it refuses to change to another private CA, because a wrong
+ * guess means a visit to every device.
+ *
  * @module
  */
 import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../contracts/buckets.ts";

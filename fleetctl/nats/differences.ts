@@ -44,6 +44,8 @@ const EXAMPLES_MAX = 3;
 const MINIMUM_VERSIONS = {
   // Earlier ones encrypt their requests with the wrong key (CVE-2023-46129).
   callout: ["2.10.4", "admits no device with a token"],
+  // In 2.10.23 to 2.10.29, the server's `setSystemAccount` races with the goroutine that sends Raft messages. A server
+  // that loses this race accepts clients, but stays behind until it is restarted. No setting avoids that.
   cluster: ["2.11.0", "can leave a cluster's replicas behind for good"],
 } as const;
 

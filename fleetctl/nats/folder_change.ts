@@ -2,6 +2,8 @@
  * Changes the control plane's folder, one command at a time and all or nothing. A change is first saved as a whole in
  * one file, from which the next command finishes it after a crash.
  *
+ * Renaming a new folder into place would lose the files' groups, and files that a person has added.
+ *
  * @module
  */
 import { dirname, join } from "node:path";

@@ -29,8 +29,9 @@ const SERVER_STORAGE_FACTOR = 2;
 /** Time between disk syncs in a cluster, in s. It bounds what is lost if all servers lose power together. */
 const CLUSTER_SYNC_INTERVAL_S = 10;
 /**
- * How long the server waits for a client to take what it sends, in s. After the default of 10 s it hangs up on a device that
- * is still downloading a large deployment. The largest takes 35 s at 32 kbit/s, and longer beside an image pull.
+ * How long the server waits for a client to take what it sends, in s. After the default of 10 s it hangs up on a device
+ * that is still downloading a large deployment. The largest takes 35 s at 32 kbit/s, and longer beside an image pull. A
+ * test through a relay on loopback hides this, because the relay's buffers take the whole message.
  */
 const WRITE_DEADLINE_S = 300;
 
@@ -67,7 +68,8 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
     max_control_line: NATS_CONTROL_LINE_BYTES,
     write_deadline: `${WRITE_DEADLINE_S}s`,
     tls,
-    // Also behind a reverse proxy it has TLS, so that no login crosses a network in clear.
+    // Also behind a reverse proxy it has TLS, so that no login crosses a network in clear. It admits every login,
+    // because `fleetctl` and a remote operator may need it too.
     ...(plan.websocketPort !== undefined &&
       { websocket: { listen: address(listen, plan.websocketPort), tls, handshake_timeout: `${timeout}s` } }),
     jetstream: {

@@ -2,6 +2,9 @@
  * The CAs that every connection trusts in addition to the runtime's: the system store and a configured file. They are
  * read for each connection, so updates apply without a restart and nothing stays in memory.
  *
+ * A CA file can only add CAs, because the runtime cannot replace its roots. The runtime would read the system's store
+ * only at startup. Reading it here takes 10 to 40 ms and under 0.5 MiB.
+ *
  * @module
  */
 import { sha256Hex } from "../../contracts/core/digest.ts";

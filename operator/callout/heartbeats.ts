@@ -2,6 +2,9 @@
  * Tells the operators that a callout answers logins. To a device, a callout that is down looks like a wrong credential,
  * and the devices that are connected notice nothing.
  *
+ * A trial login by the operator would put an error into the server's log each time, and only its delay would tell a
+ * refusal from a missing callout.
+ *
  * @module
  */
 import { errorText } from "../../contracts/core/errors.ts";

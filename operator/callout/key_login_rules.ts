@@ -113,7 +113,11 @@ export function isForgotten(receipt: Membership, record: KeyRecord | undefined):
   return record.state === "waiting" || (record.state !== "revoked" && !isKnownId);
 }
 
-/** Whether a key that waits for approval with one token may start over with another token. A revoked key may not. */
+/**
+ * Whether a key that waits for approval with one token may start over with another token. A revoked key may not. The
+ * old token does not get its use back. A callout that stops between its two writes can cost the new token a second use,
+ * because other callouts only write records that are missing.
+ */
 export function mayStartOver(record: KeyRecord, tokenId: string | undefined, isIdRevoked: boolean): boolean {
   return record.state === "waiting" && record.tokenId !== tokenId && !isIdRevoked;
 }

@@ -3,6 +3,13 @@
  * bucket in memory, so the last heartbeat of one device that is switched off would make each listing slower for ever.
  * See docs/design/control-plane.md#old-heartbeats.
  *
+ * Buckets on disk need none of this: they get far fewer writes, and the server skips their empty blocks.
+ *
+ * A bucket that has aged under an earlier operator is rebuilt instead: the operator reads each key, empties the bucket,
+ * and writes the copies. If it is killed between the last two steps, the heartbeats are lost, as in a restart of the
+ * server. In a cluster, the servers look up every revision once more if a heartbeat arrives just as the bucket is
+ * emptied.
+ *
  * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";

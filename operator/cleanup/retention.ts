@@ -1,6 +1,10 @@
 /**
  * What each bucket must keep. See docs/design/control-plane.md#bounded-growth.
  *
+ * Some delete markers are proof, and stay for as long as that proof is needed. The marker of a resource or of a
+ * device's groups proves that containers may be removed. That of an agent upgrade's intent proves that the attempt was
+ * withdrawn, and that of a system upgrade's intent that the device has had its intent already.
+ *
  * @module
  */
 import { type BucketName, BUCKETS, runKey } from "../../contracts/buckets.ts";

@@ -83,7 +83,8 @@ export class SettingsClaim {
 
   /**
    * The operator that started last prevails, so that a rolling restart changes a setting. Another group source would
-   * take deployments from devices, so it prevails only if no other operator has answered since the start.
+   * take deployments from devices, so it prevails only if no other operator has answered since the start. Otherwise it
+   * stands by until it is restarted, so that the mistake cannot take effect later, when the right operator fails.
    */
   prevails(recorded: Recorded): boolean {
     if (this.differences(recorded).length === 0) return true;

@@ -5,6 +5,8 @@
  * rollouts were re-read and found unchanged, so any number of operators can run. Entries go first and the generation that counts
  * them last: a device that sees an interrupted update removes nothing. Its secrets come before the entries that name them, and go after.
  *
+ * Entries are added before others are deleted, so a device never keeps too little.
+ *
  * @module
  */
 import {

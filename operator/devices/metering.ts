@@ -4,6 +4,11 @@
  * An order is stored only while the device info contradicts the spec. So it costs nothing at rest, an agent that cannot
  * follow it gets none, and one that was lost is written again.
  *
+ * The order is a key in `system-upgrade-intent`. That is the one bucket that devices already watch, and in which older
+ * agents and operators skip a key that they do not know. In `desired-state`, an older agent would count the order as a
+ * broken entry. A bucket of its own, or a plain message, would need a new server configuration, and another device
+ * could forge the message.
+ *
  * @module
  */
 import { Buffer } from "node:buffer";

@@ -1,6 +1,8 @@
 /**
  * Serves `/healthz`, `/readyz` and `/metrics`. Every answer comes from memory, so an outage of NATS delays none.
  *
+ * The port is off by default, because operators that share a host would compete for it.
+ *
  * @module
  */
 import { isIP } from "node:net";

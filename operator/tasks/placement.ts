@@ -4,6 +4,9 @@
  * Neither trusts the caches alone. A watch can lag, and missing a canary that was labelled just before the run would
  * upgrade every device at once.
  *
+ * A malformed Device blocks planning, unless the run selects another device by `device-id`. The malformed device may be
+ * a canary, and operators of different versions could disagree about it.
+ *
  * @module
  */
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";

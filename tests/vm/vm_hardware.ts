@@ -1,6 +1,9 @@
 /**
  * The computer that qemu is, by architecture: what a virtual machine has, and nothing of what runs on it.
  *
+ * QEMU runs without KVM, which often cannot boot a stock kernel on a host that is a virtual machine itself. User-mode
+ * Linux would be faster, but its version 6.1 crashes on the floating-point state of newer CPUs.
+ *
  * @module
  */
 import type { Architecture } from "../../contracts/core/formats.ts";

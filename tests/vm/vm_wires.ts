@@ -2,6 +2,8 @@
  * What goes between this machine and a virtual one: commands, files, and the updater's socket, each over a forwarded port
  * of the loopback interface.
  *
+ * SSH would cost seconds per command.
+ *
  * @module
  */
 import type { DeviceRun } from "../lab/device.ts";

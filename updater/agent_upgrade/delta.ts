@@ -4,6 +4,10 @@
  * A block is looked for at its own offset only: a compiled agent is an unchanged runtime followed by the program, so
  * nothing large ever moves (docs/design/downloads.md#delta-downloads).
  *
+ * The lab's scenario `compiled-good-upgrade` checks that Deno 2.6.8 leaves the runtime's bytes in place. No test does
+ * so for Deno 2.9.6. On x86_64, with `deno` itself as the base runtime, adding 282 KiB of code changed the first block
+ * and the last ten, out of 3,012.
+ *
  * @module
  */
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";

@@ -5,6 +5,8 @@
  * The record is the whole state and every effect is idempotent, so after a crash at any point a new machine can
  * continue from the stored record alone.
  *
+ * Timeouts belong to the effects, so a restart cannot lose a timeout, and tests have no scheduler to mock.
+ *
  * @module
  */
 import { FleetError } from "../../contracts/core/errors.ts";

@@ -2,6 +2,9 @@
  * Replaces a committed agent whose file has been damaged, as by a worn SD card, with the previous agent. This is the
  * only rollback after a commit that root does not have to ask for.
  *
+ * The updater leaves the link alone if the previous agent is known to be damaged too, because a failed rollback would
+ * only add a quarantine. It has no digest of an agent that `install.sh` installed.
+ *
  * @module
  */
 import { canonicalDigest } from "../../contracts/core/digest.ts";

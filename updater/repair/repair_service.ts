@@ -2,6 +2,9 @@
  * The root-only repair socket. It selects a binary and starts it, to get out of `rollback-failed`, a switch that
  * never finishes, or an agent that no longer starts. The protocol is private: both ends are the same release.
  *
+ * If root replaces a committed agent, the updater records that as a late rollback, because agents of every version can
+ * report `failed`, and the operator remembers a failed release.
+ *
  * @module
  */
 import {

@@ -2,6 +2,10 @@
  * Finds processes in `/proc`, signals them, and stops all of the agent's: SIGTERM first, then SIGKILL. Deno opens
  * `/proc` only to programs with all permissions.
  *
+ * Reading `/proc` through a child process would need fewer permissions. But each poll would take 7 to 12 ms while no
+ * agent runs, and would have to fork even when memory or pids have run out. Asking only systemd would cover neither a
+ * device on which the updater supervises the agent itself, nor a process that has survived SIGKILL.
+ *
  * @module
  */
 import { onAbort, pause } from "../../lib/async.ts";

@@ -2,6 +2,9 @@
  * Decides whether a system upgrade may start. Pure. Expiry is judged only by a plausible clock, because a device
  * without a clock battery boots in the past.
  *
+ * A fast clock puts the ledger's clock ahead, but never past the accepted attempt's expiry. So once the clock is
+ * corrected, later attempts wait for a week at most.
+ *
  * @module
  */
 import {

@@ -5,6 +5,9 @@
  * The table is rendered to `tests/golden/system_upgrade_transitions.txt`, so that a change of behaviour shows in
  * review.
  *
+ * Leftover packages are configured before the index is refreshed, so that a run repairs even a device that cannot reach
+ * its mirror.
+ *
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";

@@ -4,6 +4,10 @@
  * The entries are also kept on disk for the next agent. The files are not synced: each starts with the digest of its
  * content, and one that is torn or missing only costs another download.
  *
+ * Each listing ends with a direct get of the newest write, which is normally the small generation. In two cases the
+ * newest write is an entry, which is then downloaded again: in the moment between the operator's two writes, and while
+ * the operator withholds the generation after a loss of data.
+ *
  * @module
  */
 import { sha256Hex } from "../../../contracts/core/digest.ts";

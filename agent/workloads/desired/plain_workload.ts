@@ -4,6 +4,9 @@
  * The device's ID and labels become ordinary variables, and a delivered secret becomes a secret of Podman whose name
  * holds its version. A new value is thus a change like any other, with the same trial and the same rollback.
  *
+ * With a single name for all versions, the agent could not roll back: Podman reads a secret that is passed as a
+ * variable at every start, and cannot replace a secret before 4.7.
+ *
  * @module
  */
 import { defaultSecretTarget } from "../../../contracts/containers/container_conflicts.ts";

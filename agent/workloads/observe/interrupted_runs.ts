@@ -5,6 +5,8 @@
  * A shutdown stops the agent first. So the agent notes when it stops, and if it next starts in another boot, every run
  * that has ended since was interrupted. Such a container is shown like one that a power failure has cut off.
  *
+ * The price is that a job which finishes while the agent is stopped for good runs again after the next boot.
+ *
  * @module
  */
 import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";

@@ -18,7 +18,10 @@ import type { HeldEntry } from "../desired_state.ts";
 import { type DeploymentRecord, STOPPED_MAX, type Workload } from "../kept_workloads.ts";
 import { withMemoryNote } from "../out_of_memory.ts";
 
-/** How long after a change the device rolls back a workload that keeps crashing, in ms. */
+/**
+ * How long after a change the device rolls back a workload that keeps crashing, in ms. It counts the time for which the
+ * agent has run, since the clock may be unset after a boot.
+ */
 export const WATCH_MS = 10 * 60_000;
 /** How many crashes of one container within that time cause the rollback. */
 const WATCH_CRASHES_MAX = 3;
@@ -122,7 +125,8 @@ function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Ow
   if (!isWithdrawn && known.includes(revisionOf(desired))) return kept;
   const record = defined({ ...kept, takenBack: undefined, watch: isWithdrawn ? undefined : kept.watch });
   if (isSame) return { ...record, current: { ...current, ...desired } };
-  // There is nothing to change from: this is the first workload, or the containers were made without a record.
+  // There is nothing to change from: this is the first workload, or the containers were made without a record. So a
+  // change that was already pending when the agent was upgraded cannot be rolled back after a late crash.
   const isFirst = own.length === 0 ||
     current === undefined && own.every((one) => belongsTo(desired, one) || !seemsInService(one, kept, own));
   if (!isFirst || switching !== undefined) return record;
@@ -162,7 +166,10 @@ export function abandoned(record: DeploymentRecord): DeploymentRecord {
   return { ...record, switching: { stopped: record.switching?.stopped ?? [] } };
 }
 
-/** The record after a failed rollback. The rollback is tried again, unless that would keep a newer change waiting. */
+/**
+ * The record after a failed rollback. The rollback is tried again, unless that would keep a newer change waiting.
+ * Meanwhile the crashing workload returns, because it may still serve between crashes.
+ */
 export function failedToGoBack(record: DeploymentRecord, desired: string | undefined): DeploymentRecord {
   const isInTheWay = desired !== undefined && record.takenBack?.pending === desired;
   return isInTheWay ? defined({ ...record, takenBack: undefined, watch: undefined }) : record;
@@ -216,7 +223,8 @@ export function afterListing(
     if (startedAtS === 0) continue;
     const last = Object.hasOwn(containers, name) ? containers[name] : undefined;
     // A new start time alone is no crash: a boot or a person also starts a container again, but that resets Podman's
-    // count.
+    // count. A boot does not count, because people and vehicles cut the power far more often than a rootless
+    // container can bring a device down.
     const hasCrashed = last?.id === id && last.startedAtS !== startedAtS &&
       ((container.restarts ?? 0) > 0 || last.startedAtS === failedRunS);
     const restarts = (last?.restarts ?? 0) + Number(hasCrashed);

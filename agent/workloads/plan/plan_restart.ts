@@ -1,6 +1,8 @@
 /**
  * Decides which containers a requested restart stops, and which of them it starts again at once. Pure.
  *
+ * A restart keeps the container unless it is asked to recreate it, because users may rely on files outside volumes.
+ *
  * @module
  */
 import { bounded } from "../../../contracts/core/formats.ts";

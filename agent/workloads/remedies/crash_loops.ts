@@ -5,6 +5,8 @@
  * such a container for a while, after which the plan starts it like any other that is down. None of this is in the
  * container's configuration, so it also applies to those of earlier agents.
  *
+ * Podman has an action of its own for a failed health check, but in 4.3 that action does not start the container again.
+ *
  * @module
  */
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";

@@ -2,6 +2,9 @@
  * Restarts the containers that started before the device had a name server, once it has one. Podman writes a container's
  * `resolv.conf` only when it starts it, and at boot that is often before DHCP has answered.
  *
+ * Only a restart helps, since `pasta`, which connects rootless containers, also takes its addresses only when it
+ * starts. Watching for the network to come up would miss a network that comes up before the agent does.
+ *
  * @module
  */
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";

@@ -5,6 +5,8 @@
  * - Podman was upgraded, and cannot start what its earlier version has created.
  * - Podman was upgraded, and the address that its earlier version gave `host-gateway` no longer leads to the device.
  *
+ * A udev rule would notice replugged hardware sooner, but an agent release cannot install one.
+ *
  * @module
  */
 import { HOST_GATEWAY } from "../../../contracts/containers/container_settings.ts";

@@ -4,6 +4,8 @@
  * are still the same. The record then becomes a NATS delete marker, like those of the embedded store.
  * See docs/design/kubernetes.md#telling-a-deletion-from-a-loss.
  *
+ * Resource versions are compared as numbers, which holds for custom resources in etcd.
+ *
  * @module
  */
 import { isFleetError } from "../../../contracts/core/errors.ts";

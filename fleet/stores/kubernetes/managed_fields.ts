@@ -5,6 +5,9 @@
  * apply that changes one. That is welcome only where a command overrides a manifest, as `release pause` does.
  * See docs/design/kubernetes.md#helm-flux-and-argo-cd.
  *
+ * If `fleetctl` used server-side apply itself, it would own the same fields, and leaving out `groups` would make a held
+ * device unreadable to 0.1.0.
+ *
  * @module
  */
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";

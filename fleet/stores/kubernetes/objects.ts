@@ -67,7 +67,8 @@ const UNSEEN = { observedGeneration: 0 };
 /**
  * The status that a CRD gives a resource until an operator writes one. Helm and Flux would take a resource without a
  * status for healthy; generation 0 makes them wait. Each is a valid status, because earlier releases of the programs
- * decode it.
+ * decode it. The usual default is `observedGeneration: -1`, but an operator of 0.1.0 would never process a resource
+ * with that.
  */
 export const INITIAL_STATUSES: { readonly [K in ResourceKind]: NonNullable<ResourceOf[K]["status"]> } = {
   Device: {

@@ -162,7 +162,10 @@ export function bucketStreamConfig(
     max_msgs: -1,
     // In ns; 0 means no expiry.
     max_age: (spec.maxAgeS ?? 0) * 1e9,
+    // The server's default limit applies, and the operator cannot raise it here. nats-server 2.10 refuses to change
+    // this setting, and operators of 0.1.0 refuse a bucket in which it differs.
     max_consumers: -1,
+    // With `old`, a full bucket would silently drop other devices' documents.
     discard: "new",
     allow_direct: true,
     allow_rollup_hdrs: false,

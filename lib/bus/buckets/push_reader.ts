@@ -151,6 +151,7 @@ export class PushReader {
       ack_policy: "none",
       max_deliver: 1,
       mem_storage: true,
+      // With more replicas, each consumer would cost the cluster a Raft group.
       num_replicas: 1,
       flow_control: this.#core.options.deviceId === undefined || needFlowControl.has(this.#core),
       idle_heartbeat: heartbeatMs * NANOS_PER_MS,

@@ -2,6 +2,17 @@
  * How a bucket announces its writes to devices, and how a device learns that it does
  * (docs/design/connections.md#a-device-at-rest-holds-no-consumer).
  *
+ * A device finds out by a mark in the stream's consumer limits, which older operators preserve. Each such question
+ * counts as an error in the server's JetStream API statistics, three for each start of an agent. The alternatives do
+ * not work:
+ *
+ * - A request for the stream's info can list every device's keys.
+ * - A marker key needs new permissions on every server, and expires in `system-upgrade-intent`.
+ * - Consumers would inherit a `max_ack_pending` of -1, but nats-server 2.10 refuses that update while agents have
+ *   consumers.
+ * - Batched direct gets would need no consumer at all, but their filter is in the request's body, which permissions
+ *   cannot restrict.
+ *
  * @module
  */
 import {

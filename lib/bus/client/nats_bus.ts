@@ -86,7 +86,8 @@ export class NatsBus implements Bus {
     connection.publish(keySubject(BUCKETS.deviceHeartbeat, key), value);
     pace.onUnacknowledged();
     // Nothing answers this heartbeat, so a ping goes in the same packet. That costs far less than a separate ping from
-    // the keepalive.
+    // the keepalive. Leaving out every second ping saves nothing, because the server's TCP then acknowledges the packet
+    // separately.
     this.core.ping();
   }
 

@@ -2,6 +2,8 @@
  * The warning about an unencrypted login. With a `nats://` URL the server decides whether to use TLS, so a fleet could
  * run without it for years unnoticed.
  *
+ * It is only a warning, so that fleets on `nats://` keep working.
+ *
  * @module
  */
 import type { Logger } from "../../log.ts";

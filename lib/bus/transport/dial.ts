@@ -1,6 +1,11 @@
 /**
  * Opens a connection to a NATS server, up to its greeting. Each failure names its step.
  *
+ * Client certificates do not work, because the runtime cannot use one when it upgrades an open connection to TLS.
+ *
+ * Only `wss://` follows the proxy variables, so devices that have `https_proxy` for their token requests keep their
+ * direct `tls://` connection.
+ *
  * @module
  */
 import { Buffer } from "node:buffer";

@@ -2,6 +2,8 @@
  * A device whose every connection crosses one slow link that keeps breaking: NATS, the artifact host, the registry and
  * the mirror. Its limits and pauses are the product's own, apart from the few in the options.
  *
+ * The relay loses no single packets.
+ *
  * @module
  */
 import { assertEquals, assertGreaterOrEqual, assertLess } from "@std/assert";

@@ -1,6 +1,8 @@
 /**
  * The card of a Raspberry Pi: Debian 13 with its own `raspi-firmware`, on the partitions of Raspberry Pi OS.
  *
+ * The card is an NVMe disk, because QEMU's SD card writes only 4 MB/s.
+ *
  * @module
  */
 import { runProgram } from "../../../testing/run_program.ts";

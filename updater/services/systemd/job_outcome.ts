@@ -97,7 +97,8 @@ export function startOutcomeOf({ job, unit, systemStopping, durationMs }: StartF
       durationMs,
     };
   }
-  // A canceled job leaves no result, and neither does a unit that restarted before we read it.
+  // A canceled job leaves no result, and neither does a unit that restarted before we read it. The unit's `RestartSec=`
+  // makes the second case rare.
   return noVerdict(job.kind === "late" ? "bus-error" : "canceled", `${job.message} (${unit.active}, ${unit.result})`);
 }
 

@@ -1,6 +1,9 @@
 /**
  * Every apt and dpkg command line. This is the whole upgrade policy: it is compiled in, and a request cannot change it.
  *
+ * Running on battery does not block an upgrade, because some devices always do. Old kernels are removed with dpkg,
+ * because apt would also remove dependent packages and configure pending ones.
+ *
  * @module
  */
 import type { CommandWords } from "../ports.ts";

@@ -1,8 +1,17 @@
 /**
  * The {@link BootFallback} adapter for a Raspberry Pi: a copy of the boot files in a folder that `os_prefix` selects.
- * `config.txt` names that folder only while the copy is complete and on the disk (docs/design/system-upgrades.md).
+ * `config.txt` names that folder only while the copy is complete and on the disk
+ * (docs/design/system-upgrades.md#the-raspberry-pis-boot-fallback).
  *
  * The updater's sandbox cannot write to the boot partition, so each write is a small script in a transient unit.
+ *
+ * The card itself holds the state, so a later run finds an active fallback even if the ledger was renewed.
+ *
+ * The GPU firmware is not copied. `start_file` could select a copy, but the boot loader chooses among eight such files
+ * by model and settings, and a wrong choice does not boot. `bootcode.bin` cannot be redirected at all.
+ *
+ * A staging folder for apt, mounted over the partition, would not help. Moving its files to the card would need the
+ * same protection, and dpkg would call a kernel installed that is not on the card yet.
  *
  * @module
  */
