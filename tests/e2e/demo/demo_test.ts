@@ -3,8 +3,9 @@ import { assertKept, assertNothingLeft, assertTold } from "./demo_checks.ts";
 import { DemoProcess } from "./demo_process.ts";
 import { followLibraryPage } from "./library_page.ts";
 
+// The story takes a minute, so it is told once. With --auth it has every check of the plain story, and the logins too.
 Deno.test("the demo runs all three jobs, and keeps its fleet running", async (t) => {
-  await using demo = await DemoProcess.start(["--plain", "--keep"]);
+  await using demo = await DemoProcess.start(["--plain", "--auth", "--keep"]);
   const type = await demo.otherTerminal();
 
   await t.step("the demo tells its whole story", () => assertTold(demo.output));

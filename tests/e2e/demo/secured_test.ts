@@ -1,6 +1,6 @@
 import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { missingApiServer } from "../../../testing/servers/kubernetes/api_server.ts";
-import { assertFirstUpgrade, assertKept, assertNothingLeft, assertTold } from "./demo_checks.ts";
+import { assertFirstUpgrade, assertKept } from "./demo_checks.ts";
 import { DemoProcess } from "./demo_process.ts";
 
 /** A shell script and JavaScript at once: a run that has begun may read the rest of its file as either. */
@@ -9,15 +9,8 @@ const BROKEN_PROGRAM = `#!/bin/sh
 console.log("broken by the test"); Deno.exit(3);
 `;
 
-// A fleet is costly, so these also have the other store.
+// A fleet is costly, so this one also has the other store.
 const store = missingApiServer() === null ? ["--kubernetes"] : [];
-
-Deno.test("--auth runs the whole story on a secured fleet, exits with 0 and leaves nothing behind", async () => {
-  await using demo = await DemoProcess.start(["--plain", "--auth", ...store]);
-  assertEquals(await demo.end(), 0, demo.output);
-  assertTold(demo.output);
-  await assertNothingLeft(demo);
-});
 
 Deno.test("--auth --keep upgrades a secured fleet, and keeps it and its logs when a step fails", async (t) => {
   await using demo = await DemoProcess.start(["--auth", "--keep", ...store]);
