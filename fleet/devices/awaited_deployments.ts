@@ -3,16 +3,15 @@
  *
  * @module
  */
-import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { deploymentChange } from "../deployments/staged_deployment.ts";
 import type { Advice } from "../display/blocks.ts";
 import { isAwaited } from "../display/waiting_text.ts";
-import type { DeploymentOnDevice } from "../ports/fleet_access.ts";
 import { isWithCanaries } from "../rollout/conditions.ts";
 import { cohortName } from "../rollout/target.ts";
+import { windowOf } from "../windows/waiting.ts";
 import type { DeviceDetails } from "./sections.ts";
 
 const AWAITED = {
@@ -24,10 +23,11 @@ const AWAITED = {
   Queued: "waits for a free slot",
 };
 
-export function awaitedDeployments({ deployments: { found, problem }, device, placed }: DeviceDetails): Advice[] {
+export function awaitedDeployments(details: DeviceDetails): Advice[] {
+  const { deployments: { problem }, placed } = details;
   if (problem !== undefined) return [];
   return placed.flatMap((deployment) => {
-    const code = awaitedTurn(deployment, device, found);
+    const code = awaitedTurn(deployment, details);
     if (code === undefined) return [];
     const { name } = deployment.metadata;
     const step = code === "Paused"
@@ -41,12 +41,8 @@ export function awaitedDeployments({ deployments: { found, problem }, device, pl
   });
 }
 
-/**
- * Why a rollout has not sent the current workload to one of its targets, as far as the deployment's status shows.
- *
- * @param found The device's entries
- */
-function awaitedTurn(deployment: FleetDeployment, device: Device, found: readonly DeploymentOnDevice[]) {
+/** Why a rollout has not sent the current workload to one of its targets, as far as the deployment's status shows. */
+function awaitedTurn(deployment: FleetDeployment, { deployments: { found }, device, nowMs }: DeviceDetails) {
   const { metadata, spec, status: { rollout } = {} } = deployment;
   const { identity } = deploymentChange(deployment);
   const { entry } = found.find(({ deploymentId }) => deploymentId === resourceIdentity(metadata).uid) ?? {};
@@ -54,7 +50,9 @@ function awaitedTurn(deployment: FleetDeployment, device: Device, found: readonl
   if (spec.paused) return "Paused";
   if (rollout?.identity !== identity) return undefined;
   if (rollout.hold !== undefined) return "DeploymentHeld";
-  if (isAwaited(deployment, "Window", "CanariesOffInWindow")) return "WaitingForWindow";
+  // The rollout may be waiting for the window of another time zone.
+  const isWindowClosed = (windowOf(spec, device, nowMs)?.opensMs ?? Infinity) > nowMs;
+  if (isWindowClosed && isAwaited(deployment, "Window", "CanariesOffInWindow")) return "WaitingForWindow";
   if (isWithCanaries(rollout)) return "WaitingForCanaries";
   const wave = rollout.waves?.find(({ cohort }) => cohort === cohortName(device.status?.arch));
   const hasRoom = wave?.size === undefined || (wave.started ?? 0) < wave.size;

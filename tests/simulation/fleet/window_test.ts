@@ -108,3 +108,19 @@ Deno.test("a crashing device gets its fix at once, although an earlier fix could
   await world.run(90);
   assertEquals(contents(world), [4, 4]);
 });
+
+Deno.test("a device whose own window is open waits for a canary in another time zone, and not for a window", async () => {
+  await using world = new World(100);
+  const traits = { build: BUILDS[0], isOld: false, installS: 10 };
+  await world.add("canary", { ...traits, timeZone: "America/New_York" }, { canary: "true" });
+  await world.add("other", { ...traits, timeZone: "UTC" });
+  await world.startOperator();
+  await world.run(35);
+  await world.setSecret("--group edge", "first");
+  await apply(world, { ...specOf("deployment", 1), soakSeconds: 0, window: { start: "00:00", end: "04:00" } });
+  await world.run(120);
+  await apply(world, specOf("deployment", 2));
+  await world.run(60);
+  assertStringIncludes((await world.fleetctl("describe device canary")).out, "WaitingForWindow:");
+  assertStringIncludes((await world.fleetctl("describe device other")).out, "WaitingForCanaries:");
+});
