@@ -10,8 +10,11 @@
  * 6. `presentSettings` updates what restarts nothing.
  *
  * A device moves only forward: to the present workload or the latest values when its turn comes, and until then to the
- * stable ones. It also keeps an unstable change that a newer one has replaced in the spec, because the stable workload may not read the data that
- * this one has written.
+ * stable ones. It also keeps an unstable change that a newer one has replaced in the spec, because the stable workload
+ * may not read the data that this one has written.
+ *
+ * Two kinds of new device get no entry yet: one that has not said whether it supports the secrets, and one whose entry
+ * would name a held secret.
  *
  * @module
  */
@@ -100,6 +103,7 @@ export function assignEntry(
 function takeBack(deployment: StagedDeployment, view: Assignee): Move {
   const { entry, report, standing, turns } = view;
   if (entry === undefined || !isUntaken(view) || !canTakeBack(deployment, view)) return undefined;
+  // If the device runs the entry's workload already, then only the values are new to it.
   const part = report?.generation === entry.generation ? "values" : "version";
   const isBeingRolledOut = standing[part]?.toldAtMs !== undefined;
   const isUnstableWorkload = part === "version" && !isStableVersion(deployment, entry.version);

@@ -10,6 +10,7 @@ import { SECRET_PROBLEMS_MAX, type SecretProblem } from "../../contracts/rollout
 import type { RolloutCount } from "../rollout/rollout_history.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { Tally } from "../rollout/tally.ts";
+import { hasFailedByChange } from "../rollout/target.ts";
 import { addCount } from "../rollout/timeline.ts";
 import { isStable } from "../rollout/transitions.ts";
 import type { DeploymentTargetState } from "./reports.ts";
@@ -73,8 +74,12 @@ export function showsValues({ records }: StagedDeployment, standings: readonly D
   const { values, version } = records;
   if (values === undefined || standings.every((standing) => standing.values === undefined)) return false;
   if (troubleOf(values) !== troubleOf(version)) return troubleOf(values) > troubleOf(version);
-  // One failure can hold both rollouts, and the later change is then the likelier cause.
-  if (troubleOf(values) > 0) return values.startedAt >= (version?.startedAt ?? "");
+  if (troubleOf(values) > 0) {
+    // One failure can hold both rollouts. Failures that are only one part's fault decide, and else the later change does.
+    const failed = (part: Part) => standings.filter(({ [part]: target }) => target && hasFailedByChange(target)).length;
+    const lead = failed("values") - failed("version");
+    return lead === 0 ? values.startedAt >= (version?.startedAt ?? "") : lead > 0;
+  }
   const isVersionDue = standings.some((one) => one.version?.slot !== undefined && one.values?.slot !== "uses");
   const isVersionAtWork = !isStable(version) && (isVersionDue || version?.soaking !== undefined);
   return !isStable(values) && !isVersionAtWork;

@@ -1,8 +1,9 @@
 import { assertEquals } from "@std/assert";
 import { deployment } from "../../testing/samples/operator_samples.ts";
-import { target } from "../../testing/samples/rollout_samples.ts";
+import { FAILED, instantAfter, openRecord, target } from "../../testing/samples/rollout_samples.ts";
+import type { Target } from "../rollout/target.ts";
 import { entryContent, workloadEntry } from "./entries.ts";
-import { surveyOf } from "./figures.ts";
+import { showsValues, surveyOf } from "./figures.ts";
 import type { Report } from "./reports.ts";
 import { type DeploymentStanding, workloadStanding } from "./standing.ts";
 
@@ -24,6 +25,15 @@ Deno.test("the latest error comes from the present workload, with ties broken by
   assertEquals(survey(all).tally.lastError, "d3: same time");
   assertEquals(survey({ ...all, d3: reporting({}) }).tally.lastError, "d2: same time too");
   assertEquals(survey({ d1: reporting({ phase: "failed", error: "old" }, EARLIER) }).tally.lastError, undefined);
+});
+
+Deno.test("of two held rollouts, the status shows the one that the failures are the fault of, or else the later one", () => {
+  const hold = { id: "h", reason: "CanaryFailed", message: "failed" };
+  const records = { values: openRecord({ hold }), version: openRecord({ hold, startedAt: instantAfter(1) }) };
+  const staged = { resource: RESOURCE, workloadGeneration: 1, stable: [], records };
+  const shows = (version: Partial<Target>) =>
+    showsValues(staged, [{ ...reporting({}), values: target(FAILED), version: target(version) }]);
+  assertEquals([shows({ ...FAILED, fault: "device" }), shows(FAILED)], [true, false]);
 });
 
 Deno.test("each target is ready, failed or pending, and a pending one is due if it is online and not on hold", () => {

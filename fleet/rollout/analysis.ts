@@ -20,7 +20,7 @@ import {
 } from "./groups.ts";
 import { holdRule, type Problem } from "./holds.ts";
 import type { Member } from "./sample.ts";
-import { fellSilent, hasFailedByChange, isOffAsUsual, type Silence, SITE_LABEL, type Target } from "./target.ts";
+import { fellSilent, hasFailedByChange, isOffAsUsual, type Silence, type Target } from "./target.ts";
 
 /** The change is to blame if the share of its devices in trouble is more than this many times that of the baseline. */
 const UNLIKE_FACTOR = 2;
@@ -58,8 +58,12 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   if (record.rule === "Unguarded") return { isOutage: false };
   const comparison = compare(record, facts);
   const { baselineCrashes, changed } = comparison;
-  // After success only the devices that join are protected. Their silence says nothing, because many are being shipped.
-  if (record.phase === "Succeeded") return { problem: brakeProblem(changed, record, facts), isOutage: false };
+  if (record.phase === "Succeeded") {
+    // Only the devices that join are protected now. Many of them are switched off for shipping once they are ready.
+    const lost = silentAmong(changed, facts).filter(([, { stage }]) => stage === "underWay");
+    const { doubtedAt, problem } = judgeSilence(lost, comparison, record, facts) ?? {};
+    return { problem: problem ?? brakeProblem(changed, record, facts), doubtedAt, isOutage: false };
+  }
 
   const failed = changed.filter(([, target]) => hasFailedByChange(target));
   const isOutage = areMany(baselineCrashes) &&
@@ -145,22 +149,16 @@ function judgeSilence(
     const [fromMs, toMs] = [(times[0] ?? 0) - overdueMs, (times.at(-1) ?? 0) + overdueMs];
     const among = (devices: Iterable<Silence>) => silenceAmong(devices, fromMs, toMs, nowMs);
     const targets = among(baseline);
-    const baselines = [targets, among(facts.others())];
+    const baselines = [targets, among(baseline.filter(group.includes)), among(facts.others())];
     if (baselines.some((one) => shareOf(countOf(group)) <= UNLIKE_FACTOR * shareOf(one))) continue;
     // An outage may show on these devices before the baseline or the rest of their site, so the rollout first pauses.
     const { doubtedAt = instantAt(nowMs) } = record;
-    const mayFollow = baselines.some(({ size }) => size > 0) || areAtOneSite(silent);
-    const mayBeOutage = mayFollow && !holdRule(record.hold)?.isUrgent;
+    const mayBeOutage = !holdRule(record.hold)?.isUrgent;
     if (mayBeOutage && nowMs - Date.parse(doubtedAt) < overdueMs) return { dying: group.hit.length, doubtedAt };
     const message = `${countText(group)} fell silent soon after installing ${title}; ${baselineText(targets, "did")}`;
     return { problem: problemOf("DevicesSilent", message, group), dying: group.hit.length };
   }
   return undefined;
-}
-
-function areAtOneSite(members: readonly Member[]): boolean {
-  const sites = new Set(members.map(([, { labels }]) => labels[SITE_LABEL]));
-  return sites.size === 1 && !sites.has(undefined);
 }
 
 /** A failed canary has its own hold reason, so the brake counts only the other devices until the canaries have passed. */

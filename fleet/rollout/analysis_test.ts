@@ -52,6 +52,7 @@ const CASES: Readonly<Record<string, readonly [reason: string | undefined, ...Gr
   "the others are switched off later": ["DevicesSilent", [5, DEAD], [50, silent(15)]],
   "the others fell silent during their download": ["DevicesSilent", [5, DEAD], [5, silent(5), { stage: "underWay" }]],
   "a small cohort dies in a large fleet": ["DevicesSilent", [3, DEAD, ARM], [100, DONE]],
+  "an outage hits both groups of one cohort": [undefined, [3, DEAD, ARM], [9, silent(5), ARM], [100, DONE], [100]],
   "most of one model die": ["DevicesSilent", [3, DEAD, OLD_MODEL], [2, DONE, OLD_MODEL], [100, DONE]],
   "half of one model die": [undefined, [3, DEAD, OLD_MODEL], [3, DONE, OLD_MODEL], [100, DONE]],
   "one site goes dark": [undefined, [5, DEAD, SHOP], [5, DONE]],
@@ -72,12 +73,12 @@ const CASES: Readonly<Record<string, readonly [reason: string | undefined, ...Gr
   "three fail for reasons of their own": [undefined, [3, FAILED, { fault: "device" }]],
 };
 
-Deno.test("after success, devices that join hold a rollout if they fail, but not if they fall silent", () => {
+Deno.test("after success, devices that join hold a rollout if they fail or die during their attempt, but not if they are shipped", () => {
   const reasonWith = (joiner: Partial<Target>) =>
     analysisOf([[3, joiner], [12, DONE]], { phase: "Succeeded" }).problem?.reason;
-  assertEquals([FAILED, DEAD, { ...DEAD, stage: "underWay" } as const].map(reasonWith), [
+  assertEquals([FAILED, { ...DEAD, stage: "underWay" } as const, DEAD].map(reasonWith), [
     "BrakeApplied",
-    undefined,
+    "DevicesSilent",
     undefined,
   ]);
 });
@@ -97,11 +98,10 @@ Deno.test("a hold compares the devices with and without the change, and names th
   }]);
 });
 
-Deno.test("silent devices hold a rollout at once only if there are no others to compare them with", () => {
+Deno.test("silent devices first pause a rollout, in case they are the start of an outage", () => {
   const nowMs = START_MS + 5 * MINUTE_MS;
   const { doubtedAt, dying, problem } = analyze(openRecord(), factsOf([[3, DEAD], [9]], { nowMs }));
   assertEquals([doubtedAt, dying, problem], [instantAfter(5 * MINUTE_MS), 3, undefined]);
-  assertEquals(analyze(openRecord(), factsOf([[3, DEAD]], { nowMs })).problem?.reason, "DevicesSilent");
 });
 
 Deno.test("the doubt lasts until a heartbeat is overdue", () => {

@@ -140,6 +140,16 @@ Deno.test("a canary that crashes in an outage holds the rollout only after an ho
   assertEquals([reasonAfter(HOUR_MS - 1), reasonAfter(HOUR_MS)], [undefined, "WaveStuck"]);
 });
 
+Deno.test("canaries that defer keep their places, so that they become late", () => {
+  const ids = Array.from({ length: 14 }, (_, index) => `d${index}`);
+  const cohorts = [{ ...newCohort("x86_64"), offered: ids.slice(0, 10) }];
+  const record = { ...WITH_CANARY, canaries: 14, members: ids.map((id) => ({ id })), cohorts };
+  const deferring = { toldAtMs: START_MS, deferral: { reason: "DiskFull", sinceMs: START_MS } };
+  const after = (ms: number) =>
+    nextRollout(record, factsOf([[10, CANARY, deferring], [4, CANARY]], { nowMs: START_MS + ms }));
+  assertEquals([after(MINUTE_MS).cohorts?.[0]?.offered, after(HOUR_MS).hold?.reason], [ids.slice(0, 10), "WaveStuck"]);
+});
+
 Deno.test("a canary that is switched off as usual neither passes nor holds the rollout, until it is overdue", () => {
   const groups: Group[] = [[1, CANARY, DONE, silentAfter(MINUTE_MS), { backByMs: START_MS + 10 * HOUR_MS }], [20]];
   const after = (ms: number) => nextRollout(WITH_CANARY, factsOf(groups, { nowMs: START_MS + ms }));

@@ -33,7 +33,7 @@ export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] 
   let waves = wavesOf(record, facts);
   for (const step of [notePass, widen, displace, admit]) {
     for (let index = 0; index < waves.length; index++) {
-      const changed = step(waves[index] as Wave, facts);
+      const changed = step(waves[index] as Wave, facts, record);
       if (changed.length === 0) continue;
       cohorts = cohorts.map((cohort) => changed.find(({ name }) => name === cohort.name) ?? cohort);
       // A change to one wave changes those that share its cohorts, so all are judged anew.
@@ -110,12 +110,17 @@ function widen(wave: Wave, facts: WaveFacts): Cohort[] {
 /**
  * Devices that cannot start give their places to those that can. A device that has been sent the change is *leaving*: its
  * place is free only once the operator has withdrawn the change.
+ *
+ * A canary that defers its upgrade keeps its place. Such canaries would otherwise take each other's places, so that none
+ * ever became late and the rollout stood still without a hold.
  */
-function displace(wave: Wave, facts: WaveFacts): Cohort[] {
+function displace(wave: Wave, facts: WaveFacts, { phase }: RolloutRecord): Cohort[] {
   const leaving = wave.cohorts.flatMap(({ leaving = [] }) => leaving);
   const ready = wave.waiting.filter(([, { isOnline }]) => isOnline).length;
   const needed = ready - Math.max(0, roomIn(wave)) - leaving.length;
-  const idle = wave.cohorts.flatMap(({ offered }) => offered).filter((id) => isIdle(facts.targets.get(id), facts));
+  const isDeferringCanary = (id: string) => phase === "Canaries" && facts.targets.get(id)?.deferral !== undefined;
+  const idle = wave.cohorts.flatMap(({ offered }) => offered)
+    .filter((id) => isIdle(facts.targets.get(id), facts) && !isDeferringCanary(id));
   const displaced = new Set(idle.slice(0, Math.max(0, needed)));
   if (displaced.size === 0) return [];
   return wave.cohorts.map(({ displaced: before = 0, leaving = [], offered, ...cohort }) => {
@@ -153,6 +158,7 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
   const open = isOver(wave, facts) ? gapsIn(wave, facts) : [];
   const more = open.filter(({ tried }) => !tried.some(({ role }) => role === "busy"))
     .flatMap(({ tried, waiting }) => draw(waiting, TRIES_PER_KIND - tried.length));
+  // The devices that have tried and not passed may have been harmed, so they count against those ten.
   const unpassed = wave.places.length - having(wave, "passed").length - wave.excused;
   const extraRoom = FIRST_WAVE_SIZE - Math.max(0, unpassed);
   // A device may be drawn for two of its kinds.

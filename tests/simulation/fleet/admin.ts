@@ -8,6 +8,7 @@ import { assert } from "@std/assert";
 import type { RolloutHold } from "../../../contracts/rollouts/rollout_record.ts";
 import { FIRST_WAVE_SIZE } from "../../../contracts/rollouts/wave_limits.ts";
 import type { RolloutStart } from "../../../fleetctl/changes/rollout_preview.ts";
+import { rebootsOften } from "./blame_referee.ts";
 import { commandFor, type Flaw, type Kind, KINDS, RESOURCES, specOf } from "./changes.ts";
 import type { Machine } from "./machine.ts";
 import { HARMED_MIN } from "./plain_harm.ts";
@@ -178,7 +179,8 @@ export class Admin {
       return this.#stage.machines.filter(staysAway).length >= HARMED_MIN && blame.mayBlame(kind);
     }
     // Devices that are switched off and on four times after a release look like agents that crash.
-    if (reason === "DevicesRestarting" && kind === "release" && blame.mayBlame(kind)) return true;
+    const rebooting = this.#stage.machines.filter(rebootsOften);
+    if (reason === "DevicesRestarting" && kind === "release" && rebooting.length >= HARMED_MIN) return true;
     if (reason === "DevicesRestarting" || reason === "BrakeApplied") {
       // A crash counts against every change that the device had taken, until somebody acts.
       const subjects = kind === "deployment" ? [kind, "secret"] as const : [kind];

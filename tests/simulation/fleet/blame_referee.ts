@@ -22,7 +22,7 @@ const REBOOTS_LIKE_CRASHES = 4;
 export class BlameReferee {
   /** The subjects whose present change succeeded long ago. Later trouble is never their fault. */
   readonly final = new Set<Subject>();
-  /** The devices that were offline or failing at a restore, which has lost their last changes and their earlier health. */
+  /** The devices whose last changes or earlier health a restore has lost, or the loss of the heartbeats has blurred. */
   readonly forgotten = new Set<Machine>();
   readonly #world: World;
   readonly #truth: Truth;
@@ -138,6 +138,8 @@ export class BlameReferee {
         return sites.size === 1 && victims.size >= HARMED_MIN && isPlain && areEnough(witnesses);
       }
       default:
+        // A restore forgets that silent devices have taken the bad change, so nothing shows the real cause any more.
+        if (victims.intersection(this.forgotten).size >= HARMED_MIN) return false;
         return areEnough(witnesses.filter((machine) => !this.#wasSentBad(machine, cause)));
     }
   }
@@ -168,7 +170,7 @@ function isCrash({ fromMs, machine, symptom }: Trouble): boolean {
   return machine.crashes.some(({ atMs, kind }) => kind === symptom && atMs <= fromMs);
 }
 
-function rebootsOften({ bootedAtMs, changed }: Machine): boolean {
+export function rebootsOften({ bootedAtMs, changed }: Machine): boolean {
   const releasedAtMs = changed.release?.untilMs ?? Infinity;
   return bootedAtMs.filter((atMs) => atMs >= releasedAtMs && atMs - releasedAtMs <= HOUR_MS).length >=
     REBOOTS_LIKE_CRASHES;

@@ -59,7 +59,7 @@ async function monthsLater({ admin, kind, stage }: Cast): Promise<void> {
     while (shipped.length < 3) shipped.push(await stage.join());
     await stage.run(dice.pick([60, 180]));
   }
-  // New devices that go offline before they are ready look like victims of the workload, which the guide lists as a limit.
+  // New devices that go offline before they are ready look like victims of the workload, which nothing can tell apart.
   const wereShippedEarly = shipped.length > 0 && shipped.every((machine) => machine.isBusyWith("deployment"));
   if (trouble === "unhealthy") stage.setHealth(few, false);
   const reconnect = trouble === "unhealthy" ? undefined : stage.cutOff(trouble === "dark" ? few : shipped);

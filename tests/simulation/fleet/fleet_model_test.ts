@@ -1,4 +1,4 @@
 import { testSeeds } from "./test_seeds.ts";
 
 // Each of these seeds has shown a wrong rule.
-testSeeds([136, 179, 204, 247, 410, 50118, 60023, 60114, 70111, 80033, 80177, 90057]);
+testSeeds([136, 179, 204, 247, 410, 50118, 60023, 60114, 70111, 80033, 80177, 90057, 100113, 100272]);
