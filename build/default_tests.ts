@@ -23,7 +23,7 @@ export const OMISSIONS: readonly Omission[] = [
   {
     what: "most seeds of the fleet's model",
     suite: "simulation",
-    paths: ["tests/simulation/fleet/every_episode_test.ts"],
+    paths: ["tests/simulation/fleet/every_episode_test.ts", "tests/simulation/fleet/window_model_test.ts"],
   },
   {
     what: "Kubernetes, Podman, Docker Compose, Prometheus's alerts and NATS clusters",

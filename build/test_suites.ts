@@ -67,6 +67,7 @@ export const LONG_TESTS: readonly string[] = [
   "tests/integration/nats/cut_points_test.ts",
   "tests/integration/cluster/cut_off_test.ts",
   "tests/simulation/fleet/fleet_model_test.ts",
+  "tests/simulation/fleet/window_model_test.ts",
   "tests/simulation/crash/power_cut_test.ts",
   "tests/simulation/pulls/pull_faults_test.ts",
   "tests/simulation/system_upgrade/upgrade_crash_test.ts",
