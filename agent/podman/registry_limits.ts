@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { Clock } from "../../lib/deadline.ts";
+import { type Clock, doubledMs } from "../../lib/deadline.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { RegistryLimitError } from "./engine_error.ts";
 
@@ -28,7 +28,7 @@ interface Wait {
 /** The wait after a refusal. Times are monotonic. */
 function nextWait(last: Wait | undefined, askedMs: number | undefined, nowMs: number): Wait {
   const earlier = last !== undefined && nowMs - last.endsAtMs < 3 * LIMIT_WAIT_MAX_MS ? last.earlier + 1 : 0;
-  const ownMs = Math.min(LIMIT_WAIT_MAX_MS, LIMIT_WAIT_MIN_MS * 2 ** earlier);
+  const ownMs = doubledMs(earlier, { minMs: LIMIT_WAIT_MIN_MS, maxMs: LIMIT_WAIT_MAX_MS });
   return { endsAtMs: nowMs + Math.min(RETRY_AFTER_MAX_MS, askedMs ?? ownMs), earlier, askedMs };
 }
 

@@ -6,13 +6,14 @@
  *
  * @module
  */
+import { Mutex } from "../../lib/mutex.ts";
 import { containerPath, type PodmanApi } from "./podman_api.ts";
 
 export class ScratchContainer {
   readonly #api: Pick<PodmanApi, "ask">;
   readonly #name: string;
   readonly #hasVolume: boolean;
-  #lastUse: Promise<unknown> = Promise.resolve();
+  readonly #uses = new Mutex();
 
   /** @param options `hasVolume` if a volume of the same name comes and goes with the container */
   constructor(api: Pick<PodmanApi, "ask">, name: string, { hasVolume = false } = {}) {
@@ -27,7 +28,7 @@ export class ScratchContainer {
    * @param work Gets the container's path in Podman's API
    */
   use<T>(what: string, work: (path: string) => Promise<T>): Promise<T> {
-    const result = this.#lastUse.then(async () => {
+    return this.#uses.hold(async () => {
       await this.#remove(what);
       try {
         return await work(containerPath(this.#name));
@@ -35,8 +36,6 @@ export class ScratchContainer {
         await this.#remove(what);
       }
     });
-    this.#lastUse = result.catch(() => {});
-    return result;
   }
 
   async #remove(what: string): Promise<void> {

@@ -17,6 +17,7 @@ import type { BusEntry } from "../../../lib/bus/port.ts";
 import { isSameWrite, type Position, START } from "../../../lib/bus/position.ts";
 import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import type { Logger } from "../../../lib/log.ts";
+import { Mutex } from "../../../lib/mutex.ts";
 
 /** A digest in hexadecimal and a line feed. */
 const DIGEST_LINE_BYTES = 65;
@@ -43,7 +44,11 @@ export class EntryCache {
   downloads = 0;
   readonly #options: EntryCacheOptions;
   readonly #entries = new Map<string, Cached>();
-  #lastJob: Promise<unknown> = Promise.resolve();
+  /**
+   * Two readers that want the same write share one download. And with one download at a time, the answers to heartbeats
+   * and statuses wait behind a single entry at most.
+   */
+  readonly #jobs = new Mutex();
 
   constructor(options: EntryCacheOptions) {
     this.#options = options;
@@ -58,7 +63,7 @@ export class EntryCache {
    * @throws {FleetError} `E_BUS_*`
    */
   read(key: string, wanted: Position, downloadsBefore = Infinity): Promise<BusEntry | null> {
-    return this.#inTurn(async () => {
+    return this.#jobs.hold(async () => {
       const known = this.#entries.get(key);
       if (known !== undefined && (isSameWrite(known.entry, wanted) || known.download > downloadsBefore)) {
         return known.entry;
@@ -73,7 +78,7 @@ export class EntryCache {
   /** Forgets what a complete listing no longer has. A write that came after the listing stays. */
   keepOnly(listed: ReadonlySet<string>, lastRevision: number): Promise<void> {
     const { directory, fileSystem } = this.#options;
-    return this.#inTurn(async () => {
+    return this.#jobs.hold(async () => {
       for (const { entry: { key, revision } } of this.#entries.values()) {
         if (!listed.has(key) && revision <= lastRevision) this.#entries.delete(key);
       }
@@ -84,16 +89,6 @@ export class EntryCache {
         }
       });
     });
-  }
-
-  /**
-   * Two readers that want the same write share one download. And with one download at a time, the answers to heartbeats
-   * and statuses wait behind a single entry at most.
-   */
-  #inTurn<T>(job: () => Promise<T>): Promise<T> {
-    const result = this.#lastJob.then(job);
-    this.#lastJob = result.catch(() => {});
-    return result;
   }
 
   async #load(key: string, wanted: Position): Promise<BusEntry | null> {

@@ -7,7 +7,7 @@
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
 import type { DeploymentStatus } from "../../../contracts/deployments/fleet_deployment.ts";
-import type { Clock } from "../../../lib/deadline.ts";
+import { type Clock, doubledMs } from "../../../lib/deadline.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import type { HeldEntry, HeldState } from "../desired_state.ts";
 import type { ImagePuller } from "./image_puller.ts";
@@ -74,7 +74,7 @@ export class Prefetch {
         if (!isFleetError(error)) throw error;
         this.#puller.forget(key);
         download.error = bounded(errorText(error));
-        const pauseMs = Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** download.failures++);
+        const pauseMs = doubledMs(download.failures++, { minMs: RETRY_MIN_MS, maxMs: RETRY_MAX_MS });
         download.notBeforeMs = this.#clock.monotonicMs() + pauseMs;
       }
     }

@@ -132,7 +132,12 @@ export class WorkloadLoop {
     interrupted.restore(kept);
   }
 
-  /** Writes one at a time, since trials save too. @returns whether it is on the disk */
+  /**
+   * Writes one at a time, since trials save too. Unlike a `Mutex`, the chain keeps an unexpected error, so that `run`
+   * throws it even if nobody waited for that write.
+   *
+   * @returns whether it is on the disk
+   */
   #save(): Promise<boolean> {
     return this.#saved = this.#saved.then(() => this.#parts.kept.write(this.#toKeep()));
   }

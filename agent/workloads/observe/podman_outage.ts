@@ -6,6 +6,7 @@
  */
 import { errorText } from "../../../contracts/core/errors.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
+import { doubledMs } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import { WORKLOAD_RETRY_MIN_MS } from "../../config.ts";
 import type { Blockers } from "../../reporting/heartbeat.ts";
@@ -32,7 +33,7 @@ export class PodmanOutage {
 
   failed(error: unknown): void {
     const { blockers, log, lookAgainIn } = this.#options;
-    lookAgainIn(WORKLOAD_RETRY_MIN_MS * 2 ** this.#failures++);
+    lookAgainIn(doubledMs(this.#failures++, { minMs: WORKLOAD_RETRY_MIN_MS }));
     blockers.set("podman", bounded(errorText(error)));
     log.state("podman", "Podman is unreachable", { error: errorText(error) }, "warn");
   }

@@ -4,7 +4,7 @@
  * @module
  */
 import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
-import type { Clock } from "../../../lib/deadline.ts";
+import { type Clock, doubledMs } from "../../../lib/deadline.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import type { KeptRestarts } from "../kept_workloads.ts";
 import { shouldStart, type SlotPlan } from "../plan/plan_slots.ts";
@@ -152,7 +152,7 @@ export class RestartCounts {
     const isDue = isSick && watched.notBeforeMs <= nowMs;
     if (!isLooping && !isDue) return undefined;
     if (!isLooping) watched.failedRunS = startedAtS;
-    const backoffMs = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** watched.backoffs++);
+    const backoffMs = doubledMs(watched.backoffs++, { minMs: BACKOFF_MIN_MS, maxMs: BACKOFF_MAX_MS });
     watched.notBeforeMs = nowMs + backoffMs;
     watched.isLooping = false;
     return { id, isLooping, backoffMs };

@@ -11,7 +11,7 @@
  */
 import { HOST_GATEWAY } from "../../../contracts/containers/container_settings.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
-import type { Clock } from "../../../lib/deadline.ts";
+import { type Clock, doubledMs } from "../../../lib/deadline.ts";
 import { namesTakenPort } from "../../podman/engine_error.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { rehearse } from "../act/apply_change.ts";
@@ -96,7 +96,8 @@ export class OutdatedContainers {
         const trouble = earlier.get(container.id) ?? { sinceMs: nowMs, remedies: 0, notBeforeMs: 0 };
         this.#troubles.set(container.id, trouble);
         if (!this.#isDue(remedy, trouble, slot) || !await hasAllItNeeds(container, slot, options)) continue;
-        trouble.notBeforeMs = nowMs + Math.min(REMEDY_PAUSE_MAX_MS, REMEDY_PAUSE_MIN_MS * 2 ** trouble.remedies++);
+        const pauseMs = doubledMs(trouble.remedies++, { minMs: REMEDY_PAUSE_MIN_MS, maxMs: REMEDY_PAUSE_MAX_MS });
+        trouble.notBeforeMs = nowMs + pauseMs;
         found.set(slot, remedy);
       } catch (error) {
         if (!isFleetError(error) && !(error instanceof StepFailure)) throw error;
