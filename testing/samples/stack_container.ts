@@ -1,4 +1,4 @@
-import { equal } from "@std/assert";
+import { isDeepStrictEqual } from "node:util";
 import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { gzipText, packFiles } from "../../lib/packed_files.ts";
 import { workload } from "./deployment_documents.ts";
@@ -50,7 +50,7 @@ export function fieldsIgnoredBy(convert: (container: WorkloadContainer) => unkno
   const ignored = new Set<string>();
   for (const container of WHOLE_WORKLOAD.containers as WorkloadContainer[]) {
     for (const { changed, path } of withOneChange(container)) {
-      if (equal(convert(changed as WorkloadContainer), convert(container))) ignored.add(path.join("."));
+      if (isDeepStrictEqual(convert(changed as WorkloadContainer), convert(container))) ignored.add(path.join("."));
     }
   }
   return [...ignored].sort();
