@@ -113,11 +113,10 @@ export function valuesMayFix(report: Report | undefined): boolean {
   return isBroken(report) || ["SecretMissing", "LabelMissing"].includes(report?.reason ?? "");
 }
 
-/** Whether they have started, and are down or unhealthy now. That is not so if a rollback has made the device serve again. */
+/** Whether they have started, and are down or unhealthy now. A device that has rolled back serves again. */
 export function hasCrashed(report: Report | undefined): boolean {
-  if (report?.phase !== "failed") return false;
-  const servesAgain = isRolledBack(report.error) && report.healthy !== false;
-  return !servesAgain && ["ContainerRestarts", "ContainerUnhealthy", "ContainerFailed"].includes(report.reason ?? "");
+  return report?.phase === "failed" && !isRolledBack(report.error) &&
+    ["ContainerRestarts", "ContainerUnhealthy", "ContainerFailed"].includes(report.reason ?? "");
 }
 
 /** A device that fails again soon after a retry has been failing for longer than its report shows. */

@@ -2,15 +2,7 @@ import { assertEquals } from "@std/assert";
 import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
 import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { instantAt } from "../../contracts/core/formats.ts";
-import {
-  changedAtMs,
-  entryState,
-  failingSinceMs,
-  hasCrashed,
-  type Report,
-  reportedVersion,
-  reportOf,
-} from "./reports.ts";
+import { changedAtMs, entryState, failingSinceMs, type Report, reportedVersion, reportOf } from "./reports.ts";
 
 function report(changes: Partial<Report> = {}): Report {
   return { generation: 2, phase: "ready", receivedAtMs: 1_000, ...changes };
@@ -62,15 +54,4 @@ Deno.test("the version of an older agent's report is that of the entry with its 
   const versions = [1, 2, 3].map((generation) => reportedVersion(report({ generation }), known));
   assertEquals(versions, [undefined, "a", "a"]);
   assertEquals(reportedVersion(report({ version: "b" }), known), "b");
-});
-
-Deno.test("a rollback is no crash, unless the previous containers fail too", () => {
-  const error = "app: rolled back to the previous container: exited with code 1 right after starting";
-  const rolledBack = { phase: "failed", reason: "ContainerFailed", error } as const;
-  const reports = [
-    report(rolledBack),
-    report({ ...rolledBack, healthy: true }),
-    report({ ...rolledBack, healthy: false }),
-  ];
-  assertEquals(reports.map(hasCrashed), [false, false, true]);
 });
