@@ -175,17 +175,17 @@ export class Admin {
   #needsPerson(kind: Kind, { device = "", reason }: RolloutHold): boolean {
     const { blame, lost, truth, withdrawn, world } = this.#stage;
     const staysAway = (one: Machine) => lost.has(one) || !one.hasNetwork && !truth.restless.has(one);
-    if (reason === "DevicesSilent") {
-      return this.#stage.machines.filter(staysAway).length >= HARMED_MIN && blame.mayBlame(kind);
-    }
+    // The hold of a deployment may be that of its workload or of its secret.
+    const subjects = kind === "deployment" ? [kind, "secret"] as const : [kind];
+    const isBlameFair = () => subjects.some((subject) => blame.mayBlame(subject));
+    if (reason === "DevicesSilent") return this.#stage.machines.filter(staysAway).length >= HARMED_MIN && isBlameFair();
     // Devices that are switched off and on four times after a release look like agents that crash.
     const rebooting = this.#stage.machines.filter(rebootsOften);
     if (reason === "DevicesRestarting" && kind === "release" && rebooting.length >= HARMED_MIN) return true;
     if (reason === "DevicesRestarting" || reason === "BrakeApplied") {
       // A crash counts against every change that the device had taken, until somebody acts.
-      const subjects = kind === "deployment" ? [kind, "secret"] as const : [kind];
       const crashed = this.#stage.machines.filter(({ crashes }) => crashes.some((crash) => crash.kind === kind));
-      if (crashed.length >= HARMED_MIN && subjects.some((subject) => blame.mayBlame(subject))) return true;
+      if (crashed.length >= HARMED_MIN && isBlameFair()) return true;
       // Devices that fall ill within an hour of one version, and stay ill on the next, look like a fault that was not fixed.
       const fellIllAfterChange = (one: Machine) =>
         truth.troubles.some(({ fromMs, machine, symptom }) =>

@@ -6,7 +6,7 @@
  */
 import { assert } from "@std/assert";
 import type { Finding } from "../../../fleet/status/finding.ts";
-import { type Kind, KINDS, RESOURCES } from "./changes.ts";
+import { isTypo, type Kind, KINDS, RESOURCES } from "./changes.ts";
 import type { Chronicle } from "./chronicle.ts";
 import type { Machine } from "./machine.ts";
 import { HARMED_MIN, isPlainlyBad, plainlySilencing } from "./plain_harm.ts";
@@ -75,7 +75,10 @@ export class ReportReferee {
       `nothing holds ${title}, although it has harmed devices\n${text}`,
     );
     // Devices that have rolled back by themselves serve again, and can wait until morning.
-    const suffering = this.#truth.takers(kind).filter(({ harmedSinceMs }) => harmedSinceMs[kind] !== undefined);
+    const harmed = this.#truth.takers(kind).filter(({ harmedSinceMs }) => harmedSinceMs[kind] !== undefined);
+    // A mistyped secret on top of a bad workload makes devices roll back to that workload, which looks like a failed start.
+    // Their ill health is then urgent only after a quarter of an hour, as `#judgeHealth` checks.
+    const suffering = harmed.filter(({ secret }) => kind === "release" || !isTypo(secret));
     const isAlarmed = findingsOn(kind, findings).some(({ urgent }) => urgent);
     assert(isAlarmed || suffering.length < HARMED_MIN, `status is calm although ${title} harms devices\n${text}`);
   }
