@@ -17,7 +17,7 @@ import { SNAPSHOT_SIZES } from "./support/snapshot_sizes.ts";
 const LIBRARY = ["kv-keys", "ordered-consumer"] as const;
 /** For 100,000 keys. */
 const TIME_AIM_MS = 600;
-const RATIO_AIM = 0.4;
+const RATIO_AIM = 0.35;
 const MEMORY_AIM_MIB = 64;
 const LARGE = "100k";
 

@@ -4,6 +4,9 @@
  * A block is looked for at its own offset only: a compiled agent is an unchanged runtime followed by the program, so
  * nothing large ever moves (docs/design/downloads.md#delta-downloads).
  *
+ * A search for blocks that have moved within the program would seldom find one, because the minifier renames variables
+ * throughout the program after most edits. Of 13 consecutive commits to the agent, 11 left no block intact.
+ *
  * The lab's scenario `compiled-good-upgrade` checks that Deno 2.6.8 leaves the runtime's bytes in place. No test does
  * so for Deno 2.9.6. On x86_64, with `deno` itself as the base runtime, adding 282 KiB of code changed the first block
  * and the last ten, out of 3,012.

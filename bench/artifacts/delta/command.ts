@@ -9,21 +9,21 @@ import { digestOf } from "../../../build/release_folder.ts";
 import { encodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import { findServer } from "../../../testing/servers/artifacts/find_server.ts";
 import { startNginx } from "../../../testing/servers/artifacts/nginx_server.ts";
-import { buildLabProgram } from "../../../testing/builds/lab_program.ts";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { makeBenchDirectory, removeBenchDirectory } from "../../measure/bench_directory.ts";
 import { missingProgram } from "../../../testing/find_program.ts";
 import { describeMachine, loadPerProcessor } from "../../measure/machine.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 import { type Link, startSlowLink } from "../../../testing/servers/slow_link.ts";
+import { compileUpgrades } from "./upgrades.ts";
 
 const INSTALLER = `${REPOSITORY_ROOT}/bench/artifacts/support/install_artifact.ts`;
 const LINK: Link = { bytesPerMs: 125, roundTripMs: 100 };
 const ROUNDS = 5;
 const SEED = "device/fleet-agent-v1.0.0";
 const TARGET = "device/fleet-agent-v2.0.0";
-/** The new code goes in front and moves the whole program: our worst case, and the best for a rolling checksum. */
-const RELEASES = { "version-only": "", "new-code": `globalThis.newCode = [${[...Array(2_000).keys()]}];` };
+/** The most that our delta should download, divided by what zsync downloads. */
+const ZSYNC_RATIO_AIM = 1;
 
 /** Shell commands, given the release's file and then its URL as `$1`. They use plain HTTP, as zsync has no TLS. */
 const TOOLS: Readonly<Record<string, { readonly publish: string; readonly fetch: string }>> = {
@@ -91,20 +91,15 @@ async function compare(directory: string, program: string, write: (text: string)
   await using _ = await startNginx({ program, directory, certificate: await authority.issue(), ports });
   await using https = await startSlowLink(ports.https, LINK);
   await using http = await startSlowLink(ports.http, LINK);
-  const build = (path: string, version: string, prelude = "") => {
-    const outPath = `${directory}/${path}`;
-    return buildLabProgram({ program: "fleet-agent", form: "compiled", version, prelude, outPath, denoPath: "" });
-  };
-  // The output's name is compiled in, so each is built under the name that a release has.
-  await build("fleet-agent", "1.0.0");
-  await shell(directory, 'mkdir device; mv fleet-agent "$1"', SEED);
+  const upgrades = await compileUpgrades(directory, write);
+  await Deno.mkdir(`${directory}/device`);
   const tools = Object.entries(TOOLS).filter(([name]) => missingProgram(name) === null);
-  const titles = ["Release", "Method", "KiB", "Unlimited link", "1 Mbit/s, 100 ms", "Memory over idle"];
-  write(row(titles) + row(titles.map(() => "---")));
-  for (const [release, prelude] of Object.entries(RELEASES)) {
+  const titles = ["Method", "KiB", "Unlimited link", "1 Mbit/s, 100 ms", "Memory over idle"];
+  for (const { name: release, installedPath, nextPath } of upgrades) {
+    write(`\n${release}\n\n${row(titles)}${row(titles.map(() => "---"))}`);
     const path = `${directory}/www/${release}`;
-    await build("fleet-agent", "2.0.0", prelude);
-    await Deno.rename(`${directory}/fleet-agent`, path);
+    await Deno.copyFile(installedPath, `${directory}/${SEED}`);
+    await Deno.copyFile(nextPath, path);
     await Deno.writeFile(`${path}.blocks`, await encodeBlockIndex([await Deno.readFile(path)], await digestOf(path)));
     for (const [, { publish }] of tools) await shell(directory, publish, path);
     const methods = ["whole", "delta", ...tools.map(([name]) => name)];
@@ -120,12 +115,15 @@ async function compare(directory: string, program: string, write: (text: string)
         ? `${seconds(median("sentBytes") / LINK.bytesPerMs)} (computed)`
         : seconds((await measure(directory, release, method, { https: https.port, http: http.port })).ms);
       const memory = method in TOOLS ? "" : `${median("growthMib").toFixed(0)} MiB`;
-      write(row([release, method, (median("sentBytes") / 1_024).toFixed(0), seconds(median("ms")), slow, memory]));
+      write(row([method, (median("sentBytes") / 1_024).toFixed(0), seconds(median("ms")), slow, memory]));
     }
+    const sentBytes = (method: string) => results.get(method)?.[0]?.sentBytes ?? NaN;
+    const ratio = sentBytes("delta") / sentBytes("zsync");
+    if (results.has("zsync")) write(`\nour bytes against zsync's (aim ${ZSYNC_RATIO_AIM}): ${ratio.toFixed(2)}\n`);
   }
 }
 
-/** Prints a Markdown table, and returns the exit code. */
+/** Prints a Markdown table for each upgrade, and returns the exit code. */
 export async function benchDelta(write: (text: string) => void): Promise<number> {
   const nginx = findServer("nginx");
   if (nginx === null) return write("Cannot measure: nginx is not installed, see ./dev setup\n"), 1;
