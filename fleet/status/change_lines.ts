@@ -50,7 +50,11 @@ export function otherChangeLines(view: FleetView, subject: string, example?: str
     for (const change of isMeant ? changes : []) titles.set(change.title, change);
     return isMeant;
   }, changesFor(view, subject));
-  const isOwn = (change: RecentChange) => change.subject === subject && !isReplaced(change, view);
+  // While a deployment's status is about a secret or a label, its findings do not name the workload.
+  const [kind, name = ""] = subject.split("/");
+  const isAboutValues = kind === "deployment" && view.deployments.get(name)?.status?.valueChange !== undefined;
+  const isOwn = (change: RecentChange) =>
+    change.subject === subject && !isReplaced(change, view) && !(isAboutValues && change.version !== undefined);
   return titles.size === 1 && titles.values().every(isOwn) ? [] : lines;
 }
 

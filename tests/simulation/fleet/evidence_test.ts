@@ -1,13 +1,13 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertMatch } from "@std/assert";
 import { BUILDS, type Flaw, type Kind, specOf } from "./changes.ts";
 import { World } from "./world.ts";
 
 const HOUR_MS = 3_600_000;
 
-/** Four shops of four tills, which have run a release and a workload for a day. */
-async function shops(): Promise<World> {
+/** Four shops whose tills have run a release and a workload for a day. */
+async function shops(tills = 16): Promise<World> {
   const world = new World(100);
-  for (let index = 0; index < 16; index++) {
+  for (let index = 0; index < tills; index++) {
     await world.add(`till-${index}`, { build: BUILDS[0], isOld: false, installS: 10, site: `shop-${index % 4}` });
   }
   await world.startOperator();
@@ -93,4 +93,14 @@ Deno.test("an outage leaves no lasting hold, even if the changed devices recover
   }
   await world.run(240);
   assertEquals(await standing(world, "deployment"), ["Waves", undefined]);
+});
+
+Deno.test("status still names a crashing workload after a mistyped secret has been held too", async () => {
+  await using world = await shops(24);
+  world.flaws.set(2, { symptom: "crashes", afterS: 20 });
+  await world.command("apply -f -", await world.edited("deployment", { ...specOf("deployment", 2), rollBack: false }));
+  await world.run(200);
+  await world.setSecret("--group edge", "typo");
+  await world.run(300);
+  assertMatch((await world.fleetctl("status")).out, /app:2 \(workload/);
 });
