@@ -101,7 +101,7 @@ export class BadNight {
       });
     }
     const times = { startedAt: this.#ago(160), openedAt: this.#ago(98) };
-    const message = "8 of 8 aarch64 script devices keep restarting or failing on version 2.4.0; " +
+    const message = "8 of 8 aarch64 script devices have restarted or keep failing on version 2.4.0; " +
       `0 of the ${Math.floor(this.#size / 13) - 8} without it do`;
     const hold = { id: "DevicesRestarting-1", reason: "DevicesRestarting", device: idOf(38), message } as const;
     const waves = [
