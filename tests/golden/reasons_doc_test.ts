@@ -6,6 +6,7 @@
 import { assert, assertEquals } from "@std/assert";
 import { DEPLOYMENT_REASONS } from "../../contracts/deployments/fleet_deployment.ts";
 import { DEFER_REASONS } from "../../contracts/devices/device_blockers.ts";
+import { READINESS_STEPS } from "../../contracts/devices/readiness.ts";
 import { JOIN_REFUSALS } from "../../contracts/membership/joining.ts";
 import { UPGRADE_REASONS } from "../../contracts/releases/upgrade_reasons.ts";
 import { HOLD_REASONS } from "../../contracts/rollouts/rollout_record.ts";
@@ -74,4 +75,11 @@ Deno.test("the reference of resources lists every condition with its reasons", (
   // The table also mentions statuses, and refers to the reasons of a run instead of repeating them.
   const listed = namesInColumn(rows, 2).filter((name) => !["True", "False", "Unknown"].includes(name));
   assertEquals([...listed, ...TASK_RUN_REASONS].sort(), Object.values(CONDITION_REASONS).flat().sort());
+});
+
+Deno.test("the agent's reference explains every step at which a starting agent can wait, in order", () => {
+  const documented = rowsOf("reference/agent.md", "Startup").flatMap(([steps = ""]) => steps.match(/[a-z-]+/g) ?? []);
+  // The agent reads its configuration before it takes the lock, and `ready` is the end of the steps.
+  const later = READINESS_STEPS.filter((step) => step !== "config" && step !== "ready");
+  assertEquals(documented, ["config", ...later]);
 });
