@@ -26,7 +26,7 @@ export const OMISSIONS: readonly Omission[] = [
     paths: ["tests/simulation/fleet/every_episode_test.ts", "tests/simulation/fleet/window_model_test.ts"],
   },
   {
-    what: "Kubernetes, Podman, Docker Compose, Prometheus's alerts and NATS clusters",
+    what: "Kubernetes, Podman, Docker Compose, Prometheus's alerts and failures of NATS clusters",
     suite: "integration",
     paths: [
       "tests/integration/kubernetes/with_policy_test.ts",

@@ -1,4 +1,8 @@
 import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
+import { makeDemoDirectory } from "../../../demo/fleet/demo_directory.ts";
+import { killOwnProcesses } from "../../../demo/fleet/own_processes.ts";
+import { runDemo } from "../../../demo/run_demo.ts";
+import { PlainScreen } from "../../../demo/show/plain_screen.ts";
 import { assertNothingLeft } from "./demo_checks.ts";
 import { DemoProcess } from "./demo_process.ts";
 
@@ -16,6 +20,17 @@ for (
     await assertNothingLeft(demo);
   });
 }
+
+// The story takes a minute, and the command line can leave it out only together with --keep.
+Deno.test("without --keep, a demo that has passed ends by itself and leaves no process", async () => {
+  await using stack = new AsyncDisposableStack();
+  const directory = stack.adopt(await makeDemoDirectory(), (path) => Deno.remove(path, { recursive: true }));
+  let told = "";
+  const screen = stack.adopt(new PlainScreen((text) => told += text), (screen) => screen.close());
+  const options = { keep: false, skipStory: true, auth: false, kubernetes: false };
+  const passed = await runDemo({ ...options, directory, screen, signal: new AbortController().signal });
+  assertEquals([passed, await killOwnProcesses(directory)], [true, 0], told);
+});
 
 Deno.test("a program that exits unexpectedly stops the demo at once, and its log is shown", async () => {
   await using demo = await DemoProcess.start([]);

@@ -49,9 +49,9 @@ Deno.test("a bus whose reconnect loop has stopped closes itself, so that its pro
 });
 
 Deno.test("an outage that lasts many periods of the safety net closes nothing", async () => {
-  await using world = await connect({ bounds: { ...SHORT, connectTimeoutMs: 10, pingIntervalMs: 10 } });
+  await using world = await connect({ bounds: SHORT });
   await world.server.kill9();
-  await waitUntil("many attempts", () => world.seen.filter((kind) => kind === "reconnecting").length > 150, 60_000);
+  await waitUntil("many attempts", () => world.seen.filter((kind) => kind === "reconnecting").length > 500, 60_000);
   assertEquals(world.seen.includes("closed"), false);
 });
 
