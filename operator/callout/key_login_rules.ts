@@ -9,6 +9,10 @@
  * {@link stepFor} decides whether the client is heard at all, and which record stands for its key. {@link keyStandingOf}
  * then decides what that record is worth. `key_logins.ts` reads and writes the registry for both.
  *
+ * An audit also needs `key_logins.ts`, which checks the signature and the limits of a join, and writes the records. The
+ * record of `takeBack` always needs approval, and that of `join` only if `mustWait()` says so. A login with an issuer's
+ * token does not come here, but goes to `verify_token.ts`.
+ *
  * @module
  */
 import type { Credential } from "../../contracts/membership/joining.ts";
