@@ -196,7 +196,10 @@ function silenceAmong(devices: Iterable<Silence>, fromMs: number, toMs: number, 
   return share;
 }
 
-/** Counts the online devices that were well at `fromMs`. */
+/**
+ * Counts the online devices that were well at `fromMs`. If a device crashes in an outage and its clock then jumps forward,
+ * it seems to have been failing before, so the change may get the blame for that outage.
+ */
 function crashesAmong(baseline: readonly Target[], fromMs: number): Comparison["baselineCrashes"] {
   const crashes = { size: 0, hit: 0, sinceMs: Infinity };
   for (const { failingSinceMs = Infinity, isOnline } of baseline) {

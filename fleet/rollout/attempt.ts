@@ -91,7 +91,10 @@ function pausedAt(soak: Soak, atMs: number): Soak {
   return { pausedAt: new Date(Math.max(atMs, Date.parse(soak.since))).toISOString(), ...soak };
 }
 
-/** Undefined if the process has restarted. After a reboot that only starts the soak over: containers come back later. */
+/**
+ * Undefined if the process has restarted. After a reboot that only starts the soak over: containers come back later.
+ * A restart is missed if no operator saw the process before it, but the restarted process must still last the whole soak.
+ */
 function continuedSoak(soak: Soak | undefined, process: Process, nowMs: number): Soak | undefined {
   const { boot, id, order, sinceMs } = process;
   const fresh = defined({ process: id, since: new Date(sinceMs).toISOString(), boot, order });

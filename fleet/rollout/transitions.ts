@@ -18,7 +18,10 @@ import { fellSilent, hasFailedByChange, isImpaired, isOffAsUsual, SOON_AFTER_MS 
 
 export type Phase = NonNullable<RolloutRecord["phase"]>;
 
-/** How long a stable version can still lose its standing, in ms: for as long as silence is blamed on it. */
+/**
+ * How long a stable version can still lose its standing, in ms: for as long as silence is blamed on it. If no operator
+ * runs for all that time, the version stays stable, whatever has happened to its devices.
+ */
 export const OBSERVATION_MS = SOON_AFTER_MS;
 /** A version becomes stable with one device still on its way for this many that have passed: a few are always slow. */
 const STRAGGLERS_ONE_IN = 10;
