@@ -125,7 +125,13 @@ export function failingSinceMs(entry: DeviceEntry | undefined, { failedForMs = 0
   return entry?.suspect === "device" && sinceMs - entry.receivedAtMs < SOON_AFTER_MS ? 0 : sinceMs;
 }
 
-/** When the device's containers changed to what it reports. Undefined if they have not. */
+/**
+ * When the device's containers changed to what it reports. Undefined if they have not.
+ *
+ * A device reports only on its latest entry, so a failed download hides the change before it. If the device then goes
+ * offline, an agent release of the past hour may get the blame. An undo counts as a change even on a device that had
+ * already rolled back by itself, so it can get the blame there too.
+ */
 export function changedAtMs(entry: DeviceEntry | undefined, report: Report): number | undefined {
   const { missed, phase, reason, receivedAtMs } = report;
   if (missed !== undefined || (phase === "failed" && !isBroken(report))) return undefined;

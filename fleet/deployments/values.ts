@@ -104,7 +104,12 @@ function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): Valu
   return { type: "secret", name: secret, device, action: "removed" };
 }
 
-/** @param present The groups that have a device online. The secret of any other gets its own round when one returns */
+/**
+ * All the versions that a round lists become stable together. So if a whole group goes offline just after the round has
+ * begun, and another group's secret passes, the offline devices get an untried value when they return.
+ *
+ * @param present The groups that have a device online. The secret of any other gets its own round when one returns
+ */
 export function nextRound(
   { records: { values: record }, resource: { spec } }: StagedDeployment,
   change: ValueChange,

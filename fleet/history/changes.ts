@@ -2,7 +2,7 @@
  * Who changed a release or deployment, when and from what.
  *
  * A client records its own changes, because only it knows the author. The operator adds those that nobody has recorded,
- * such as changes made with kubectl.
+ * such as changes made with kubectl. If several of those were made while no operator ran, it sees and records only the last.
  *
  * @module
  */

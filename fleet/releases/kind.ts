@@ -139,6 +139,7 @@ export function releaseProgress(release: AgentRelease): Progress {
   return ["New", "Canaries", "Upgrading", "Waiting", "Soaking", "Dying"].includes(state) ? "unfinished" : "blocked";
 }
 
+/** Only people are shown `Replaced`. In JSON, the `state` stays `NoTargets`, and `describe` adds the rollout as `replaced`. */
 function releaseCell(release: ResourceRow<AgentRelease>): Cell {
   return stateCell(release.replaced === undefined ? releaseState(release) : "Replaced");
 }

@@ -2,6 +2,9 @@
  * Measures the manual's table: how many devices each kind of bad change reaches before its rollout stops by itself. It
  * runs the real operator on simulated devices of one architecture, without canaries, and takes some minutes.
  *
+ * The figures without a soak depend on timing. A container that crashes every 20 s stops at 100 devices only because the
+ * first devices fail before the second wave has finished.
+ *
  *     ./dev deno run -A tests/simulation/fleet/reach_table.ts [DEVICES [release|deployment [ROWS]]]
  *
  * @module
