@@ -22,7 +22,7 @@ import { readConfig, requireSecrets } from "../lib/config/read_config.ts";
 import { systemClock } from "../lib/deadline.ts";
 import { LOG_LEVELS, type Logger } from "../lib/log.ts";
 import { kubernetesSettings } from "./config.ts";
-import { listenHost } from "./metrics/listener.ts";
+import { LISTEN_HOST_DEFAULT, listenHost } from "./metrics/listener.ts";
 
 /** The default port of a team's dashboard. */
 const DASHBOARD_PORT_DEFAULT = 8_470;
@@ -36,7 +36,7 @@ export const dashboardConfig = refined(
     ),
     name: described("The fleet's name in the header. Default: the first server's host.", optional(shortText)),
     host: described(
-      "The address to listen on. Default 127.0.0.1; anything but loopback needs behindProxy.",
+      `The address to listen on. Default ${LISTEN_HOST_DEFAULT}; anything but loopback needs behindProxy.`,
       optional(listenHost),
     ),
     port: described(
@@ -70,8 +70,13 @@ export async function serveDashboard(
   log: Logger,
   signal: AbortSignal,
 ): Promise<void> {
-  const { behindProxy = false, host = "127.0.0.1", nats, nats: { caFile, servers }, port = DASHBOARD_PORT_DEFAULT } =
-    config;
+  const {
+    behindProxy = false,
+    host = LISTEN_HOST_DEFAULT,
+    nats,
+    nats: { caFile, servers },
+    port = DASHBOARD_PORT_DEFAULT,
+  } = config;
   const fleetName = config.name || URL.parse(servers[0] ?? "")?.hostname || "fleet";
   await using dashboard = new Dashboard({ host, port, fleetName, behindProxy, log });
   log.info("serving the dashboard", { host, port: dashboard.port });

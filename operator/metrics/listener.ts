@@ -11,6 +11,9 @@ import { errorText, FleetError } from "../../contracts/core/errors.ts";
 import { described } from "../../contracts/core/schema.ts";
 import type { Logger } from "../../lib/log.ts";
 
+/** Loopback, because neither the metrics nor the dashboard have a login. */
+export const LISTEN_HOST_DEFAULT = "127.0.0.1";
+
 export const listenHost = text({
   what: "an IP address",
   maxChars: 64,
@@ -23,7 +26,7 @@ export const listenerSettings = described(
   object({
     port: described("The port to listen on. With 0 the system picks one, and the log names it.", integer(0, 65_535)),
     host: described(
-      "The address to listen on. Default 127.0.0.1, because the endpoints have no login.",
+      `The address to listen on. Default ${LISTEN_HOST_DEFAULT}, because the endpoints have no login.`,
       optional(listenHost),
     ),
   }),
@@ -39,7 +42,7 @@ export interface Monitored {
 
 /** Listens until the result is disposed. @throws {FleetError} `E_LISTEN` */
 export function listen(
-  { host = "127.0.0.1", port }: ListenerSettings,
+  { host = LISTEN_HOST_DEFAULT, port }: ListenerSettings,
   monitored: Monitored,
   log: Logger,
 ): AsyncDisposable & { readonly port: number } {
