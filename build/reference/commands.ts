@@ -64,7 +64,9 @@ function section(command: Command, shared: ReadonlySet<string>): string {
     ...optionsOf(command).filter(({ mandatory }) => mandatory).map(optionTerm),
     ...optionsOf(command).filter(isInUsage).map((option) => `[${optionTerm(option)}]`),
   ];
-  const items = optionsOf(command).filter((option) => !isInUsage(option)).map(optionItem);
+  // An alias names the command that explains its options.
+  const isAlias = command.description().includes("; same as ");
+  const items = optionsOf(command).filter((option) => !isAlias && !isInUsage(option)).map(optionItem);
   const description = prose(command.description()).replace(/\.?$/, ".");
   return [`## ${path}`, `\`${usage.join(" ")}\`: ${description}`, items.join("\n")].join("\n\n").trimEnd();
 }

@@ -15,11 +15,16 @@ const SECTIONS = Object.entries({ nats: natsSettings, kubernetes: kubernetesSett
 
 export function settingBlocks(): Record<string, string> {
   const elsewhere = SECTIONS.map(([name, decoder]) => [schemaOf(decoder), `#${name}`] as const);
-  // The bounds are for tests, so the page only mentions them.
-  const has = (name: string) => name !== "bounds";
-  const tables = [...SECTIONS, ...Object.entries(CONFIGURATIONS)].map(([name, decoder]) => [
-    `${name} settings`,
-    fieldTable(schemaOf(decoder), { has, elsewhere }),
+  const tables = [...SECTIONS, ...Object.entries(CONFIGURATIONS)].map(([file, decoder]) => [
+    `${file} settings`,
+    fieldTable(schemaOf(decoder), { has: (name) => hasRow(file, name), elsewhere }),
   ]);
   return Object.fromEntries(tables);
+}
+
+function hasRow(file: string, name: string): boolean {
+  // The file of fleetctl has the fields of the section `nats` at its top level.
+  if (file === "fleetctl") return schemaOf(natsSettings).properties?.[name] === undefined;
+  // The bounds are for tests, so the page only mentions them.
+  return name !== "bounds";
 }

@@ -51,6 +51,22 @@ const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   UpdaterRefusal: socket.updaterRefusal,
 };
 
+/** The fields that a document shares with an earlier one. The page names them, and refers to the earlier table. */
+const SHARED_FIELDS: Readonly<Record<string, readonly string[]>> = {
+  RebootAttempt: ["attemptId", "runId", "deviceId", "expiresAt"],
+  SystemUpgradeStatus: [
+    "deviceId",
+    "attemptDigest",
+    "reason",
+    "failureClass",
+    "error",
+    "startedAt",
+    "updatedAt",
+    "journalUnit",
+    "transitions",
+  ],
+};
+
 /** The lists whose values a page explains, by the name of their constant. */
 const VALUE_LISTS = {
   UPGRADE_PHASES: upgrades.UPGRADE_PHASES,
@@ -70,12 +86,12 @@ const ELSEWHERE = [
 
 export function wireBlocks(): Record<string, string> {
   const docstrings = new Docstrings();
-  // The conventions explain `schema` once for all documents.
-  const has = (name: string) => name !== "schema";
-  const tables = Object.entries(DOCUMENTS).map(([type, decoder]) => [
-    type,
-    fieldTable(schemaOf(decoder), { has, elsewhere: ELSEWHERE, meanings: docstrings.ofFields(type) }),
-  ]);
+  const tables = Object.entries(DOCUMENTS).map(([type, decoder]) => {
+    // The conventions explain `schema` once for all documents.
+    const leftOut = ["schema", ...SHARED_FIELDS[type] ?? []];
+    const has = (name: string) => !leftOut.includes(name);
+    return [type, fieldTable(schemaOf(decoder), { has, elsewhere: ELSEWHERE, meanings: docstrings.ofFields(type) })];
+  });
   const lists = Object.entries(VALUE_LISTS).map(([name, values]) => [name, docstrings.ofValues(name, values)]);
   return { "buckets": bucketTable(), "permissions": permissionList(), ...Object.fromEntries([...tables, ...lists]) };
 }

@@ -131,7 +131,7 @@ export type AgentUpgradeAttempt = {
   readonly arch: Architecture;
   /** The binary to install. */
   readonly artifact: AttemptArtifact;
-  /** The release identity, which the status repeats for the operator. */
+  /** A digest that identifies the release. The device only repeats it in its status, for the operator. */
   readonly releaseIdentity?: string;
   /** Revision of the release, for the operator that reads it back. */
   readonly releaseRevision?: number;

@@ -1,6 +1,7 @@
 /**
  * Resolves the NATS servers and login, and the cluster. Options override environment variables, which override the configuration file.
- * An empty variable counts as unset.
+ * An empty variable counts as unset. Secrets are read only from files, because other users can see command lines, and child
+ * processes inherit variables.
  *
  * @module
  */

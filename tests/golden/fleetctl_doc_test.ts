@@ -23,11 +23,11 @@ Deno.test("the reference of settings names every variable of the help", async ()
   for (const [variable] of text.matchAll(/FLEETCTL_[A-Z_]+/g)) assert(page.includes(variable), variable);
 });
 
-Deno.test("fleetctl accepts the manifests and the settings that the reference shows", () => {
+Deno.test("fleetctl accepts the manifest and the settings that the reference shows", () => {
   const [manifests] = blocks(read("docs/reference/resources.md"), "yaml");
   const { inputs, problems } = readManifest("docs", new TextEncoder().encode(manifests));
   assertEquals(problems, []);
-  assertEquals(inputs.map(({ input }) => input.kind), ["Device", "AgentRelease", "FleetDeployment", "TaskRun"]);
+  assertEquals(inputs.map(({ input }) => input.kind), ["FleetDeployment"]);
   const [settings = ""] = blocks(read("docs/reference/configuration.md"), "json");
   assertEquals(decodeProblems(connectionConfig, JSON.parse(settings)), []);
 });
