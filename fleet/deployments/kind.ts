@@ -274,7 +274,10 @@ function progressAdvice(deployment: FleetDeployment, canUndo: boolean): Advice[]
       return [{
         code: "Pending",
         problem: `Waiting for ${counted(pending, "device")} to apply this spec and report back`,
-        steps: [`check whether they are online: ${shell`fleetctl deployment devices ${name} --phase pending`}`],
+        steps: [
+          `check whether they are online: ${shell`fleetctl deployment devices ${name} --phase pending`}`,
+          ...isAwaited(deployment, "OnHold") ? ["end the hold of a device: fleetctl device unhold NAME"] : [],
+        ],
       }];
     case "Ready":
     case "Placing":

@@ -1,7 +1,9 @@
 import { assertEquals } from "@std/assert";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
+import { openRecord } from "../../testing/samples/rollout_samples.ts";
 import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../testing/samples/status_samples.ts";
+import { rolloutSummary } from "../rollout/rollout.ts";
 import { deploymentAdvice, deploymentState } from "./kind.ts";
 
 /** A deployment with the status that the operator writes. */
@@ -46,4 +48,11 @@ Deno.test("the advice for a deployment without targets has the labels to look fo
   assertEquals(advice?.steps, [
     "compare allowedGroups and targetSelector with the devices: fleetctl get devices -l site=lab -l rack=7",
   ]);
+});
+
+Deno.test("the advice for a deployment that waits for a device on hold says how to end the hold", () => {
+  const waiting = withStatus({ counts: { targets: 2, ready: 1, failed: 0, pending: 1, waiting: 1, due: 0 } });
+  const rollout = { ...rolloutSummary(openRecord()), waitingFor: [{ reason: "OnHold", devices: 1 }] };
+  const [advice] = deploymentAdvice({ ...waiting, status: { targets: 2, ready: 1, failed: 0, pending: 1, rollout } });
+  assertEquals(advice?.steps.at(-1), "end the hold of a device: fleetctl device unhold NAME");
 });

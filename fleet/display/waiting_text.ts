@@ -16,7 +16,10 @@ export function awaitedBy({ metadata: { generation }, status }: StagedResource):
   if (status === undefined || (status.observedGeneration ?? generation) !== generation) return [];
   if (status.rollout?.waitingFor !== undefined) return status.rollout.waitingFor;
   // Values that are stable in an earlier time zone have no rollout any more, but still wait for their window.
-  const waitsAlone = "window" in status && status.window?.waiting === status.pending && !status.rollout?.hold;
+  const { hold, phase = "Succeeded" } = status.rollout ?? {};
+  // Until then, devices may be waiting for their turn in a window that is open.
+  const isOver = hold === undefined && (phase === "Observing" || phase === "Succeeded");
+  const waitsAlone = isOver && "window" in status && status.window?.waiting === status.pending;
   const [opening] = waitsAlone ? status.window?.openings ?? [] : [];
   return opening === undefined ? [] : [{ reason: "Window", until: opening.opensAt }];
 }

@@ -178,6 +178,7 @@ export function holdFinding(
     };
   }
   if (!holdRule(hold)?.isUrgent) {
+    const cure = hold.reason === "NoCanaryOnline" ? "a canary is online and not on hold" : "the cause is gone";
     // The rollout has stopped by itself and has done little harm, so the finding is not urgent.
     return {
       ...common,
@@ -185,7 +186,7 @@ export function holdFinding(
       urgent: false,
       what: `${title} is held at ${succeededOn(resource)} of ${counted(status?.targets ?? 0, "device")}`,
       why,
-      next: next("No more devices get it until the cause is gone"),
+      next: next(`No more devices get it until ${cure}`),
       command: describe,
     };
   }

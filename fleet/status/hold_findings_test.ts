@@ -110,6 +110,12 @@ Deno.test("status calls a device that is back on its previous container rolled b
   assertEquals((await findingOn(withSilent, "ContainerFailed", error))?.code, "DeploymentDying");
 });
 
+Deno.test("status says what ends a hold for absent canaries, before it offers to proceed", async () => {
+  const status = { ...READY, ready: 0, pending: 3, waiting: 3, rollout: heldRollout("NoCanaryOnline") };
+  const [finding] = (await reportOn(status)).findings;
+  assertStringIncludes(finding?.next ?? "", "until a canary is online and not on hold, or someone runs");
+});
+
 Deno.test("status names the command that shows what a failed container printed", async () => {
   const { findings } = await reportOn(FAILED, "ContainerFailed", "app: exited with code 1");
   assertEquals(findings[0]?.why.at(-1), "See what it printed: fleetctl logs d0 web/app");
