@@ -469,10 +469,13 @@ export class PodmanEngine implements ContainerEngine {
     const request = { what, method: "POST", path: `${containerPath(id)}/stop`, timeoutMs } as const;
     for (let tries = 0; tries < STOP_TRIES_MAX; tries++) {
       const query = kill || tries > 0 ? { query: { timeout: "0" } } : {};
-      if ((await this.#api.expect({ ...request, ...query }, [204, 304, 404])).status !== 304) return;
-      // Podman 4.3 ignores a stop between two runs, which is where a crash loop spends nearly all its time.
+      const { status } = await this.#api.expect({ ...request, ...query }, [204, 304, 404]);
+      if (status === 404) return;
+      // Podman 4.3 ignores a stop between two runs, which is where a crash loop spends most of its time. It also forgets a
+      // stop that it has accepted, if the run ends by itself at that moment and the next one begins.
       const runs = await inspectContainer(this.#api, id, inspectedRuns);
       if (runs === null || !keepsRunning(runs)) return;
+      if (status === 204 && !runs.RestartCount) return;
       // This prepares the next run without starting it, and such a container can be stopped.
       await this.#api.ask({ what, method: "POST", path: `${containerPath(id)}/init` });
     }

@@ -23,3 +23,22 @@ Deno.test("PodmanEngine passes the last failed exit code to the saved lines, aft
     await Deno.remove(folder, { recursive: true });
   }
 });
+
+Deno.test("a stop is repeated if Podman accepts it and restarts a crashing container all the same", async () => {
+  const folder = await Deno.makeTempDir();
+  const path = `${folder}/podman.sock`;
+  let stops = 0;
+  const server = Deno.serve({ path, onListen() {} }, ({ url }) => {
+    if (url.includes("/stop")) stops++;
+    if (!url.endsWith("/json")) return new Response(null, { status: 204 });
+    const State = { Status: stops < 2 ? "running" : "exited", ExitCode: 3 };
+    return Response.json({ RestartCount: 5, State, HostConfig: { RestartPolicy: { Name: "on-failure" } } });
+  });
+  try {
+    await new PodmanEngine(path).stop("a", true);
+    assertEquals(stops, 2);
+  } finally {
+    await server.shutdown();
+    await Deno.remove(folder, { recursive: true });
+  }
+});
