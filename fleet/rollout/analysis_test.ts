@@ -126,6 +126,11 @@ function reasonBeside(exposed: number, groups: Group[], other: Partial<TakenChan
   return analyze(openRecord({ doubtedAt: instantAfter(-HOUR_MS) }), facts).problem?.reason;
 }
 
+Deno.test("if a whole kind has both changes, the other kinds clear this one, unless it can still reach more of that kind", () => {
+  const groups: Group[] = [[4, DEAD, OLD_MODEL], [50, DONE]];
+  assertEquals([reasonBeside(4, groups), reasonBeside(4, [...groups, [1, OLD_MODEL]])], [undefined, "DevicesSilent"]);
+});
+
 Deno.test("another change clears this one only if this one runs well on enough devices without the other", () => {
   for (
     const [trouble, reason] of [[DEAD, "DevicesSilent"], [CRASHED, "DevicesRestarting"], [

@@ -68,9 +68,9 @@ export function* blamedGroups(
     members: members.filter(([, target]) => includes(target)),
     hit: hit.filter(([, target]) => includes(target)),
   });
-  const isBlamed = (group: Group, limit: typeof areMany) => limit(countOf(group)) && !isCleared(group, facts);
-
   const all = groupOf(() => true);
+  const isBlamed = (group: Group, limit: typeof areMany) => limit(countOf(group)) && !isCleared(group, all, facts);
+
   if (isBlamed(all, areTooMany)) yield all;
   for (const cohort of [...new Set(troubled.map(([, target]) => target.cohort))].sort()) {
     const group = groupOf((target) => target.cohort === cohort);
@@ -110,13 +110,19 @@ function withoutDarkSite(devices: Judged, facts: RolloutFacts): Judged {
 }
 
 /** Whether another change explains the group's trouble. */
-function isCleared(group: Group, facts: RolloutFacts): boolean {
+function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
   // Harm takes a while to show, so a device proves nothing if it has only just got the change, and later than those in trouble.
   const tookByMs = group.hit.reduce(
     (last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs),
     facts.nowMs - UNNOTICED_MS,
   );
-  return otherChanges(group, facts).some((cause) => clears(cause, group, tookByMs));
+  // If the whole group has both changes, only the other devices can tell them apart. That is weaker evidence, so it counts
+  // only when no device of the group is left that this change could harm.
+  const isComplete = () => !facts.targets.values().some((one) => group.includes(one) && one.tookAtMs === undefined);
+  return otherChanges(group, facts).some((cause) => {
+    const compared = group.members.every(cause) && isComplete() ? all : group;
+    return clears(cause, compared, tookByMs);
+  });
 }
 
 /** The changes that most of the devices in trouble took after this one, or in the hour before it. */
