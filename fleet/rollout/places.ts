@@ -44,8 +44,9 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
   const begun = known.filter((cohort) => cohort.wave > 1 || placesOf(cohort).length > 0);
   const unlisted = new Map(begun.map(({ name }) => [name, [] as string[]]));
   for (const [id, target] of facts.targets) {
-    // After a rollback, an offline device may never have left the old version. It takes no part in this rollout.
-    if (target.prior === "ranWell" || (!target.isOnline && (target.tookAtMs ?? Infinity) < sinceMs)) continue;
+    // After a rollback, some devices have never left the old version. They take no part in this rollout.
+    const hasKeptIt = (target.stage === "done" || !target.isOnline) && (target.tookAtMs ?? Infinity) < sinceMs;
+    if (target.prior === "ranWell" || hasKeptIt) continue;
     const hasChange = target.toldAtMs !== undefined || fellSilent(target, sinceMs) || isUnsoaked(target, facts);
     if (!unlisted.has(target.cohort) && (hasChange || target.stage === "due")) unlisted.set(target.cohort, []);
     if (hasChange && !listed.has(id)) unlisted.get(target.cohort)?.push(id);

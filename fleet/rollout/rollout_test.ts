@@ -18,6 +18,7 @@ import {
   factsOf,
   type Group,
   HOUR_MS,
+  instantAfter,
   MINUTE_MS,
   openRecord,
   silentAfter,
@@ -116,6 +117,14 @@ Deno.test("if more than ten devices soak in a first wave, the record keeps the s
   const started = Array.from({ length: 12 }, (_, index) => `d${index}`);
   const next = nextRollout(openRecord({ cohorts: [{ ...newCohort("x86_64"), started }] }), factsOf([[12, DONE]]));
   assertEquals(next.cohorts?.[0]?.soaks.map(({ id }) => id), started.slice(2));
+});
+
+Deno.test("a device that had the version before the rollout began does not soak", () => {
+  const soaking = (tookAtMs: number) => {
+    const record = openRecord({ content: { name: "new", since: instantAfter(0) } });
+    return nextRollout(record, factsOf([[1, DONE, { tookAtMs }]])).soaking;
+  };
+  assertEquals([soaking(START_MS - 1), soaking(START_MS)], [undefined, 1]);
 });
 
 Deno.test("the last wave lists no devices", () => {
