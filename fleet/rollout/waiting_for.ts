@@ -52,7 +52,7 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
 
   // While devices wait for their turn, only those that go before them matter.
   const placed = cohorts.flatMap(({ offered, passedAt, started }) => passedAt ? [] : [...offered, ...started]);
-  const canaries = members.map(({ id }) => id).filter((id) => isUnfinished(targets.get(id)));
+  const canaries = members.map(({ id }) => id);
   const rest = areOthersReady || record.phase === "Canaries" ? canaries : unfinished;
   const soakMs = soakMsOf(facts);
   const soaks = new Map([...members, ...cohorts.flatMap(({ soaks }) => soaks)].map(({ id, soak }) => [id, soak]));
@@ -64,7 +64,9 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     // A device that has restarted keeps its soak in the record, but will never finish it.
     const { result, soak } = judgeAttempt(target, soaks.get(id), { nowMs, soakMs, isOutage: false });
     const isSoaking = target.stage === "done" && result !== "restarted" && result !== "passed";
-    return isSoaking && soak !== undefined ? [{ id, reason: "Soak", untilMs: Date.parse(soak.since) + soakMs }] : [];
+    if (!isSoaking || soak === undefined) return [];
+    // A soak ends with a heartbeat, and a metered device at rest may send its next one much later.
+    return [{ id, reason: "Soak", untilMs: target.extraSilenceMs > 0 ? undefined : Date.parse(soak.since) + soakMs }];
   });
   const pauseEndsMs = cohorts.flatMap(({ passedAt }) => passedAt ? Date.parse(passedAt) + soakMs : []);
   const pause = areOthersReady && pauseEndsMs.length > 0 ? Math.min(...pauseEndsMs) : undefined;

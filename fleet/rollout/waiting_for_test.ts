@@ -37,6 +37,13 @@ Deno.test("a rollout waits for nothing while a device is at work, or when it is 
   assertEquals(text(wave({ succeeded: ["d0", "d1"] }), [[2, DONE]]), undefined);
 });
 
+Deno.test("a canary's soak is named even if its wave does not soak, and has no known end on a metered device at rest", () => {
+  const soak = { process: 1, since: instantAfter(0) };
+  const record = { ...CANARIES, members: [{ id: "d0", soak }] };
+  assertEquals(text(record, [[1, CANARY, DONE], [1]]), "the soak (until 2026-03-01T12:10:00Z)");
+  assertEquals(text(record, [[1, CANARY, DONE, { extraSilenceMs: HOUR_MS }], [1]]), "the soak");
+});
+
 Deno.test("each device that is left is named under its reason", () => {
   const groups: Group[] = [
     [1, { isOnHold: true }],

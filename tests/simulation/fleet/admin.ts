@@ -132,7 +132,10 @@ export class Admin {
       if (first === undefined) break;
       const isAnybodyAway = stage.machines.some(({ isOnline }) => !isOnline);
       movedAtMs = isAnybodyAway ? world.nowMs() : Math.max(movedAtMs, truth.starts.at(-1)?.atMs ?? 0);
-      if (seconds >= FINISH_WITHIN_S || world.nowMs() - movedAtMs >= STALL_MAX_S * 1_000) await this.#giveUp(first);
+      // A metered device that was cut off during its soak finishes it only with its next heartbeat.
+      const intervalMs = Math.max(...stage.machines.map(({ pace }) => pace.intervalMs ?? 0));
+      const hasStalled = world.nowMs() - movedAtMs >= Math.max(STALL_MAX_S * 1_000, 2 * intervalMs);
+      if (seconds >= FINISH_WITHIN_S || hasStalled) await this.#giveUp(first);
       for (const kind of unfinished) if (this.#mayProceed(kind)) await this.#steer(kind, "proceed");
     }
     await stage.run(15);
