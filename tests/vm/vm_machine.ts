@@ -47,7 +47,7 @@ function canInstall(system: LabSystem): boolean {
   }
 }
 
-/** The variable that {@link vmProblem} asks for: a run takes an hour, which no run of all tests has. */
+/** The variable that {@link vmProblem} asks for: a run takes hours, which is too long for a run of all tests. */
 export const VM_VARIABLE = "HARMONY_VM";
 
 /**
