@@ -10,7 +10,7 @@ import { canonicalDigest } from "../core/digest.ts";
 import { type DesiredDeployment, desiredDeployment, type FleetDeploymentSpec } from "./fleet_deployment.ts";
 import { sha256Hex, shortText, uuid } from "../core/formats.ts";
 import type { PodmanV0 } from "../containers/podman_workload.ts";
-import type { RolloutRecord } from "../rollouts/rollout_record.ts";
+import { isStable, type RolloutRecord } from "../rollouts/rollout_record.ts";
 import { secretVersion } from "../containers/secrets.ts";
 import { valueChange } from "../rollouts/value_change.ts";
 
@@ -40,8 +40,8 @@ const valueRound = object({
 export type ValueRound = NonNullable<RolloutRecord["round"]>;
 
 /** The stable versions of groups' secrets, according to the rollout record of a deployment's values. */
-export function stableSecrets({ phase, round }: Pick<RolloutRecord, "phase" | "round"> = {}): string[] {
-  return (phase === "Observing" || phase === "Succeeded" ? round?.versions : round?.earlier) ?? [];
+export function stableSecrets(record?: Pick<RolloutRecord, "phase" | "round">): string[] {
+  return (isStable(record) ? record?.round?.versions : record?.round?.earlier) ?? [];
 }
 
 /** Decodes what operators kept before there were lists of stable versions, and records for values. */

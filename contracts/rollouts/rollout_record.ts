@@ -303,3 +303,8 @@ export type RolloutRecord = {
     readonly earlier: string[];
   };
 };
+
+/** Whether the rollout's version is stable, for now or for good. */
+export function isStable(record: Pick<RolloutRecord, "phase"> | undefined): boolean {
+  return record?.phase === "Observing" || record?.phase === "Succeeded";
+}

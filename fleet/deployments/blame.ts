@@ -8,8 +8,8 @@
  * @module
  */
 import type { DeviceEntry, Suspect } from "../../contracts/deployments/deployment_rollout.ts";
+import { isStable } from "../../contracts/rollouts/rollout_record.ts";
 import type { Target } from "../rollout/target.ts";
-import { isStable } from "../rollout/transitions.ts";
 import { hasCrashed, isBroken } from "./reports.ts";
 import { isStableVersion, type Part, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 import { isInRound } from "./values.ts";

@@ -5,14 +5,13 @@
  */
 import type { WindowStatus } from "../../contracts/deployments/change_window.ts";
 import { defined } from "../../contracts/core/defined.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
+import { isStable, type RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { SECRET_PROBLEMS_MAX, type SecretProblem } from "../../contracts/rollouts/value_change.ts";
 import type { RolloutCount } from "../rollout/rollout_history.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { Tally } from "../rollout/tally.ts";
-import { hasFailedByChange } from "../rollout/target.ts";
+import { hasFailedByChange, isPresent } from "../rollout/target.ts";
 import { addCount } from "../rollout/timeline.ts";
-import { isStable } from "../rollout/transitions.ts";
 import type { DeploymentTargetState } from "./reports.ts";
 import type { Part, StagedDeployment } from "./staged_deployment.ts";
 import type { DeploymentStanding } from "./standing.ts";
@@ -54,7 +53,7 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
   const all = [...standings.values()];
   const [targets, ready, failed] = [tally.size, tally.succeeded.size, tally.failed.size];
   const waiting = all.filter(({ isWaiting }) => isWaiting).length;
-  const due = all.filter(({ outcome, version }) => !outcome && version?.isOnline && !version.isOnHold).length;
+  const due = all.filter(({ outcome, version }) => !outcome && version && isPresent(version)).length;
   const secretProblems = [...problems.keys()].sort().slice(0, SECRET_PROBLEMS_MAX).map((problem) => {
     const [reason = "", secret = ""] = problem.split(" ");
     return { reason, secret, devices: problems.get(problem) ?? 0 };

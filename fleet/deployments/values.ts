@@ -11,10 +11,10 @@ import type { DesiredDeployment } from "../../contracts/deployments/fleet_deploy
 import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 import type { DeviceValues } from "../../contracts/containers/secrets.ts";
 import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
+import { isStable } from "../../contracts/rollouts/rollout_record.ts";
 import { memoized } from "../../lib/memoized.ts";
 import type { Change } from "../rollout/change.ts";
 import { listedIn } from "../rollout/gate.ts";
-import { isStable } from "../rollout/transitions.ts";
 import { type SecretCatalog, valueChangeText } from "../secrets/catalog.ts";
 import { changesBetween, interimValues, latestValues, namedBy, type ValueSource } from "../secrets/device_values.ts";
 import {

@@ -5,7 +5,7 @@
  */
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
-import type { Awaited, AwaitedReason } from "../../contracts/rollouts/rollout_record.ts";
+import { type Awaited, type AwaitedReason, isStable } from "../../contracts/rollouts/rollout_record.ts";
 import type { Column } from "./blocks.ts";
 import { counted, joined, partialList, withDetail } from "./format.ts";
 
@@ -18,7 +18,7 @@ export function awaitedBy({ metadata: { generation }, status }: StagedResource):
   // Values that are stable in an earlier time zone have no rollout any more, but still wait for their window.
   const { hold, phase = "Succeeded" } = status.rollout ?? {};
   // Until then, devices may be waiting for their turn in a window that is open.
-  const isOver = hold === undefined && (phase === "Observing" || phase === "Succeeded");
+  const isOver = hold === undefined && isStable({ phase });
   const waitsAlone = isOver && "window" in status && status.window?.waiting === status.pending;
   const [opening] = waitsAlone ? status.window?.openings ?? [] : [];
   return opening === undefined ? [] : [{ reason: "Window", until: opening.opensAt }];

@@ -5,9 +5,9 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
-import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
+import { isStable, type RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/history/stable_versions.ts";
-import { isBlamed, isStable } from "./transitions.ts";
+import { isBlamed } from "./transitions.ts";
 
 /** A list keeps more than two versions only within this size, because all resources share one bucket. */
 export const LIST_MAX_BYTES = 128 * 1_024;

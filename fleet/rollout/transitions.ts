@@ -98,11 +98,6 @@ export function nextPhase(record: RolloutRecord, facts: RolloutFacts): RolloutRe
   return defined({ ...record, ...row.enter(record, facts), phase: row.to }) as RolloutRecord;
 }
 
-/** Whether the rollout's version is stable, for now or for good. */
-export function isStable(record: Pick<RolloutRecord, "phase"> | undefined): boolean {
-  return record?.phase === "Observing" || record?.phase === "Succeeded";
-}
-
 /** Whether the evidence speaks against the version. */
 export function isBlamed({ doubtedAt, dying, hold }: RolloutRecord): boolean {
   return holdRule(hold)?.source === "analysis" || (dying !== undefined && doubtedAt === undefined);

@@ -13,6 +13,7 @@ import {
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../contracts/history/stable_versions.ts";
+import { isStable } from "../../contracts/rollouts/rollout_record.ts";
 import { receivedByMs } from "../../fleet/liveness/clock_step.ts";
 import { getHeartbeat } from "../../fleet/access/heartbeat_copies.ts";
 import { showsValues, surveyOf } from "../../fleet/deployments/figures.ts";
@@ -33,8 +34,7 @@ import type { Change } from "../../fleet/rollout/change.ts";
 import { hasSucceeded } from "../../fleet/rollout/conditions.ts";
 import type { RolloutOutcome } from "../../fleet/rollout/rollout_history.ts";
 import { isRolloutOf, newRollout } from "../../fleet/rollout/rollout.ts";
-import type { Target } from "../../fleet/rollout/target.ts";
-import { isStable } from "../../fleet/rollout/transitions.ts";
+import { isPresent, type Target } from "../../fleet/rollout/target.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
 import { refsFor } from "../../fleet/secrets/catalog.ts";
 import { sourceOf } from "../../fleet/secrets/device_values.ts";
@@ -194,7 +194,7 @@ export class Staging {
         (edit.type === "label" || await secrets.matchBucket(refsFor("secret", edit.name, recipient), true));
       if (!isCurrent) return false;
     }
-    const present = standings.entries().filter(([, { version }]) => version?.isOnline && !version.isOnHold);
+    const present = standings.entries().filter(([, { version }]) => version && isPresent(version));
     const groups = new Set(present.flatMap(([id]) => fleet.device(id)?.groups ?? []));
     const round = nextRound(deployment, edit, secrets.catalog, groups, time.nowMs());
     const targets = await this.#targets(resource, "values", []);

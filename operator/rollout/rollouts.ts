@@ -9,7 +9,12 @@
 import { defined } from "../../contracts/core/defined.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import { type RolloutRecord, rolloutRecord, type RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
+import {
+  isStable,
+  type RolloutRecord,
+  rolloutRecord,
+  type RolloutStatus,
+} from "../../contracts/rollouts/rollout_record.ts";
 import {
   STABLE_VERSIONS_SCHEMA,
   type StableVersion,
@@ -28,8 +33,8 @@ import { holdRule } from "../../fleet/rollout/holds.ts";
 import { currentRollout } from "../../fleet/rollout/recovery.ts";
 import { isRolloutOf, nextRollout, rolloutSummary } from "../../fleet/rollout/rollout.ts";
 import { nextStableVersions } from "../../fleet/rollout/stable.ts";
-import { isCanary, silenceOf, type Target, type Targets } from "../../fleet/rollout/target.ts";
-import { isStable, OBSERVATION_MS } from "../../fleet/rollout/transitions.ts";
+import { isCanary, isPresent, silenceOf, type Target, type Targets } from "../../fleet/rollout/target.ts";
+import { OBSERVATION_MS } from "../../fleet/rollout/transitions.ts";
 import { waitingFor } from "../../fleet/rollout/waiting_for.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
 import { forEachConcurrently, soonest } from "../../lib/async.ts";
@@ -329,8 +334,8 @@ function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, tar
   const isSoaking = soaking !== undefined || record.phase === "Canaries" || cohorts.some(({ passedAt }) => passedAt);
   if (awaitsLabels || doubtedAt !== undefined || (isSoaking && hold === undefined)) return pollMs;
   // A device may turn late, or send the heartbeat that ends its soak, and with it a hold.
-  const isAwaited = targets.values().some(({ deferral, isOnHold, isOnline, stage }) =>
-    isOnline && !isOnHold && (stage === "due" || deferral !== undefined)
+  const isAwaited = targets.values().some((target) =>
+    isPresent(target) && (target.stage === "due" || target.deferral !== undefined)
   );
   const maySoak = record.phase === "Waves" && soakingIn(record).length > 0;
   if (isAwaited || maySoak || hold !== undefined) return Math.max(pollMs, overdueMs / 3);

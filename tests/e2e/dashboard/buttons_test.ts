@@ -2,6 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import type { Page } from "playwright-core";
 import { REBOOT_V1 } from "../../../contracts/updater/reboot.ts";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
+import { isStable } from "../../../contracts/rollouts/rollout_record.ts";
 import { actionPath, ACTIONS, APPLY, START_RUN } from "../../../dashboard/model/actions.ts";
 import { resourcePath } from "../../../dashboard/parts/markup.ts";
 import { DASHBOARD_FORM_MAX_BYTES } from "../../../dashboard/server.ts";
@@ -15,7 +16,6 @@ import { startControlPlane } from "../../../testing/servers/nats/control_plane.t
 import { STEADY_WATCH } from "../../../testing/servers/nats/test_bus.ts";
 import { browserTest, sees } from "./browser.ts";
 import { MARKUP, personalDashboard } from "./built_dashboards.ts";
-import { isStable } from "../../../fleet/rollout/transitions.ts";
 
 /** Also asserts that everything below the devices is folded away. */
 async function assertFirstScreen(page: Page, selectors: readonly string[]): Promise<void> {
