@@ -4,6 +4,10 @@
  *
  * The demo ships as separate bundles, which `fleetctl demo` starts. That keeps its test servers out of `fleetctl`.
  *
+ * `deno pack` makes the library, but it cannot stamp a version into a command or limit a command's permissions. So the
+ * commands are script builds, whose header needs `/bin/sh` and looks for the Deno that npm has installed. No Node
+ * process then stands between a supervisor and the operator.
+ *
  * @module
  */
 import { execFileSync } from "node:child_process";

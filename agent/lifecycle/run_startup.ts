@@ -59,7 +59,8 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
   await askUpdaterOnce(options, session, signal);
   await window.retry("device-info", () => session.publishInfo(), signal);
   // An agent that keeps crashing forwards a pending upgrade first. It does not if Podman is down: the new agent would
-  // not become READY either, and its release would be blamed.
+  // not become READY either, and its release would be blamed. If Podman breaks during an agent upgrade, the rollback
+  // waits for Podman and blocks system upgrades meanwhile. That case is left to root on the device.
   if (options.starts.mayBeCrashing && podmanError === null) await session.forwardIntentFirst(signal);
   onVisible(session);
   if (podmanError !== null) await awaitPodman(options, window, session, podmanError, signal);

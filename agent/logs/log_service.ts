@@ -1,6 +1,9 @@
 /**
  * Answers requests for logs. Between requests it does nothing, and it remembers nothing about whoever follows a log.
  *
+ * `--follow` repeats its request with a cursor, at the price of a second's delay. So a killed `fleetctl` leaves nothing
+ * behind, and following survives a reconnect or a replaced container.
+ *
  * @module
  */
 import { Buffer } from "node:buffer";

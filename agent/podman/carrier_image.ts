@@ -4,7 +4,11 @@
  * finds all layers present.
  *
  * With an archive in place of a carrier, the agent would have to read Podman's private files to know which layers are
- * missing. Loading the real image from an archive would also bypass the signature policy for its registry.
+ * missing. Loading the real image from an archive would also bypass the signature policy for its registry. And for a
+ * layer of 100 MiB, Podman 4.3 needs 301 MiB of temporary files with an archive, instead of 106 MiB.
+ *
+ * The agent could also act as a true mirror. That needs a line in `registries.conf`, which the agent's sandbox cannot
+ * write.
  *
  * @module
  */

@@ -1,6 +1,13 @@
 /**
- * Keeps a record of what each pull may leave in Podman's storage, and removes that once nothing wants it
- * (docs/design/downloads.md#what-a-pull-leaves-behind).
+ * Keeps a record of what each pull may leave in Podman's storage, and removes that once nothing wants it.
+ *
+ * Podman keeps each layer as soon as it is unpacked. If the pull then fails, those layers belong to no image, so no
+ * listing shows them and no prune removes them. Podman 4.3 cannot remove a layer by itself, and the `system check` of
+ * later versions would also remove the layers of other people's pulls.
+ *
+ * So the agent records the digests of the layers before Podman gets a request. To remove unused layers, it offers a
+ * carrier of them, and removes that. Podman decides which layers go with the carrier, so a mistake cannot damage an
+ * image.
  *
  * A signature policy that rejects images by default rejects the carrier too, so the agent then cannot remove the layers
  * of a failed pull.

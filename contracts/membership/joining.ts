@@ -5,6 +5,8 @@
  * refused client nothing, so the callout answers questions by admitting the device briefly to an empty account. The
  * device reads the {@link JoinAnswer} from its own permissions there.
  *
+ * A service that answered joins would be one more thing to run.
+ *
  * @module
  */
 import { accepts, decodeBytes, type Decoded, list, object, oneOf, optional, text } from "../core/codec.ts";

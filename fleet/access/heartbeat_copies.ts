@@ -1,7 +1,10 @@
 /**
  * Reads the heartbeat bucket, in which the operator replaces old entries by copies, because NATS lists the bucket slowly
  * while it has an old entry. Readers get the original back, with its revision and its receive time. A copy has a key of
- * its own, so that no other client mistakes it for a new heartbeat. See docs/design/control-plane.md#old-heartbeats.
+ * its own, so that no other client mistakes it for a new heartbeat.
+ *
+ * Every reader of heartbeats must go through this module. Programs that know no copies see a device without a
+ * heartbeat, as after a restart of the server.
  *
  * @module
  */

@@ -1,6 +1,12 @@
 /**
  * Which devices are left alone: for a while by a hold, or for good by retirement.
  *
+ * Every hold has an end, which programs compare with the clock. Nothing has to remove an expired hold, so the operator
+ * never writes a spec.
+ *
+ * Retirement is a field, and not a deletion. A deleted device reappears when its agent reports, and a bucket of groups
+ * would authorize it again.
+ *
  * @module
  */
 import type { DeviceHold } from "../../contracts/devices/device.ts";

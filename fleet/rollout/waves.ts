@@ -10,6 +10,9 @@
  *
  * This file moves the waves on. `wave_state.ts` says how they stand, and `wave_holds.ts` when they hold the rollout.
  *
+ * If no target could run a workload at first, the ten devices that have its entry leave the first wave to the first ten
+ * that can run it. A bad change can then reach two first waves.
+ *
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";

@@ -1,8 +1,14 @@
 /**
- * Decides what a schedule does next. See docs/design/system-upgrades.md#schedules.
+ * Decides what a schedule does next.
+ *
+ * A schedule must never have two active runs, but neither store can change two resources at once. Naming a run after
+ * its tick prevents two runs for the same tick, but not two active runs for different ticks.
  *
  * A run takes three writes: a claim in the schedule's status, the run, and the status that records it. The claim is a
  * compare-and-set and only its writer creates the run, so operators that disagree about what is due cannot both act.
+ * A claim expires after four minutes. This guarantees one active run, provided that a request to create a run arrives
+ * within two minutes or never. A crash between the claim and the run delays the run by four minutes, so a schedule that
+ * fires every 16 minutes or more often loses that tick.
  *
  * A request to run now is a field of the spec, so that it goes through the same claim, and also works with `kubectl`.
  *

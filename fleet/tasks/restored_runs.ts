@@ -1,6 +1,10 @@
 /**
  * Tells a run that somebody wants from the copy of an old one. Backup tools create resources again with new UIDs and no
- * status, so that a finished run looks like a new one. See docs/design/control-plane.md#backups-and-restores.
+ * status, so that a finished run looks like a new one.
+ *
+ * The operator could mark the runs that it has seen, but it promises never to write their metadata. It looks for signs
+ * of a restore instead. A run that an unknown tool restores among existing devices looks like a run that was created
+ * again on purpose, and starts.
  *
  * @module
  */

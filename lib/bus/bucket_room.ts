@@ -2,7 +2,7 @@
  * Lets essential writes, such as those of an undo or a removal, enlarge a full bucket.
  *
  * A full replicated bucket refuses even deletions and smaller values, and no fixed reserve would hold an undo to a larger
- * workload. See docs/design/control-plane.md#bounded-growth.
+ * workload. The server's storage limit bounds the growth.
  *
  * @module
  */

@@ -1,7 +1,8 @@
 /**
  * Keeps the heartbeat bucket quick to list. NATS looks up every revision between the oldest and the newest entry of a
  * bucket in memory, so the last heartbeat of one device that is switched off would make each listing slower for ever.
- * See docs/design/control-plane.md#old-heartbeats.
+ * Each lookup takes about 20 ns and blocks the bucket, and 1,000 devices send a billion heartbeats a year. So the
+ * operator copies old heartbeats to keys of their own, and purges the originals.
  *
  * Buckets on disk need none of this: they get far fewer writes, and the server skips their empty blocks.
  *

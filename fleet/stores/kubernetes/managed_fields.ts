@@ -3,7 +3,7 @@
  *
  * The API server makes a writer the owner of every field that it adds, defaults included, and refuses a later server-side
  * apply that changes one. That is welcome only where a command overrides a manifest, as `release pause` does.
- * See docs/design/kubernetes.md#helm-flux-and-argo-cd.
+ * Helm and Flux use server-side apply, so `fleetctl` gives up all other fields in a second write.
  *
  * If `fleetctl` used server-side apply itself, it would own the same fields, and leaving out `groups` would make a held
  * device unreadable to 0.1.0.

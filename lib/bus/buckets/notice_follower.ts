@@ -84,6 +84,8 @@ export class NoticeFollower {
    * Repeats the listing from memory, which costs the server far less than a consumer. If the newest write under the
    * filter is still the listing's last, no key can have been added or changed.
    *
+   * With 20,000 keys in a bucket, a consumer with a wildcard costs the server 3 to 4 ms, and a direct get 0.05 ms.
+   *
    * @returns null unless everything is provably unchanged
    * @throws {FleetError} `E_BUS_*`
    */

@@ -6,6 +6,9 @@
  * grows with the fleet. It needs no setting for that: between two of its own heartbeats, the bucket's revision advances
  * by the number of devices that are online.
  *
+ * A device cannot tell a failure of its own link from a restart of the server, so it waits in both cases. It knows the
+ * fleet's size only after its second heartbeat, so a fleet that boots at once is not spread.
+ *
  * @module
  */
 import { backoffMs } from "../../deadline.ts";

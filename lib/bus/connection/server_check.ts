@@ -2,6 +2,9 @@
  * Asks a server of a cluster whether it is of use. A server that is cut off from the others still accepts logins and
  * answers pings, so each login sends a request that it is permitted to send, and that needs the rest of the cluster.
  *
+ * A timeout is no reason to leave the server, because it may come from a slow link or an overloaded cluster, which more
+ * handshakes would only harm. The price is that a device waits until the server has closed a route that went silent.
+ *
  * @module
  */
 import { type BucketName, BUCKETS, deviceKey } from "../../../contracts/buckets.ts";

@@ -1,6 +1,9 @@
 /**
  * Runs the system's command-line tools with limits on time and output, and with a fixed locale and format.
  *
+ * The updater calls systemd's tools, and not D-Bus. The tools are on every device, reach pid 1 while the bus is down,
+ * and need no marshaling code. A call costs 10 to 20 ms, so the updater makes few calls while the agent is down.
+ *
  * @module
  */
 import type { Clock } from "../../../lib/deadline.ts";

@@ -13,6 +13,9 @@
  * A staging folder for apt, mounted over the partition, would not help. Moving its files to the card would need the
  * same protection, and dpkg would call a kernel installed that is not on the card yet.
  *
+ * The firmware's `tryboot` would also catch a new kernel that does not work. But it needs a watchdog and recent
+ * firmware, and every upgrade would depend on behaviour that only a real Pi can test.
+ *
  * @module
  */
 import { FleetError } from "../../../contracts/core/errors.ts";
