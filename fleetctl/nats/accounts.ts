@@ -90,7 +90,10 @@ function readSubjects(api: string, bucket: BucketName): string[] {
   const stream = streamName(bucket);
   return [
     `${api}.DIRECT.GET.${stream}.>`,
+    // Reads from the bucket's leader. On a lagging replica, a group that a device has lost could authorize an upgrade.
+    // The operator also needs this subject, and PURGE, to delete obsolete entries.
     `${api}.STREAM.MSG.GET.${stream}`,
+    // Without this, a client cannot notice that its server is cut off from the cluster, and stays on that server.
     `${api}.STREAM.INFO.${stream}`,
     `${api}.CONSUMER.CREATE.${stream}.>`,
     `${api}.CONSUMER.DELETE.${stream}.*`,

@@ -66,6 +66,8 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
     // A device opens a second connection for an upgrade's self-test.
     max_connections: Math.max(SERVER_CONNECTIONS_MIN, 2 * plan.fleetSize),
     max_control_line: NATS_CONTROL_LINE_BYTES,
+    // `ping_interval` keeps its default of two minutes. The ping is about half of a metered device's traffic at rest,
+    // but it keeps the carrier's NAT from dropping the connection.
     write_deadline: `${WRITE_DEADLINE_S}s`,
     tls,
     // Also behind a reverse proxy it has TLS, so that no login crosses a network in clear. It admits every login,
@@ -79,6 +81,8 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
       sync_interval: clustered ? `${CLUSTER_SYNC_INTERVAL_S}s` : "always",
     },
     ...(clustered && {
+      // Without this, a server with several addresses announces them all. Once that server is cut off, clients would
+      // take its addresses for the whole cluster, and forget the other servers.
       client_advertise: address(host, plan.port),
       cluster: {
         name: "fleet",
