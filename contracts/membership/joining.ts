@@ -3,9 +3,8 @@
  *
  * Each login carries the public key, a signature of the server's nonce, and a {@link Credential}. The server tells a
  * refused client nothing, so the callout answers questions by admitting the device briefly to an empty account. The
- * device reads the {@link JoinAnswer} from its own permissions there.
- *
- * A service that answered joins would be one more thing to run.
+ * device reads the {@link JoinAnswer} from its own permissions there. A separate service could answer instead, but
+ * users would have one more program to run.
  *
  * @module
  */

@@ -6,7 +6,7 @@
  * Meanwhile the devices of the earlier placement *retain* their containers. The status holds that placement and the
  * deadline, so that any operator can carry on.
  *
- * The containers do not stay for ever, because a spec must come true without a person's help.
+ * The wait has an end, because a spec must come true without a person's help.
  *
  * @module
  */

@@ -5,7 +5,7 @@
  * Buckets that an older operator has created send no notices, so a device keeps its consumer until it knows that its
  * bucket sends them. But a device may not read a stream's configuration.
  *
- * A device finds out by a mark in the stream's consumer limits, which older operators preserve. Each such question
+ * So a device finds out by a mark in the stream's consumer limits, which older operators preserve. Each such question
  * counts as an error in the server's JetStream API statistics, three for each start of an agent. The alternatives do
  * not work:
  *

@@ -1,8 +1,7 @@
 /**
  * The servers that a program may dial, and which comes next. A site may block one route for good, and an attempt on it
- * can cost a whole timeout, so the route that worked last comes first.
- *
- * A device that has switched to WebSocket during an outage therefore stays there until that route fails.
+ * can cost a whole timeout, so the route that worked last comes first. A device that has switched to WebSocket
+ * during an outage therefore stays there until that route fails.
  *
  * @module
  */

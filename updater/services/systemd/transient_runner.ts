@@ -2,7 +2,7 @@
  * Runs a candidate's self-test in a transient unit with the agent unit's user, sandbox and environment. The unit has a
  * fixed name, so the next updater can kill a run that was left behind.
  *
- * A second unit file for the self-test would drift from the agent's, and would miss a site's drop-ins.
+ * The self-test has no unit file of its own, because that would drift from the agent's and miss a site's drop-ins.
  *
  * @module
  */
