@@ -19,6 +19,7 @@ import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { removeStaleTemps, replaceFile } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";
+import type { Ending } from "../podman/past_runs.ts";
 import type { ContainerOutput } from "./container_output.ts";
 import { NewestLines } from "./newest_lines.ts";
 
@@ -28,6 +29,8 @@ const SAVED_MAX_BYTES = 32 * 1_024;
 const SAVED_CONTAINERS_MAX = 64;
 /** How long saving may delay a removal, in ms. A rollback waits for it. */
 const SAVE_TIMEOUT_MS = 2_000;
+/** The exit codes of a process that SIGKILL or SIGTERM has ended. */
+const STOP_EXIT_CODES = [137, 143];
 
 const savedLines = object({ origin: detail, lines: list(logLine, SAVED_LINES_MAX) });
 
@@ -46,15 +49,11 @@ export class LastWords {
     this.#options = options;
   }
 
-  /**
-   * Saves the lines of a container that is about to be removed. Never fails: a full disk must not stop a rollback.
-   *
-   * @param failedWith The exit code of the last failed run that the caller has seen
-   */
-  async save(id: string, failedWith?: number): Promise<void> {
+  /** Saves the lines of a container that is about to be removed. Never fails: a full disk must not stop a rollback. */
+  async save(id: string, ending: Ending = {}): Promise<void> {
     const { clock, log } = this.#options;
     try {
-      await withDeadline(SAVE_TIMEOUT_MS, "save the lines", (signal) => this.#save(id, failedWith, signal), { clock });
+      await withDeadline(SAVE_TIMEOUT_MS, "save the lines", (signal) => this.#save(id, ending, signal), { clock });
     } catch (error) {
       log.warn("cannot keep a container's last lines", { id: id.slice(0, 12), error: errorText(error) });
     }
@@ -68,7 +67,7 @@ export class LastWords {
     return bytes && decodeBytes(savedLines, bytes, LOG_ANSWER_MAX_BYTES);
   }
 
-  async #save(id: string, failedWith: number | undefined, signal: AbortSignal): Promise<void> {
+  async #save(id: string, ending: Ending, signal: AbortSignal): Promise<void> {
     const { clock, output } = this.#options;
     const container = await output.open(id, signal);
     if (!container?.hasRun) return;
@@ -76,7 +75,7 @@ export class LastWords {
     const log = await container.read(SAVED_LINES_MAX);
     const newest = new NewestLines(SAVED_LINES_MAX, SAVED_MAX_BYTES);
     for (const line of log?.lines ?? []) newest.add(line);
-    const origin = `generation ${owner.generation}, which ${exitText(exitCode, failedWith)}was removed at ` +
+    const origin = `generation ${owner.generation}, which ${exitText(exitCode, ending)}was removed at ` +
       new Date(clock.nowMs()).toISOString() + (log === null ? "; it logged to the device's journal" : "");
     await this.#write({ deployment: owner.deployment, name: owner.container }, { origin, lines: newest.lines });
   }
@@ -100,9 +99,13 @@ export class LastWords {
   }
 }
 
-/** Podman resets the code at each restart, so a container that crashed in a loop may show 0. */
-function exitText(exitCode: number, failedWith: number | undefined): string {
-  if (exitCode !== 0) return `exited with code ${exitCode} and `;
+/**
+ * Podman resets the code at each restart, so a container that crashed in a loop may show 0. If the agent has stopped it
+ * during a run, it shows the code of that signal, which a reader would take for a kill for lack of memory.
+ */
+function exitText(exitCode: number, { failedWith, wasStopped }: Ending): string {
+  const isFromStop = wasStopped && STOP_EXIT_CODES.includes(exitCode);
+  if (exitCode !== 0 && !isFromStop) return `exited with code ${exitCode} and `;
   return failedWith === undefined ? "" : `last failed with exit code ${failedWith} and `;
 }
 

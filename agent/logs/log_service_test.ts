@@ -195,9 +195,26 @@ Deno.test("LastWords claims no clean exit, since a restart resets the code", asy
 Deno.test("LastWords names the exit code of an earlier run if a restart has reset the code", async () => {
   const { add, ask, lastWords } = device();
   add("web.app", ["fatal"], { exitCode: 0 });
-  await lastWords.save("web.app", 7);
+  await lastWords.save("web.app", { failedWith: 7 });
   const { origin } = await ask({ container: APP, previous: true });
   assert(origin?.startsWith("generation 2, which last failed with exit code 7 and was removed at"), origin);
+});
+
+Deno.test("LastWords does not report the agent's own stop as the container's failure", async () => {
+  const { add, ask, lastWords } = device();
+  for (
+    const [exitCode, ending, text] of [
+      [137, { failedWith: 3, wasStopped: true }, "last failed with exit code 3 and was removed"],
+      [143, { wasStopped: true }, "was removed"],
+      [3, { wasStopped: true }, "exited with code 3 and"],
+      [137, { failedWith: 3 }, "exited with code 137 and"],
+    ] as const
+  ) {
+    add("web.app", ["fatal"], { exitCode });
+    await lastWords.save("web.app", ending);
+    const { origin } = await ask({ container: APP, previous: true });
+    assert(origin?.startsWith(`generation 2, which ${text}`), origin);
+  }
 });
 
 Deno.test("LastWords only warns if it cannot save", async () => {

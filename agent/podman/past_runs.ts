@@ -1,7 +1,7 @@
 /**
  * What Podman's list does not show about the earlier runs of a container, or not in every version: how often it was
- * restarted, and whether it ran out of memory. That takes an inspection, whose result is kept until the container
- * starts or exits again.
+ * restarted, how it last failed, and whether it ran out of memory. That takes an inspection, whose result is kept until
+ * the container starts or exits again.
  *
  * @module
  */
@@ -18,12 +18,21 @@ interface Runs {
   readonly outOfMemory: EngineContainer["outOfMemory"];
 }
 
+/** What the agent knows about the end of a container, besides the exit code that Podman shows. */
+export interface Ending {
+  /** The exit code of the last failed run that a listing has shown. Podman resets the code at each restart. */
+  readonly failedWith?: number | undefined;
+  /** Whether the agent has stopped the container, and not started it since. */
+  readonly wasStopped?: boolean;
+}
+
 export class PastRuns {
   readonly #api: Pick<PodmanApi, "ask">;
   /** By container ID: what is known, and the container's state when that was read. Null once it is out of date. */
   readonly #known = new Map<string, { readonly state: string | null; readonly runs: Runs }>();
   /** Containers that the agent has stopped, and not started since. */
   readonly #stopped = new Set<string>();
+  readonly #failedWith = new Map<string, number>();
 
   constructor(api: Pick<PodmanApi, "ask">) {
     this.#api = api;
@@ -32,6 +41,8 @@ export class PastRuns {
   /** @param found The container as Podman has listed it */
   async of(container: EngineContainer, found: Listed, signal?: AbortSignal): Promise<Runs> {
     const { exitedAtS, id, phase, startedAtS } = container;
+    // Podman's own code is used, because `container` has a made-up one if it was stopped between two runs.
+    if (found.ExitCode > 0 && !this.#stopped.has(id)) this.#failedWith.set(id, found.ExitCode);
     const hasExited = exitedAtS !== 0;
     if (!hasExited) return { restarts: found.Restarts ?? 0, outOfMemory: undefined };
     const state = `${phase} ${startedAtS} ${exitedAtS} ${found.Restarts}`;
@@ -69,6 +80,10 @@ export class PastRuns {
     return memoryVerdict(facts, exitCode);
   }
 
+  endingOf(id: string): Ending {
+    return { failedWith: this.#failedWith.get(id), wasStopped: this.#stopped.has(id) };
+  }
+
   beforeStart(id: string): void {
     this.#stopped.delete(id);
     // A start resets Podman's count, so the next listing must inspect the container again.
@@ -82,6 +97,7 @@ export class PastRuns {
 
   forget(id: string): void {
     this.#known.delete(id);
+    this.#failedWith.delete(id);
     this.#stopped.delete(id);
   }
 }

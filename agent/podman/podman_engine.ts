@@ -23,7 +23,7 @@ import {
 import { FileEditor } from "./file_editor.ts";
 import { HealthChecks } from "./health_checks.ts";
 import { LogLimit } from "./log_limit.ts";
-import { PastRuns } from "./past_runs.ts";
+import { type Ending, PastRuns } from "./past_runs.ts";
 import {
   anyString,
   cgroupInfo,
@@ -101,7 +101,7 @@ interface PodmanEngineOptions {
    * Told of a container before its removal. If set, new containers log to a file, which a system user can read. The log
    * driver is not part of a container's digest, so no container is recreated for it.
    */
-  readonly lastWords?: { save(id: string, failedWith?: number): Promise<void> } | undefined;
+  readonly lastWords?: { save(id: string, ending: Ending): Promise<void> } | undefined;
   /** Where this process sees the root of Podman's machine, for tests. */
   readonly machineRoot?: string;
   /** Shorter timeouts, for tests. */
@@ -127,8 +127,6 @@ export class PodmanEngine implements ContainerEngine {
   readonly #lastWords: PodmanEngineOptions["lastWords"];
   /** Containers that were created here and have yet to be started. */
   readonly #unstarted = new Set<string>();
-  /** By container ID: the last exit code other than 0 that a listing has shown. Podman resets it at each restart. */
-  readonly #failedWith = new Map<string, number>();
   #storage: StorageLocation | undefined;
 
   constructor(socketPath: string, options: PodmanEngineOptions = {}) {
@@ -187,8 +185,6 @@ export class PodmanEngine implements ContainerEngine {
     const containers: EngineContainer[] = [];
     for (const found of await this.#listed({ label }, signal)) {
       const asListed = containerOf(found);
-      // Podman's own code is used, because `containerOf` makes one up for a container that was stopped between runs.
-      if (found.ExitCode > 0) this.#failedWith.set(found.Id, found.ExitCode);
       const one = { ...asListed, health: await this.#health.of(asListed, signal) };
       const { outOfMemory, restarts } = await this.#pastRuns.of(one, found, signal);
       containers.push({ ...one, ...restarts > 0 && { restarts }, ...outOfMemory && { outOfMemory } });
@@ -483,11 +479,10 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async remove(id: string): Promise<void> {
-    await this.#lastWords?.save(id, this.#failedWith.get(id));
+    await this.#lastWords?.save(id, this.#pastRuns.endingOf(id));
     await this.#volumes.beforeRemoval(id);
     this.#unstarted.delete(id);
     this.#pastRuns.forget(id);
-    this.#failedWith.delete(id);
     this.#health.forget(id);
     const query = { force: "false", volumes: "false", ignore: "true" };
     const what = `remove ${id.slice(0, 12)}`;

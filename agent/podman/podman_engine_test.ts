@@ -1,7 +1,7 @@
 import { assertEquals } from "@std/assert";
 import { PodmanEngine } from "./podman_engine.ts";
 
-Deno.test("PodmanEngine passes the last failed exit code to the saved lines, after Podman has reset it", async () => {
+Deno.test("PodmanEngine passes the last failed exit code to the saved lines, after a restart or a stop has replaced it", async () => {
   const folder = await Deno.makeTempDir();
   const path = `${folder}/podman.sock`;
   const container = { Id: "a", Names: ["app"], State: "exited", StartedAt: 1, ExitedAt: 2, ExitCode: 7, Restarts: 1 };
@@ -16,8 +16,11 @@ Deno.test("PodmanEngine passes the last failed exit code to the saved lines, aft
     // This is how Podman 4.3 lists a container that was stopped between two runs.
     Object.assign(container, { State: "created", ExitCode: 0 });
     await engine.list({});
+    await engine.stop("a");
+    Object.assign(container, { State: "exited", ExitCode: 137 });
+    await engine.list({});
     await engine.remove("a");
-    assertEquals(saved, [["a", 7]]);
+    assertEquals(saved, [["a", { failedWith: 7, wasStopped: true }]]);
   } finally {
     await server.shutdown();
     await Deno.remove(folder, { recursive: true });
