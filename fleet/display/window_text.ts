@@ -15,12 +15,14 @@ import { counted, joined, partialList, withCause } from "./format.ts";
 export function windowFields({ spec, status }: FleetDeployment): Field[] {
   if (spec.window === undefined) return [];
   const { days, end, start, timeZone = "each device's time zone" } = spec.window;
-  const skipped = spec.skipWindowFor === workloadVersion(spec.podmanV0) ? "; skipped for this workload" : "";
+  // While a secret or a label rolls out, it does not matter that the workload has skipped the window.
+  const isSkipped = status?.valueChange === undefined && spec.skipWindowFor === workloadVersion(spec.podmanV0);
+  const skipped = isSkipped ? "; skipped for this workload" : "";
   const valuesBefore = status?.valueChange && spec.skipWindowForValuesBefore;
   const waits = status?.window;
   return [
     ["Window", `${days?.join(", ") ?? "daily"} ${start} to ${end} in ${timeZone}${skipped}`],
-    ["Skipped for", valuesBefore && `secrets and labels edited up to ${valuesBefore}`],
+    ["Skipped for", valuesBefore && `secrets and labels edited up to ${valuesBefore}; later edits wait`],
     ["Next window", waits && joined(openingLines(waits), "; ")],
     [
       "Downloaded",

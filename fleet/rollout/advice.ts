@@ -32,7 +32,7 @@ export function rolloutFields(
     CanariesFirst: `${canariesPassed} of ${canaries} passed (${soak})`,
     // The status does not record why, and devices may well have the label.
     AllAtOnce: begun.length === 0
-      ? "not used: no canary was available, or each had already run this successfully"
+      ? "skipped: they have run this successfully before, or there are none to use"
       : `none, so the first wave acts as the canaries (${soak})`,
     Unguarded: "none, and no brake: an earlier operator began this rollout",
   };

@@ -11,7 +11,7 @@ function canariesText(waves: WaveStatus[]) {
 
 Deno.test("a rollout that skips its canaries, as an undo does, does not claim that there are none", () => {
   const wave = { cohort: "x86_64", number: 1, size: 10 };
-  const skipped = "not used: no canary was available, or each had already run this successfully";
+  const skipped = "skipped: they have run this successfully before, or there are none to use";
   assertEquals([canariesText([]), canariesText([{ ...wave, started: 0 }])], [skipped, skipped]);
   assertEquals(canariesText([{ ...wave, started: 1 }]), "none, so the first wave acts as the canaries (soak: 60 s)");
 });
