@@ -8,6 +8,9 @@
 /** Where a device says how its agents behave. */
 export const BEHAVIOUR_FILE = "/etc/harmony-fleet/lab.json";
 
+/** What an agent logs when it begins the pause of `startDelayMs`. It has read the file by then. */
+export const SLOW_START_LINE = "slow on purpose";
+
 /** What agents do, by version. */
 export interface LabBehaviour {
   /** Pause before a start does anything, in ms. */
@@ -40,7 +43,7 @@ export function labPrelude(version: string): string {
   if (probing && own.probeDelayMs) await sleep(own.probeDelayMs);
   if (serving) {
     if (own.stopDelayMs) Deno.addSignalListener("SIGTERM", () => hang(own.stopDelayMs));
-    if (own.startDelayMs) await sleep(own.startDelayMs);
+    if (own.startDelayMs) { console.error("${SLOW_START_LINE}"); await sleep(own.startDelayMs); }
     if (own.exitCode !== undefined) { console.error("broken on purpose"); Deno.exit(own.exitCode); }
     if (own.crashAfterMs) setTimeout(() => Deno.exit(1), own.crashAfterMs);
     if (own.hangAfterMs) setTimeout(() => hang(600_000), own.hangAfterMs);

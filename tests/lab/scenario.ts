@@ -6,6 +6,7 @@
 import { assert, assertEquals } from "@std/assert";
 import type { AgentUpgradeAttempt, AgentUpgradeStatus } from "../../contracts/releases/agent_upgrade.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
+import { SLOW_START_LINE } from "./lab_agent.ts";
 import { AGENT, DEVICE_ID, type LabFleet, type LabFleetOptions, UPDATER } from "./lab_fleet.ts";
 import type { LabSystem } from "./lab_image.ts";
 
@@ -56,7 +57,15 @@ export async function catchIn(lab: LabFleet, phase: CaughtPhase, version: string
   }
   const attempt = await lab.release({ version });
   await lab.inPhase(attempt, phase);
+  if (phase === "starting" || phase === "rolling-back") await slowStart(lab);
   return attempt;
+}
+
+/** The phase begins before its agent has read how to behave. If the caller changed that now, the start would not be slow. */
+async function slowStart({ device, kind }: LabFleet): Promise<void> {
+  const lines = `journalctl -q -o cat _SYSTEMD_INVOCATION_ID="$(systemctl show -p InvocationID --value ${AGENT})"`;
+  const hasBegun = async () => (await device.sh(lines)).includes(SLOW_START_LINE);
+  await waitUntil("the slow start to begin", hasBegun, 60_000 * kind.patience, kind.lookIntervalMs);
 }
 
 /** What a device must look like. */

@@ -28,9 +28,10 @@ const FILLER = "/var/filler";
  */
 async function fillDisk({ device }: LabFleet): Promise<void> {
   const free = "df --output=avail -B1 /var | tail -1";
-  await device.sh(`fallocate -l $(($(${free}) - 64 * 1024 * 1024)) ${FILLER}
-    dd if=/dev/zero of=${FILLER} bs=4096 oflag=append conv=notrunc 2>/dev/null || true`);
-  assertEquals((await device.sh(free)).trim(), "0");
+  await device.sh(`fallocate -l $(($(${free}) - 64 * 1024 * 1024)) ${FILLER}`);
+  // A program that replaces a file meanwhile frees a few blocks again.
+  const fill = `dd if=/dev/zero of=${FILLER} bs=4096 oflag=append conv=notrunc 2>/dev/null || true; ${free}`;
+  await waitUntil("the disk to be full", async () => (await device.sh(fill)).trim() === "0", 30_000);
 }
 
 const varFull: Scenario = {
