@@ -103,10 +103,12 @@ function obstacleOf({ awaitsOthers, owner, state, wanted }: SlotPlan, target: Re
 /** How a container has failed since it was restarted, if it has. A job may finish. */
 export function exitOf(restarted: Restarted, container: EngineContainer): string | undefined {
   const { name, slot: { wanted }, waits } = restarted;
-  const { exitCode, phase, restarts = 0 } = container;
-  const isStillWaiting = waits && runOf(container) === runOf(restarted.container);
+  const { exitCode, phase, restarts = 0, startedAtS, state } = container;
+  const isStillWaiting = waits && (startedAtS === 0 || runOf(container) === runOf(restarted.container));
   if (isStillWaiting) return undefined;
-  if (phase !== "exited" && restarts === 0) return undefined;
+  // While the agent stops a crash loop, Podman may have reset its count, and call the container initialized or stopping.
+  const isUp = phase === "running" || state === "paused";
+  if (isUp && restarts === 0) return undefined;
   if (wanted !== undefined && hasEnded(container, wanted) && exitCode === 0) return undefined;
   // Podman resets the code when it restarts a container.
   const code = exitCode > 0 && phase === "exited" ? ` with code ${exitCode}` : "";

@@ -232,6 +232,18 @@ for (let nth = 1; nth <= 11; nth++) {
   );
 }
 
+for (const [phase, state] of [["created", "initialized"], ["other", "stopping"]] as const) {
+  pure(
+    `a restart says that a container does not stay up if Podman lists it as ${state} between two runs`,
+    () =>
+      WorkloadWorld.use(async (world) => {
+        await run(world, [containerOf("app")]);
+        void world.clock.sleep(4_999).then(() => world.engine.alter(idOf(world, "app"), { phase, state }));
+        assertEquals((await restart(world)).problem?.message, "app does not stay up: it exited right after starting");
+      }),
+  );
+}
+
 pure("a restart says if a container does not stay up, but lets a job finish", () =>
   WorkloadWorld.use(async (world) => {
     await run(world, [containerOf("app"), containerOf("job", { restartPolicy: "no" })]);
