@@ -37,7 +37,7 @@ containerTest("deployment undo takes a held and paused change back from the devi
   assertStringIncludes(await fleetctl(world, "deployment undo web"), "no stable workload is left");
   assertEquals((await fleetctl(world, "deployment retry web --dry-run")).includes("at once"), false);
   const status = await fleetctl(world, "deployment status web");
-  assertEquals([status.includes("already run this successfully"), status.includes("0 started")], [true, false]);
+  assertEquals([status.includes("run this successfully before"), status.includes("0 started")], [true, false]);
   await world.run(35);
   const rows = (await fleetctl(world, "deployment history web")).split("Rollouts:\n")[1]?.trim().split("\n") ?? [];
   const generationAndTag = (row: string) => `${parseInt(row)} ${row.split(":").at(-1)}`;
