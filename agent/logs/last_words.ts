@@ -20,6 +20,7 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { removeStaleTemps, replaceFile } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Ending } from "../podman/past_runs.ts";
+import { STOPPED_EXIT_CODES } from "../podman/port.ts";
 import type { ContainerOutput } from "./container_output.ts";
 import { NewestLines } from "./newest_lines.ts";
 
@@ -29,8 +30,6 @@ const SAVED_MAX_BYTES = 32 * 1_024;
 const SAVED_CONTAINERS_MAX = 64;
 /** How long saving may delay a removal, in ms. A rollback waits for it. */
 const SAVE_TIMEOUT_MS = 2_000;
-/** The exit codes of a process that SIGKILL or SIGTERM has ended. */
-const STOP_EXIT_CODES = [137, 143];
 
 const savedLines = object({ origin: detail, lines: list(logLine, SAVED_LINES_MAX) });
 
@@ -104,7 +103,7 @@ export class LastWords {
  * during a run, it shows the code of that signal, which a reader would take for a kill for lack of memory.
  */
 function exitText(exitCode: number, { failedWith, wasStopped }: Ending): string {
-  const isFromStop = wasStopped && STOP_EXIT_CODES.includes(exitCode);
+  const isFromStop = wasStopped && STOPPED_EXIT_CODES.includes(exitCode);
   if (exitCode !== 0 && !isFromStop) return `exited with code ${exitCode} and `;
   return failedWith === undefined ? "" : `last failed with exit code ${failedWith} and `;
 }

@@ -6,9 +6,8 @@
  * @module
  */
 import { isFleetError } from "../../contracts/core/errors.ts";
-import { KILLED_EXIT_CODE } from "./podman_answers.ts";
 import type { PodmanApi } from "./podman_api.ts";
-import type { EngineContainer } from "./port.ts";
+import { type EngineContainer, KILLED_EXIT_CODE } from "./port.ts";
 
 /** How long before a restart the end of the run before it is looked for, in s. */
 const EVENTS_BEFORE_S = 60;

@@ -15,7 +15,7 @@ import {
   optional,
 } from "../../contracts/core/codec.ts";
 import { engineError } from "./engine_error.ts";
-import type { ContainerHealth, ContainerPhase, EngineContainer } from "./port.ts";
+import { type ContainerHealth, type ContainerPhase, type EngineContainer, KILLED_EXIT_CODE } from "./port.ts";
 
 /** Accepts any string; the size of the whole response is already limited. */
 export const anyString: Decoder<string> = (value, path) => {
@@ -89,8 +89,6 @@ const PHASES: Readonly<Record<string, ContainerPhase>> = {
   exited: "exited",
   stopped: "exited",
 };
-
-export const KILLED_EXIT_CODE = 137;
 
 const HEALTH: readonly ContainerHealth[] = ["starting", "healthy", "unhealthy"];
 

@@ -34,6 +34,11 @@ export type ContainerPhase = "created" | "running" | "exited" | "other";
 
 export type ContainerHealth = "starting" | "healthy" | "unhealthy";
 
+/** The exit code of a process that SIGKILL has ended. */
+export const KILLED_EXIT_CODE = 137;
+/** The exit codes of a container that someone has stopped: by itself, by SIGKILL or by SIGTERM. */
+export const STOPPED_EXIT_CODES: readonly number[] = [0, KILLED_EXIT_CODE, 143];
+
 export interface EngineContainer {
   readonly id: string;
   readonly imageId: string;

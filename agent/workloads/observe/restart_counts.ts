@@ -5,7 +5,7 @@
  */
 import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import { type Clock, doubledMs } from "../../../lib/deadline.ts";
-import type { EngineContainer } from "../../podman/port.ts";
+import { type EngineContainer, STOPPED_EXIT_CODES } from "../../podman/port.ts";
 import type { KeptRestarts } from "../kept_workloads.ts";
 import { shouldStart, type SlotPlan } from "../plan/plan_slots.ts";
 
@@ -19,8 +19,6 @@ const LOOP_RESTARTS_MIN = 3;
 const BACKOFF_MIN_MS = 10_000;
 /** The longest backoff, in ms. */
 const BACKOFF_MAX_MS = 5 * 60_000;
-/** The exit codes of a container that someone has stopped: by itself, by SIGKILL or by SIGTERM. */
-const STOPPED_EXIT_CODES = [0, 137, 143];
 
 /** The pause that a crashing or unhealthy container gets before its next start or restart. */
 export interface ContainerBackoff {
