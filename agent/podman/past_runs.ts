@@ -6,6 +6,7 @@
  * @module
  */
 import type { Decoded } from "../../contracts/core/codec.ts";
+import { isFleetError } from "../../contracts/core/errors.ts";
 import { exitCodeBeforeRestart, memoryVerdict } from "./memory_kills.ts";
 import { inspectedRuns, type listed } from "./podman_answers.ts";
 import { inspectContainer, type PodmanApi } from "./podman_api.ts";
@@ -84,11 +85,20 @@ export class PastRuns {
     return { failedWith: this.#failedWith.get(id), wasStopped: this.#stopped.has(id) };
   }
 
-  beforeStart(id: string): void {
-    this.#stopped.delete(id);
+  /** Runs `start`, which starts the container. */
+  async duringStart(id: string, start: () => Promise<void>): Promise<void> {
+    const wasStopped = this.#stopped.delete(id);
     // A start resets Podman's count, so the next listing must inspect the container again.
     const known = this.#known.get(id);
     if (known !== undefined) this.#known.set(id, { ...known, state: null });
+    try {
+      await start();
+    } catch (error) {
+      // After a refusal, Podman still shows the exit code of the stop. After a timeout, a new run may have begun.
+      const isRefused = isFleetError(error) && error.failureClass === "policy";
+      if (wasStopped && isRefused) this.#stopped.add(id);
+      throw error;
+    }
   }
 
   beforeStop(id: string): void {

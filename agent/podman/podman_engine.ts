@@ -421,9 +421,10 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async start(id: string): Promise<void> {
-    this.#pastRuns.beforeStart(id);
-    await this.#volumes.beforeStart(id);
-    await this.#startOncePortsAreFree(id);
+    await this.#pastRuns.duringStart(id, async () => {
+      await this.#volumes.beforeStart(id);
+      await this.#startOncePortsAreFree(id);
+    });
     // The first start copies files of the image into new volumes, which no later pull would repair.
     if (this.#unstarted.delete(id)) await this.#trySync();
   }

@@ -1,4 +1,4 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertRejects } from "@std/assert";
 import { PodmanEngine } from "./podman_engine.ts";
 
 Deno.test("PodmanEngine passes the last failed exit code to the saved lines, after a restart or a stop has replaced it", async () => {
@@ -7,6 +7,7 @@ Deno.test("PodmanEngine passes the last failed exit code to the saved lines, aft
   const container = { Id: "a", Names: ["app"], State: "exited", StartedAt: 1, ExitedAt: 2, ExitCode: 7, Restarts: 1 };
   const server = Deno.serve({ path, onListen() {} }, ({ url }) => {
     if (new URL(url).pathname.endsWith("/containers/json")) return Response.json([container]);
+    if (url.endsWith("/start")) return Response.json({ message: "address already in use" }, { status: 500 });
     return Response.json({ message: "no such container" }, { status: 404 });
   });
   try {
@@ -18,6 +19,8 @@ Deno.test("PodmanEngine passes the last failed exit code to the saved lines, aft
     await engine.list({});
     await engine.stop("a");
     Object.assign(container, { State: "exited", ExitCode: 137 });
+    await engine.list({});
+    await assertRejects(() => engine.start("a"), Error, "address already in use");
     await engine.list({});
     await engine.remove("a");
     assertEquals(saved, [["a", { failedWith: 7, wasStopped: true }]]);
