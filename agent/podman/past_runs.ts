@@ -94,9 +94,9 @@ export class PastRuns {
     try {
       await start();
     } catch (error) {
-      // After a refusal, Podman still shows the exit code of the stop. After a timeout, a new run may have begun.
-      const isRefused = isFleetError(error) && error.failureClass === "policy";
-      if (wasStopped && isRefused) this.#stopped.add(id);
+      // After a refusal, Podman still shows the exit code of the stop. Without an answer, a new run may have begun.
+      const mayHaveStarted = isFleetError(error, "E_ENGINE_TIMEOUT") || isFleetError(error, "E_ENGINE_UNREACHABLE");
+      if (wasStopped && !mayHaveStarted) this.#stopped.add(id);
       throw error;
     }
   }

@@ -5,9 +5,10 @@ Deno.test("PodmanEngine passes the last failed exit code to the saved lines, aft
   const folder = await Deno.makeTempDir();
   const path = `${folder}/podman.sock`;
   const container = { Id: "a", Names: ["app"], State: "exited", StartedAt: 1, ExitedAt: 2, ExitCode: 7, Restarts: 1 };
+  let refusal = "";
   const server = Deno.serve({ path, onListen() {} }, ({ url }) => {
     if (new URL(url).pathname.endsWith("/containers/json")) return Response.json([container]);
-    if (url.endsWith("/start")) return Response.json({ message: "address already in use" }, { status: 500 });
+    if (url.endsWith("/start")) return Response.json({ message: refusal }, { status: 500 });
     return Response.json({ message: "no such container" }, { status: 404 });
   });
   try {
@@ -20,8 +21,10 @@ Deno.test("PodmanEngine passes the last failed exit code to the saved lines, aft
     await engine.stop("a");
     Object.assign(container, { State: "exited", ExitCode: 137 });
     await engine.list({});
-    await assertRejects(() => engine.start("a"), Error, "address already in use");
-    await engine.list({});
+    for (refusal of ["address already in use", "no space left on device"]) {
+      await assertRejects(() => engine.start("a"), Error, refusal);
+      await engine.list({});
+    }
     await engine.remove("a");
     assertEquals(saved, [["a", { failedWith: 7, wasStopped: true }]]);
   } finally {

@@ -36,7 +36,7 @@ export type ContainerHealth = "starting" | "healthy" | "unhealthy";
 
 /** The exit code of a process that SIGKILL has ended. */
 export const KILLED_EXIT_CODE = 137;
-/** The exit codes of a container that someone has stopped: by itself, by SIGKILL or by SIGTERM. */
+/** The exit codes that a stop can cause: a clean exit, or the end by SIGKILL or SIGTERM. */
 export const STOPPED_EXIT_CODES: readonly number[] = [0, KILLED_EXIT_CODE, 143];
 
 export interface EngineContainer {
