@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { assertEquals, assertStringIncludes } from "@std/assert";
+import { assertArrayIncludes, assertEquals, assertStringIncludes } from "@std/assert";
 import type { AgentUpgradeAttempt } from "../../../contracts/releases/agent_upgrade.ts";
 import { SERVICE_START_TIMEOUT_MS, UPDATER_START_BOUND_MS } from "../../../contracts/core/limits.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
@@ -21,16 +21,24 @@ import { swallowPackets } from "../swallow_packets.ts";
 
 type Interrupt = (lab: LabFleet, attempt: AgentUpgradeAttempt, phase: CaughtPhase) => Promise<void>;
 
+/** The reasons with which an attempt may fail after an interruption. */
+function reasonsAfter(phase: CaughtPhase, isShutdown: boolean): string[] {
+  // The candidate had failed by itself before the interruption.
+  if (phase === "rolling-back") return ["ExitedBeforeReady"];
+  // systemd stops the self-test and the updater in no fixed order, so the updater may live to see the self-test end.
+  if (phase === "preparing" && isShutdown) return ["Interrupted", "ProbeUnavailable"];
+  return ["Interrupted"];
+}
+
 /** Interrupts a transaction in every phase: the previous agent is READY afterwards, and the next attempt works. */
-function inEveryPhase(interrupt: Interrupt): Scenario["run"] {
+function inEveryPhase(interrupt: Interrupt, { isShutdown = false } = {}): Scenario["run"] {
   return async (lab) => {
     for (const [index, phase] of PHASES.entries()) {
       const attempt = await catchIn(lab, phase, `2.${index}.0`);
       await lab.behave({});
       await interrupt(lab, attempt, phase);
-      // A candidate that had failed by itself has failed for that; the others were interrupted.
-      const reason = phase === "rolling-back" ? "ExitedBeforeReady" : "Interrupted";
-      await assertEnd(lab, attempt, { version: "1.0.0", phase: "failed", reason });
+      const { error, reason = "" } = await assertEnd(lab, attempt, { version: "1.0.0", phase: "failed" });
+      assertArrayIncludes(reasonsAfter(phase, isShutdown), [reason], `${phase}: ${reason}: ${error}`);
     }
     await upgradeAndBack(lab, "3.0.0");
   };
@@ -43,7 +51,7 @@ const reboot: Scenario = {
   run: inEveryPhase(async (lab) => {
     await lab.device.shutDown("reboot");
     await lab.device.boot();
-  }),
+  }, { isShutdown: true }),
 };
 
 const HOLD = "lab-hold.service";
@@ -108,7 +116,7 @@ const poweroff: Scenario = {
       const { transaction } = JSON.parse(text).body;
       assertEquals(transaction.phase, phase === "rolling-back" ? "rolling-back" : "activating", text);
       assertStringIncludes(transaction.detail, "the start was inconclusive (stopping)");
-    })(lab, note);
+    }, { isShutdown: true })(lab, note);
     await poweroffInSelfTest(lab);
   },
 };
