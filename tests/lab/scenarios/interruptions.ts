@@ -25,7 +25,7 @@ type Interrupt = (lab: LabFleet, attempt: AgentUpgradeAttempt, phase: CaughtPhas
 function reasonsAfter(phase: CaughtPhase, isShutdown: boolean): string[] {
   // The candidate had failed by itself before the interruption.
   if (phase === "rolling-back") return ["ExitedBeforeReady"];
-  // systemd stops the self-test and the updater in no fixed order, so the updater may live to see the self-test end.
+  // If a shutdown finds the self-test running, it can end that before the updater.
   if (phase === "preparing" && isShutdown) return ["Interrupted", "ProbeUnavailable"];
   return ["Interrupted"];
 }
@@ -37,8 +37,11 @@ function inEveryPhase(interrupt: Interrupt, { isShutdown = false } = {}): Scenar
       const attempt = await catchIn(lab, phase, `2.${index}.0`);
       await lab.behave({});
       await interrupt(lab, attempt, phase);
-      const { error, reason = "" } = await assertEnd(lab, attempt, { version: "1.0.0", phase: "failed" });
+      const status = await assertEnd(lab, attempt, { version: "1.0.0", phase: "failed" });
+      const { error = "", failureClass, reason = "" } = status;
       assertArrayIncludes(reasonsAfter(phase, isShutdown), [reason], `${phase}: ${reason}: ${error}`);
+      if (reason === "ProbeUnavailable") assertStringIncludes(error, "the system is stopping");
+      if (phase !== "rolling-back") assertEquals(failureClass, "environment", error);
     }
     await upgradeAndBack(lab, "3.0.0");
   };
