@@ -226,13 +226,15 @@ export class LabFleet implements AsyncDisposable {
 
   /** Waits until the unit is active with an agent of a version, which has said so in NATS. */
   async agentReady(version: string, timeoutMs = 60_000 * this.kind.patience): Promise<void> {
+    const saysReady = async () => {
+      const text = await this.document(BUCKETS.deviceInfo);
+      return text.includes('"step":"ready"') && text.includes(`"agentVersion":"${version}"`);
+    };
+    const isActive = async () => await this.device.property(AGENT, "ActiveState") === "active";
     await waitUntil(
       `agent ${version} to be ready`,
-      async () => {
-        const text = await this.document(BUCKETS.deviceInfo);
-        if (!text.includes('"step":"ready"') || !text.includes(`"agentVersion":"${version}"`)) return false;
-        return await this.device.property(AGENT, "ActiveState") === "active";
-      },
+      // The first read may find what an earlier process said. An agent replaces that before its unit becomes active.
+      async () => await saysReady() && await isActive() && await saysReady(),
       timeoutMs,
       this.kind.lookIntervalMs,
     );

@@ -92,7 +92,8 @@ const podmanMended: Scenario = {
       await device.boot();
       await waitUntil("the success", async () => (await apt.status(breaking))?.phase === "succeeded", 90_000);
       await lab.restarted(Number(await device.property(AGENT, "NRestarts")));
-      assertStringIncludes(await lab.document(BUCKETS.deviceInfo), '"step":"podman"');
+      const waitsForPodman = async () => (await lab.document(BUCKETS.deviceInfo)).includes('"step":"podman"');
+      await waitUntil("the agent to report its wait for Podman", waitsForPodman, 30_000);
       assertEquals((await apt.status(breaking))?.firstHeartbeat, undefined);
       // The package takes as long as systemd needs to kill and restart the agent.
       const starts = `$(systemctl show --value --property NRestarts ${AGENT})`;
