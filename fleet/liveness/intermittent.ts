@@ -1,0 +1,15 @@
+/**
+ * The label for devices that come and go at no usual hours, such as vehicles. Their silence alone is no sign of trouble.
+ *
+ * @module
+ */
+
+/** The label that marks a device as intermittent. */
+export const INTERMITTENT_LABEL = "intermittent";
+/** Value of {@link INTERMITTENT_LABEL}. */
+export const INTERMITTENT_VALUE = "true";
+
+/** Whether a device has the label `intermittent=true`. The argument is its metadata, or anything else with its labels. */
+export function isIntermittent({ labels = {} }: { readonly labels?: Readonly<Record<string, string>> }): boolean {
+  return labels[INTERMITTENT_LABEL] === INTERMITTENT_VALUE;
+}
