@@ -103,6 +103,7 @@ function largestStatus() {
       kernelAfter: short,
       bootIdBefore: short,
       bootIdAfter: short,
+      withoutSources: true,
       bootFallback: true,
       bootRisk: dense(DETAIL_MAX_CHARS),
     },

@@ -152,6 +152,7 @@ export const SYSTEM_UPGRADE_REASONS = [
   "Interrupted",
   // Every step went well, but without some of the sources.
   "SourcesSkipped",
+  "SourcesUnreachable",
   // The updater itself.
   "LedgerLost",
   "Internal",
@@ -160,6 +161,14 @@ export const SYSTEM_UPGRADE_REASONS = [
 export type SystemUpgradeReason = (typeof SYSTEM_UPGRADE_REASONS)[number];
 
 /** Whether an upgrade has done all that it could, but counts as failed because it had to skip an apt source. */
+export function hasOnlySkippedSources(status: Pick<SystemUpgradeStatus, "phase" | "reason">): boolean {
+  return isPartialUpgrade(status) || status.phase === "failed" && status.reason === "SourcesUnreachable";
+}
+
+/**
+ * Whether an upgrade has skipped only sources that are gone, refuse it or cannot be trusted. Such a canary does not stop
+ * its task. An unreachable source is different, because it may give other devices packages that the canary has not tried.
+ */
 export function isPartialUpgrade({ phase, reason }: Pick<SystemUpgradeStatus, "phase" | "reason">): boolean {
   return phase === "failed" && reason === "SourcesSkipped";
 }
@@ -190,6 +199,7 @@ export const systemUpgradeSummary: Decoder<SystemUpgradeSummary> = object({
   installed: optional(packageGroup),
   removed: optional(packageGroup),
   kept: optional(packageGroup),
+  withoutSources: optional(flag),
   downloadedBytes: optional(integer(0)),
   kernelBefore: optional(shortText),
   kernelAfter: optional(shortText),
@@ -206,8 +216,10 @@ export type SystemUpgradeSummary = {
   readonly installed?: PackageGroup;
   /** Packages that were removed. */
   readonly removed?: PackageGroup;
-  /** Packages that were held, kept back or deferred by phasing. */
+  /** Packages that were held or kept back. Updates that are still phased do not count. */
   readonly kept?: PackageGroup;
+  /** True if the device has no apt source, so that apt could find no update. */
+  readonly withoutSources?: boolean;
   /** Bytes of the archives that were fetched. */
   readonly downloadedBytes?: number;
   /** The release of the running kernel before the upgrade. */

@@ -20,7 +20,7 @@ pure("a system attempt and status validate every field", () => {
   assertStrictDecoder(systemUpgradeStatus, {
     ...systemSucceeded,
     ...systemFailed,
-    summary: { ...systemSucceeded.summary, bootFallback: true, bootRisk: "firmware" },
+    summary: { ...systemSucceeded.summary, withoutSources: true, bootFallback: true, bootRisk: "firmware" },
   });
 });
 

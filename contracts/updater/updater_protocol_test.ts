@@ -105,7 +105,7 @@ pure("the parts of a response validate every field", () => {
     systemUpgrade: {
       ...systemSucceeded,
       ...systemFailed,
-      summary: { ...systemSucceeded.summary, bootFallback: true, bootRisk: "firmware" },
+      summary: { ...systemSucceeded.summary, withoutSources: true, bootFallback: true, bootRisk: "firmware" },
     },
     reboot: { attemptId: outcome.attemptId, error: "systemd refused it" },
     ledgerProblem: "its checksum is wrong",
