@@ -90,12 +90,14 @@ export function skippedSourcesFailure(skippedSources: string): UpgradeFailure {
 
 /** The reason to report. A run that has skipped sources is past its refresh, so that step cannot have failed. */
 export function reasonOfRun(
-  { finding, reason, skippedSources }: Pick<LedgerRun, "reason" | "skippedSources"> & {
+  run: Pick<LedgerRun, "reason" | "skippedSources" | "hasUnreachableSource"> & {
     readonly finding?: UpgradeFailure | undefined;
   },
 ): SystemUpgradeReason | undefined {
+  const { finding, reason, skippedSources, hasUnreachableSource } = run;
   if (finding === undefined) return reason;
-  return finding.reason === "IndexRefreshFailed" && skippedSources !== undefined ? "SourcesSkipped" : finding.reason;
+  if (finding.reason !== "IndexRefreshFailed" || skippedSources === undefined) return finding.reason;
+  return hasUnreachableSource ? "SourcesUnreachable" : "SourcesSkipped";
 }
 
 export interface LedgerRun {
@@ -115,6 +117,8 @@ export interface LedgerRun {
   readonly mayRemove: boolean;
   /** The apt sources that the run goes on without, each with its problem. */
   readonly skippedSources?: string | undefined;
+  /** True if one of the skipped sources could not be reached. */
+  readonly hasUnreachableSource?: boolean | undefined;
   readonly summary: SystemUpgradeSummary;
   /** Why the run succeeded. */
   readonly reason?: SystemUpgradeReason;
@@ -175,6 +179,7 @@ const run = object({
   touched: flag,
   mayRemove: flag,
   skippedSources: optional(detail),
+  hasUnreachableSource: optional(flag),
   summary: systemUpgradeSummary,
   reason: optional(oneOf(SYSTEM_UPGRADE_REASONS)),
   finding: optional(failure),

@@ -75,7 +75,7 @@ function simulatedApt(reboots: number, logs: SimulatedJournal): PackageManager {
   };
   return {
     inspect: () => Promise.resolve({ ok: true, value: { unfinished: [], readOnly: [] } }),
-    refresh: (signal) => step(signal).then(() => ({ ok: true, value: [] })),
+    refresh: (signal) => step(signal).then(() => ({ ok: true, value: {} })),
     simulate: () =>
       Promise.resolve({ ok: true, value: { plan, archiveBytes: ARCHIVE_BYTES, downloadBytes: ARCHIVE_BYTES } }),
     download: step,

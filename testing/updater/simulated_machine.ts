@@ -106,7 +106,7 @@ function packagesOf(machine: Machine, scenario: MachineScenario, gate: Gate): Pa
   return {
     inspect: () =>
       Promise.resolve({ ok: true, value: { readOnly: [], unfinished: machine.unfinished ? ["initramfs-tools"] : [] } }),
-    refresh: () => Promise.resolve({ ok: true, value: [] }),
+    refresh: () => Promise.resolve({ ok: true, value: {} }),
     simulate: () => {
       const upgraded = scenario.nothingToDo === true || machine.upgraded
         ? []

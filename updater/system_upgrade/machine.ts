@@ -13,8 +13,8 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import { DurableMachine, type MachineOptions } from "../machine/durable_machine.ts";
 import type { LedgerStore } from "./ledger_store.ts";
-import type { BootFallback, PackageManager, StepResult, UpgradeHost, UpgradeScope } from "./ports.ts";
-import { spaceProblem } from "./space_rule.ts";
+import type { BootFallback, PackageManager, SimulatedUpgrade, StepResult, UpgradeHost, UpgradeScope } from "./ports.ts";
+import { isBootShort, spaceProblem, type UpgradeLoad } from "./space_rule.ts";
 import { type BootFacts, recoverRun, type SystemEffect, type SystemEvent, upgradeTransition } from "./transitions.ts";
 import { affectsBoot, kernelsIn, protectedRemovals } from "./upgrade_plan.ts";
 
@@ -127,11 +127,8 @@ async function runEffect(context: StepContext, effect: SystemEffect, signal: Abo
   }
 }
 
-async function checkHost(
-  { packages, host, fallback }: StepContext,
-  attemptId: string,
-  signal: AbortSignal,
-): Promise<SystemEvent> {
+async function checkHost(context: StepContext, attemptId: string, signal: AbortSignal): Promise<SystemEvent> {
+  const { packages, host, fallback } = context;
   const result = await packages.inspect(signal);
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
   const { readOnly, unfinished } = result.value;
@@ -140,6 +137,7 @@ async function checkHost(
   // Old kernels may be what fills the boot partition, and the running one is known to boot. But a fallback may need
   // the modules of any of them.
   if (!isOnFallback) await packages.removeOldKernels(attemptId, signal);
+  if (await mustRemoveSpareKernel(context)) await packages.removeOldKernels(attemptId, signal, { includesSpare: true });
   const problem = spaceProblem(await host.spaces());
   if (problem !== undefined) return failed("DiskFull", problem);
   // Someone may have finished the packages by hand. If the fallback is still active, the run must continue anyway, to
@@ -148,25 +146,40 @@ async function checkHost(
   return { kind: "HostChecked", pending: true, fallback: await fallback.activate(signal) };
 }
 
+/** Whether the spare kernel must make room in `/boot`. It stays during a fallback, which may need its modules. */
+async function mustRemoveSpareKernel({ host, fallback }: StepContext, load?: UpgradeLoad): Promise<boolean> {
+  return isBootShort(await host.spaces(), load) && !await fallback.isActive();
+}
+
+function loadOf({ plan, archiveBytes, downloadBytes }: SimulatedUpgrade): UpgradeLoad {
+  return { archiveBytes, downloadBytes, kernels: kernelsIn(plan) };
+}
+
 async function refresh({ packages }: StepContext, signal: AbortSignal): Promise<SystemEvent> {
   const result = await packages.refresh(signal);
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
-  return { kind: "IndexRefreshed", skippedSources: result.value };
+  return { kind: "IndexRefreshed", ...result.value };
 }
 
 async function simulate(
-  { packages, host, fallback }: StepContext,
-  scope: UpgradeScope,
+  context: StepContext,
+  effect: Extract<SystemEffect, { kind: "SimulateUpgrade" }>,
   signal: AbortSignal,
 ): Promise<SystemEvent> {
-  const result = await packages.simulate(signal, scope);
+  const { packages, host, fallback } = context;
+  let result = await packages.simulate(signal, effect);
+  if (result.ok && await mustRemoveSpareKernel(context, loadOf(result.value))) {
+    await packages.removeOldKernels(effect.attemptId, signal, { includesSpare: true });
+    // The first plan may have included an upgrade of the kernel that is now gone.
+    result = await packages.simulate(signal, effect);
+  }
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
-  const { plan, archiveBytes, downloadBytes } = result.value;
+  const { plan, downloadBytes } = result.value;
   const removals = protectedRemovals(plan);
   if (removals.length > 0) {
     return failed("ProtectedRemoval", `the upgrade would remove ${shortList(removals)}: nothing was changed`);
   }
-  const problem = spaceProblem(await host.spaces(), { archiveBytes, downloadBytes, kernels: kernelsIn(plan) });
+  const problem = spaceProblem(await host.spaces(), loadOf(result.value));
   if (problem !== undefined) return failed("DiskFull", problem);
   return {
     kind: "UpgradeSimulated",

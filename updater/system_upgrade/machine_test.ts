@@ -2,7 +2,7 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { errnoError } from "../../lib/durable/file_system.ts";
 import { NO_FALLBACK } from "../../testing/samples/ledger_samples.ts";
 import { executeStep } from "./machine.ts";
-import type { BootFallback, PackageState } from "./ports.ts";
+import type { BootFallback, KernelScope, PackageState } from "./ports.ts";
 import type { SystemEffect, SystemEvent } from "./transitions.ts";
 import type { UpgradePlan } from "./upgrade_plan.ts";
 
@@ -11,9 +11,11 @@ const ATTEMPT = "7a9c3d1e-6f5a-4b7c-8d9e-0a1b2c3d4e5f";
 const PLAN: UpgradePlan = { upgraded: [], installed: [], removed: [], kept: [], keptCount: 0 };
 
 /** A device with a separate boot partition, on which an old kernel takes 40 MiB and the present one 8 and 32. */
-function device({ bootFree = 0, state = {}, plan = {}, fallback = {} }: {
+function device({ bootFree = 0, spareSize = 0, state = {}, plan = {}, fallback = {} }: {
   readonly fallback?: Partial<BootFallback>;
   readonly bootFree?: number;
+  /** The MiB that removing the spare kernel frees. */
+  readonly spareSize?: number;
   readonly state?: Partial<PackageState>;
   readonly plan?: Partial<UpgradePlan>;
 }) {
@@ -23,8 +25,9 @@ function device({ bootFree = 0, state = {}, plan = {}, fallback = {} }: {
     inspect: () => Promise.resolve({ ok: true, value: { readOnly: [], unfinished: [], ...state } } as const),
     simulate: () =>
       Promise.resolve({ ok: true, value: { plan: { ...PLAN, ...plan }, archiveBytes: 0, downloadBytes: 0 } } as const),
-    removeOldKernels: (attemptId: string) => {
-      removals.push(attemptId);
+    removeOldKernels: (attemptId: string, _: AbortSignal, scope?: KernelScope) => {
+      removals.push(scope?.includesSpare ? "spare" : attemptId);
+      bootFree += scope?.includesSpare ? spareSize : 40;
       return Promise.resolve();
     },
     download: () => Promise.resolve({ ok: true, value: undefined } as const),
@@ -37,7 +40,7 @@ function device({ bootFree = 0, state = {}, plan = {}, fallback = {} }: {
       Promise.resolve(
         [
           { path: "/", device: 1, freeBytes: 1_024 * MIB },
-          { path: "/boot", device: 2, freeBytes: (bootFree + 40 * removals.length) * MIB, boot },
+          { path: "/boot", device: 2, freeBytes: bootFree * MIB, boot },
         ] as const,
       ),
     isRebootDue: () => Promise.resolve(false),
@@ -65,12 +68,26 @@ Deno.test("CheckHost removes old kernels before it checks space, and touches not
 Deno.test("a new kernel needs room beside the current one, and other packages need room for one ramdisk", async () => {
   const installed = [{ name: "linux-image-6.1.0-30-amd64", to: "6.1.124-1" }];
   const simulate = (bootFree: number, plan: Partial<UpgradePlan>) =>
-    device({ bootFree, plan }).run({ kind: "SimulateUpgrade" });
+    device({ bootFree, plan }).run({ kind: "SimulateUpgrade", attemptId: ATTEMPT });
   assertEquals(reasonOf(await simulate(64, {})), "UpgradeSimulated");
   const refused = await simulate(64, { installed });
   assertEquals(reasonOf(refused), "DiskFull");
   assertStringIncludes(refused.kind === "StepFailed" ? refused.failure.error : "", "/boot: ");
   assertEquals(reasonOf(await simulate(80, { installed })), "UpgradeSimulated");
+});
+
+Deno.test("the spare kernel is removed only if /boot is short of space, and never during a fallback", async () => {
+  const plan = { installed: [{ name: "linux-image-6.1.0-30-amd64", to: "6.1.124-1" }] };
+  const outcome = async (kind: "CheckHost" | "SimulateUpgrade", bootFree: number, fallback = {}) => {
+    const { removals, run } = device({ bootFree, spareSize: 40, plan, fallback });
+    return [reasonOf(await run({ kind, attemptId: ATTEMPT })), removals];
+  };
+  assertEquals(await outcome("SimulateUpgrade", 80), ["UpgradeSimulated", []]);
+  assertEquals(await outcome("SimulateUpgrade", 79), ["UpgradeSimulated", ["spare"]]);
+  assertEquals(await outcome("SimulateUpgrade", 39), ["DiskFull", ["spare"]]);
+  assertEquals(await outcome("SimulateUpgrade", 79, { isActive: () => Promise.resolve(true) }), ["DiskFull", []]);
+  // The first removal leaves 30 MiB, which is too little for one initrd.
+  assertEquals(await outcome("CheckHost", -10), ["HostChecked", [ATTEMPT, "spare"]]);
 });
 
 Deno.test("RemoveOldKernels finishes, whether or not the removal succeeds", async () => {

@@ -19,6 +19,16 @@ export interface PackageState {
   readonly readOnly: readonly string[];
 }
 
+/** What a refresh has found wrong with the device's sources. It has no members if all is well. */
+export interface SourceProblems {
+  /** The name and problem of each skipped source. */
+  readonly skippedSources?: readonly string[];
+  /** Whether one of the skipped sources could not be reached. */
+  readonly hasUnreachableSource?: boolean;
+  /** Whether the device has no source at all. */
+  readonly withoutSources?: boolean;
+}
+
 export interface SimulatedUpgrade {
   readonly plan: UpgradePlan;
   /** Total size of the archives. */
@@ -30,6 +40,11 @@ export interface SimulatedUpgrade {
 export interface UpgradeScope {
   /** Whether a source was skipped. A removal might then be due only to its missing packages, so none is made. */
   readonly isPartial?: boolean;
+}
+
+export interface KernelScope {
+  /** Whether to remove the previous kernel too, which the package manager otherwise keeps as a spare. */
+  readonly includesSpare?: boolean;
 }
 
 export interface PackageChange extends UpgradeScope {
@@ -51,12 +66,10 @@ export interface PackageManager {
   /** Read-only. With `waits`, gives another package manager as long as the lock timeout to finish its work. */
   inspect(signal: AbortSignal, options?: { readonly waits?: boolean }): Promise<StepResult<PackageState>>;
   /**
-   * Fetches the package index, and waits for its lock. Sources that are gone or cannot be trusted are skipped, unless
-   * all are: no later step uses their packages. Any other problem fails the step.
-   *
-   * @returns the name and problem of each skipped source
+   * Fetches the package index, and waits for its lock. Sources that are gone, refuse the device, cannot be trusted or
+   * stay unreachable are skipped, unless all are: no later step uses their packages. Any other problem fails the step.
    */
-  refresh(signal: AbortSignal): Promise<StepResult<readonly string[]>>;
+  refresh(signal: AbortSignal): Promise<StepResult<SourceProblems>>;
   /** Says what {@link upgrade} would do. */
   simulate(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult<SimulatedUpgrade>>;
   /** Fetches the archives. Those already downloaded are verified and kept. */
@@ -66,7 +79,7 @@ export interface PackageManager {
   /** Upgrades every package. */
   upgrade(change: PackageChange, signal: AbortSignal): Promise<StepResult>;
   /** Removes old kernels that the package manager marks as unused. Best effort; outlives the updater. */
-  removeOldKernels(attemptId: string, signal: AbortSignal): Promise<void>;
+  removeOldKernels(attemptId: string, signal: AbortSignal, scope?: KernelScope): Promise<void>;
   /** Removes downloaded archives and stored results. Best effort; never throws. */
   tidy(signal: AbortSignal): Promise<void>;
 }

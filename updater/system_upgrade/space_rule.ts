@@ -34,7 +34,7 @@ export interface Space {
   readonly boot?: BootFiles;
 }
 
-interface UpgradeLoad {
+export interface UpgradeLoad {
   /** Total size of the archives. */
   readonly archiveBytes: number;
   /** Size of the archives that are not downloaded yet. */
@@ -102,4 +102,11 @@ export function spaceProblem(
     if (freeBytes < neededBytes) return `${path}: ${freeBytes} bytes are free, the upgrade needs ${neededBytes}`;
   }
   return undefined;
+}
+
+/** Whether a separate boot partition is short of space. */
+export function isBootShort(spaces: readonly Space[], load?: UpgradeLoad): boolean {
+  const root = spaces.find(({ path }) => path === "/");
+  const partitions = spaces.filter(({ path, device }) => path.startsWith("/boot") && device !== root?.device);
+  return spaceProblem(partitions, load) !== undefined;
 }

@@ -34,7 +34,7 @@ import {
   type SystemUpgradeSummary,
 } from "../../contracts/updater/system_upgrade.ts";
 import { applyRow, type Rows, type Timed, type TransitionResult } from "../machine/durable_machine.ts";
-import type { FallbackState, PackageChange, UpgradeScope } from "./ports.ts";
+import type { FallbackState, PackageChange, SourceProblems, UpgradeScope } from "./ports.ts";
 
 export type SystemEvent =
   | {
@@ -47,7 +47,7 @@ export type SystemEvent =
   /** The host is fit for an upgrade. `pending`: an earlier one left packages unconfigured, or its fallback active. */
   | { readonly kind: "HostChecked"; readonly pending: boolean; readonly fallback?: FallbackState }
   | { readonly kind: "PendingConfigured" }
-  | { readonly kind: "IndexRefreshed"; readonly skippedSources?: readonly string[] }
+  | { readonly kind: "IndexRefreshed" } & SourceProblems
   /** What the upgrade would do. It removes no protected package. */
   | {
     readonly kind: "UpgradeSimulated";
@@ -73,7 +73,8 @@ export type SystemEffect =
   /** `dpkg --configure -a`, for what an earlier run left. */
   | { readonly kind: "ConfigurePending"; readonly attemptId: string }
   | { readonly kind: "RefreshIndex" }
-  | { readonly kind: "SimulateUpgrade" } & UpgradeScope
+  /** Plan the upgrade, and check that it is allowed and has room. A full `/boot` loses its spare kernel. */
+  | { readonly kind: "SimulateUpgrade"; readonly attemptId: string } & UpgradeScope
   /** Fetch the archives, then activate the boot fallback. */
   | { readonly kind: "DownloadPackages" } & UpgradeScope
   | { readonly kind: "UpgradePackages" } & PackageChange
@@ -94,6 +95,7 @@ export interface BootFacts {
 export interface RunMove
   extends Partial<Pick<LedgerRun, "step" | "reason" | "touched" | "mayRemove" | "skippedSources" | "summary">> {
   readonly phase: SystemUpgradePhase;
+  readonly hasUnreachableSource?: boolean | undefined;
   readonly failure?: UpgradeFailure;
 }
 
@@ -116,9 +118,11 @@ const CONFIGURING: State = {
 };
 
 const REFRESHING: State = {
-  IndexRefreshed: (_, { skippedSources = [] }) => ({
+  IndexRefreshed: ({ run }, { skippedSources = [], hasUnreachableSource, withoutSources }) => ({
     phase: "simulating",
     skippedSources: skippedSources.length === 0 ? undefined : bounded(skippedSources.join(", ")),
+    hasUnreachableSource,
+    summary: defined({ ...run.summary, withoutSources }),
   }),
   StepFailed: fail,
 };
@@ -176,7 +180,7 @@ function stateOf(
     case "refreshing":
       return { rows: REFRESHING, effect: { kind: "RefreshIndex" } };
     case "simulating":
-      return { rows: SIMULATING, effect: { kind: "SimulateUpgrade", ...scope } };
+      return { rows: SIMULATING, effect: { kind: "SimulateUpgrade", attemptId, ...scope } };
     case "downloading":
       return { rows: DOWNLOADING, effect: { kind: "DownloadPackages", ...scope } };
     case "upgrading":

@@ -18,7 +18,7 @@ export interface UpgradePlan {
   readonly upgraded: readonly PlannedPackage[];
   readonly installed: readonly PlannedPackage[];
   readonly removed: readonly PlannedPackage[];
-  /** Packages that are kept back: held, phased or not installable. */
+  /** Packages that are kept back, such as held ones. */
   readonly kept: readonly string[];
   /** apt's "not upgraded" count, which includes packages that it does not list. */
   readonly keptCount: number;
@@ -185,8 +185,16 @@ export function oldKernels({ running, packages }: InstalledKernels): InstalledKe
   );
 }
 
-/** Old kernel packages that are half removed or in `unused`, apt's list of names without architecture. */
+/**
+ * Old kernel packages that are half removed or in `unused`, apt's list of names without architecture. A kernel that
+ * stays keeps its modules, although apt lists extra modules as unused once no metapackage depends on them.
+ */
 export function removableKernels(kernels: InstalledKernels, unused: readonly string[]): string[] {
-  return oldKernels(kernels).filter(({ name, leaving }) => leaving || unused.includes(packageName(name)))
+  const old = oldKernels(kernels);
+  const isUnused = (name: string) => unused.includes(packageName(name));
+  const staying = old.filter(({ name, leaving }) => isKernelImage(name) && !leaving && !isUnused(name));
+  const isNeeded = (name: string, version: string) =>
+    name.includes("-modules-") && staying.some((image) => image.version === version);
+  return old.filter(({ name, version, leaving }) => leaving || isUnused(name) && !isNeeded(name, version))
     .map(({ name }) => name);
 }

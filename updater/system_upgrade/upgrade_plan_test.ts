@@ -156,3 +156,11 @@ Deno.test("kernelsIn() counts the kernels that an upgrade brings", () => {
   const upgraded = come("linux-image-amd64", "linux-image-6.1.0-28-amd64", "raspberrypi-kernel");
   assertEquals(kernelsIn({ ...plan, installed, upgraded }), 3);
 });
+
+Deno.test("a kernel that stays keeps its extra modules, and the running and the newest stay even if unused", () => {
+  const names = (abi: number) => ["image", "modules-extra"].map((part) => `linux-${part}-6.8.0-${abi}-generic`);
+  const lines = [1, 2, 3, 4].flatMap((abi) => names(abi).map((name) => `ii ${name} 6.8.0-${abi}`));
+  const kernels = parseKernels(["6.8.0-2-generic", ...lines].join("\n"));
+  const allButFirstImage = [1, 2, 3, 4].flatMap(names).slice(1);
+  assertEquals(removableKernels(kernels, allButFirstImage), names(3));
+});

@@ -1,13 +1,8 @@
 /** What the real apt plans for a subscribed device. apt works in a temporary folder, and only simulates. */
 import { assert, assertEquals } from "@std/assert";
 import { replaceFile } from "../../../lib/durable/replace_file.ts";
-import { silentLogger } from "../../../lib/log.ts";
-import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
 import { MemoryFileSystem } from "../../../testing/fakes/memory_file_system.ts";
-import { findProgram } from "../../../testing/find_program.ts";
-import { APT_ENVIRONMENT, commandName } from "../../../updater/system_upgrade/apt/apt_commands.ts";
-import { AptPackageManager } from "../../../updater/system_upgrade/apt/apt_package_manager.ts";
-import type { CommandWords, UnitCommandRun } from "../../../updater/system_upgrade/ports.ts";
+import { packageManagerIn, runIn, testWithApt } from "./temporary_apt.ts";
 
 const RUNTIME = "harmony-fleet-runtime";
 const UPDATER = "harmony-fleet-updater";
@@ -53,15 +48,6 @@ async function writeSystem(folder: string, system: System): Promise<void> {
   for (const [name, text] of Object.entries(files)) await Deno.writeTextFile(`${folder}/${name}`, text);
 }
 
-async function runIn(folder: string, words: CommandWords): Promise<UnitCommandRun> {
-  const [program, ...args] = words;
-  const env = { ...APT_ENVIRONMENT, APT_CONFIG: `${folder}/apt.conf` };
-  const output = await new Deno.Command(program, { args, env, clearEnv: true }).output();
-  const stdout = new TextDecoder().decode(output.stdout);
-  const lines = `${stdout}${new TextDecoder().decode(output.stderr)}`.trim().split("\n");
-  return { command: commandName(words), exitCode: output.code, stdout, lines, succeeded: output.success };
-}
-
 async function subscribedDisk(): Promise<MemoryFileSystem> {
   const disk = new MemoryFileSystem();
   for (const path of ["/etc/apt/sources.list.d/harmony-fleet.sources", "/usr/lib/harmony-fleet/deno"]) {
@@ -78,14 +64,7 @@ async function plansOn(system: System): Promise<string[][][]> {
     await writeSystem(folder, system);
     const update = await runIn(folder, ["apt-get", "update"]);
     assert(update.succeeded, update.lines.join("\n"));
-    const packages = new AptPackageManager({
-      fs: await subscribedDisk(),
-      paths: { systemUpgradeDirectory: "/state/system-upgrade" },
-      clock: new FakeClock(),
-      log: silentLogger,
-      tool: () => Promise.resolve({ end: "exit", exitCode: 0, stdout: new Uint8Array(), message: "" }),
-      command: (words) => runIn(folder, words),
-    });
+    const packages = packageManagerIn(folder, await subscribedDisk());
     const plans = [];
     for (const isPartial of [false, true]) {
       const result = await packages.simulate(NEVER, { isPartial });
@@ -97,11 +76,6 @@ async function plansOn(system: System): Promise<string[][][]> {
   } finally {
     await Deno.remove(folder, { recursive: true });
   }
-}
-
-function testWithApt(title: string, fn: () => Promise<void>): void {
-  const ignore = findProgram("apt-get") === null;
-  Deno.test({ name: ignore ? `${title} (skipped: needs apt-get)` : title, ignore, fn });
 }
 
 for (const architecture of ["amd64", "arm64"]) {

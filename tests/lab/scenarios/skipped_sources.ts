@@ -17,7 +17,7 @@ const KEY = "/etc/apt/keyrings/extra.asc";
 
 export const skippedSources: Scenario = {
   name: "apt-skipped-sources",
-  title: "a source that is gone or has another key is skipped, and a package from the other source can remove it",
+  title: "a source that is down, gone or has another key is skipped, and another source's package can remove it",
   options: { updaterBounds: FAST_APT },
   run: (lab) =>
     withApt(lab, [APP, TOOL, OLD], async (apt) => {
@@ -32,12 +32,15 @@ export const skippedSources: Scenario = {
       // The device has seen this version while it could still trust the source, and must not install it now.
       await extra.add({ ...EXTRA, version: "2.0" });
       await device.sh("apt-get update -q");
-      await apt.repository.add({ ...APP, version: "2.0" }, { ...TOOL, version: "2.0", conflicts: OLD.name });
 
       await extra.setFault("down");
-      await apt.ended(await apt.request(), "failed IndexRefreshFailed");
+      const unreachable = await apt.ended(await apt.request(), "failed SourcesUnreachable");
+      assertEquals(unreachable.error, `upgraded without ${name} (unreachable)`);
       assertEquals(await versions(), ["1.0", "1.0", "1.0", "1.0"]);
 
+      await extra.setFault("none");
+      await device.sh("apt-get update -q");
+      await apt.repository.add({ ...APP, version: "2.0" }, { ...TOOL, version: "2.0", conflicts: OLD.name });
       await extra.setFault("other-key");
       const first = await apt.request();
       await apt.goesDown(first);

@@ -87,7 +87,9 @@ function fullest(): Ledger {
       touched: true,
       mayRemove: true,
       skippedSources: long,
+      hasUnreachableSource: true,
       summary: {
+        withoutSources: true,
         upgraded: group,
         installed: group,
         removed: group,
@@ -156,7 +158,7 @@ async function simulatedUpgrade(packages: readonly { readonly name: string }[]):
   const { signal } = new AbortController();
   const event = await executeStep(
     { fallback: NO_FALLBACK, packages: manager, host },
-    { kind: "SimulateUpgrade" },
+    { kind: "SimulateUpgrade", attemptId: crypto.randomUUID() },
     signal,
   );
   assert(event.kind === "UpgradeSimulated");

@@ -70,7 +70,7 @@ async function withUpdater(
     context: {
       packages: {
         inspect: () => Promise.resolve({ ok: true, value: { readOnly: [], unfinished: [] } }),
-        refresh: () => Promise.resolve({ ok: true, value: [] }),
+        refresh: () => Promise.resolve({ ok: true, value: {} }),
         simulate: () => Promise.resolve({ ok: true, value: { plan, archiveBytes: 7, downloadBytes: 7 } }),
         download: fine,
         configure: fine,

@@ -147,12 +147,17 @@ Deno.test("the summary lists each boot risk once before packages change, and sho
   assertEquals(after({ kind: "PackagesUpgraded" }, { kind: "PackagesAudited" }), ["rebooting", undefined, "firmware"]);
 });
 
-/** Plays events after a refresh that has skipped a source. The ledger is stored and read back after each. */
+/** Plays events after a refresh that has skipped a source. */
 function afterSkipping(...events: SystemEvent[]): { ledger: Ledger; effects: string[] } {
+  return fromRefresh({ kind: "IndexRefreshed", skippedSources: [SKIPPED_SOURCE] }, ...events);
+}
+
+/** Plays events on a run that is refreshing. The ledger is stored and read back after each. */
+function fromRefresh(...events: SystemEvent[]): { ledger: Ledger; effects: string[] } {
   let ledger = SAMPLE_LEDGERS.refreshing;
   assert(ledger !== undefined);
   const effects: string[] = [];
-  for (const event of [{ kind: "IndexRefreshed", skippedSources: [SKIPPED_SOURCE] } as const, ...events]) {
+  for (const event of events) {
     const { record, effect } = upgradeTransition(ledger, { ...event, atMs: LATER_MS });
     ledger = ledgerDecoder(JSON.parse(JSON.stringify(record)), "");
     if (effect !== undefined) effects.push(effectName(effect));
@@ -187,4 +192,12 @@ Deno.test("a run that has skipped a source fails even with nothing to do, and an
     "UpgradeFailed",
   );
   assertEquals(endOf(recoverRun(afterSkipping(SIMULATED).ledger, NEXT_BOOT, LATER_MS).record)[1], "Interrupted");
+});
+
+Deno.test("a run's result tells that a skipped source was unreachable, or that there is no source", () => {
+  const idle = { ...SIMULATED, upgraded: { count: 0, names: [] } };
+  const unreachable = { kind: "IndexRefreshed", skippedSources: [SKIPPED_SOURCE], hasUnreachableSource: true } as const;
+  assertEquals(endOf(fromRefresh(unreachable, idle).ledger), SKIPPED_END.with(1, "SourcesUnreachable"));
+  const { run } = fromRefresh({ kind: "IndexRefreshed", withoutSources: true }, idle).ledger;
+  assertEquals([run?.reason, run?.summary.withoutSources], ["NothingToDo", true]);
 });

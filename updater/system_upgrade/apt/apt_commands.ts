@@ -6,7 +6,7 @@
  *
  * @module
  */
-import type { CommandWords } from "../ports.ts";
+import type { CommandWords, KernelScope } from "../ports.ts";
 import { PROTECTED_REGEXP } from "../upgrade_plan.ts";
 
 /** No prompts, and output in the locale that the parsers expect. */
@@ -52,8 +52,10 @@ const SETTINGS = [
   "APT::Get::AutomaticRemove=false",
   "APT::Get::AutomaticRemove::Kernels=false",
   "APT::Get::Purge=false",
-  // A run has its own canaries, and phasing could withhold the very updates that they should test.
-  "APT::Get::Always-Include-Phased-Updates=true",
+  // Ubuntu halts a regression by phasing its update to 0%. Phasing by machine would also give other devices updates that
+  // the canaries have not tried, so every device waits until the phasing has ended.
+  "APT::Get::Always-Include-Phased-Updates=false",
+  "APT::Get::Never-Include-Phased-Updates=true",
 ];
 
 // A bare `-q` adds to the site's level, and at level 2 apt omits the summary and the kept-back list.
@@ -161,6 +163,11 @@ export function simulateCommand(selection = EVERYTHING): CommandWords {
   return [...upgradeWords(selection), "--simulate"];
 }
 
+/** Says what an upgrade would do if no update were phased; needs no lock. */
+export function simulateUnphasedCommand(selection: PackageSelection): CommandWords {
+  return [...simulateCommand(selection), "-o", "APT::Get::Always-Include-Phased-Updates=true"];
+}
+
 /** Lists packages with unmet dependencies, and fails if there are any. Needs no lock. */
 export function dependencyCheckCommand(): CommandWords {
   return ["apt-get", "check", ...COMMON, "-o", "APT::Get::Fix-Broken=false"];
@@ -257,8 +264,10 @@ export function kernelsCommand(): CommandWords {
 }
 
 /** Lists unused packages. Fails on unmet dependencies, so that a removal meant to fix them is not taken as unused. */
-export function unusedCommand(): CommandWords {
-  return ["apt-get", "autoremove", ...COMMON, "-o", "APT::Get::Fix-Broken=false", "--simulate"];
+export function unusedCommand({ includesSpare = false }: KernelScope = {}): CommandWords {
+  // Without this protection apt may list the running kernel too, which `removableKernels` keeps.
+  const protection = includesSpare ? ["-o", "APT::Protect-Kernels=false"] : [];
+  return ["apt-get", "autoremove", ...COMMON, ...protection, "-o", "APT::Get::Fix-Broken=false", "--simulate"];
 }
 
 /** Purges exactly these packages. dpkg refuses if another package depends on one. */

@@ -26,10 +26,12 @@ import { isSystemStopping, type SystemTool } from "../../services/systemd/system
 import { APT_LOOK_TIMEOUT_MS } from "../linux_host.ts";
 import type {
   CommandWords,
+  KernelScope,
   PackageChange,
   PackageManager,
   PackageState,
   SimulatedUpgrade,
+  SourceProblems,
   StepResult,
   UnitCommand,
   UnitCommandRun,
@@ -54,6 +56,7 @@ import {
   removeIndexFilesCommand,
   settleCommand,
   simulateCommand,
+  simulateUnphasedCommand,
   unusedCommand,
   upgradeCommand,
   writableCommand,
@@ -148,32 +151,40 @@ export class AptPackageManager implements PackageManager {
       : this.#failed("inspect", audit, signal);
   }
 
-  async refresh(signal: AbortSignal): Promise<StepResult<readonly string[]>> {
+  async refresh(signal: AbortSignal): Promise<StepResult<SourceProblems>> {
     const result = await this.#fetch("refresh", refreshCommand(), this.#refreshTimeoutMs, signal);
+    if (!result.ok) return result;
     // Archives from unfinished runs must not pile up, but current ones are worth keeping.
-    if (result.ok) await this.#clean("outdated", signal);
-    return result;
+    await this.#clean("outdated", signal);
+    const targets = await this.#options.command(indexFilesCommand(), APT_LOOK_TIMEOUT_MS, signal);
+    return targets.succeeded && targets.stdout.trim() === "" ? done({ withoutSources: true }) : result;
   }
 
   /**
    * Removes the index files of the sources that made a refresh fail, and returns those sources' names and problems.
    * apt would go on using the files, although their packages may be gone, or their key revoked. The Release files stay,
    * so that apt still notices if a source returns with an older date or another origin.
+   *
+   * @returns null if the upgrade cannot go on. An unreachable source is skipped only after the last try
    */
-  async #skipUnusableSources(run: UnitCommandRun, reason: string, signal: AbortSignal): Promise<string[]> {
+  async #skipUnusableSources(
+    run: UnitCommandRun,
+    { isLastTry }: { readonly isLastTry: boolean },
+    signal: AbortSignal,
+  ): Promise<SourceProblems | null> {
     const { command, log } = this.#options;
-    if (run.exitCode !== APT_FAILED || !mayBeUnusableSource(reason)) return [];
     const problems = unusableSources(wholeOutput(run));
-    if (problems.size === 0) return [];
+    const hasUnreachableSource = [...problems.values()].includes("unreachable");
+    if (problems.size === 0 || hasUnreachableSource && !isLastTry) return null;
     const targets = await command(indexFilesCommand(), APT_LOOK_TIMEOUT_MS, signal);
     const skipped = targets.succeeded ? sourcesToSkip(problems, targets.stdout) : [];
-    if (skipped.length === 0) return [];
+    if (skipped.length === 0) return null;
     const paths = skipped.flatMap(({ indexFiles }) => indexFiles);
     const removal = await command(removeIndexFilesCommand(paths), APT_LOOK_TIMEOUT_MS, signal);
-    if (!removal.succeeded) return [];
-    const sources = skipped.map(({ name, problem }) => `${name} (${problem})`);
-    log.warn("apt sources skipped", { sources });
-    return sources;
+    if (!removal.succeeded) return null;
+    const skippedSources = skipped.map(({ name, problem }) => `${name} (${problem})`);
+    log.warn("apt sources skipped", { sources: skippedSources });
+    return { skippedSources, hasUnreachableSource };
   }
 
   /** The installer cannot run apt in an image, so it leaves the fleet's own packages to the first upgrade. */
@@ -200,7 +211,19 @@ export class AptPackageManager implements PackageManager {
     if (problem !== undefined) return problem;
     const archives = await command(listArchivesCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
     if (!archives.succeeded) return this.#failed("simulate", archives, signal);
-    return done({ plan, ...await this.#sizesOf(parseArchives(archives.stdout)) });
+    const sizes = await this.#sizesOf(parseArchives(archives.stdout));
+    return done({ plan: await this.#withoutPhased(plan, selection, signal), ...sizes });
+  }
+
+  /**
+   * Drops from a plan's kept packages those that only wait for phasing. Older versions of apt list both kinds together,
+   * and newer ones still list a package that depends on a phased one, so this asks apt a second time.
+   */
+  async #withoutPhased(plan: UpgradePlan, selection: PackageSelection, signal: AbortSignal): Promise<UpgradePlan> {
+    if (plan.keptCount === 0) return plan;
+    const run = await this.#options.command(simulateUnphasedCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
+    const { kept, keptCount } = parseSimulation(run.stdout) ?? plan;
+    return { ...plan, kept, keptCount };
   }
 
   /** Cached archives need no download, but still need space to unpack. */
@@ -258,17 +281,17 @@ export class AptPackageManager implements PackageManager {
     return result;
   }
 
-  async removeOldKernels(attemptId: string, signal: AbortSignal): Promise<void> {
+  async removeOldKernels(attemptId: string, signal: AbortSignal, scope?: KernelScope): Promise<void> {
     const { log } = this.#options;
     const unit = `fleet-system-upgrade-kernels-${attemptId}.service`;
     try {
-      const names = await this.#unusedKernels(signal);
+      const names = await this.#unusedKernels(signal, scope);
       if (names.length === 0) return;
       const words = removeCommand(this.#lockTimeoutS, names);
       const result = await this.#change("upgrade", attemptId, unit, words, signal, KERNELS_TIMEOUT_MS);
       if (result.ok) log.info("old kernels removed", { packages: names, unit });
       else log.warn("old kernels not removed", { packages: names, unit, error: result.failure.error });
-      // Forget the result, so that the removal can run again after the reboot.
+      // Forget the result, so that the removal can run again in this attempt.
       await this.#options.fs.remove(this.#statePath(unit));
     } catch (error) {
       signal.throwIfAborted();
@@ -278,11 +301,11 @@ export class AptPackageManager implements PackageManager {
     }
   }
 
-  async #unusedKernels(signal: AbortSignal): Promise<string[]> {
+  async #unusedKernels(signal: AbortSignal, scope?: KernelScope): Promise<string[]> {
     const { command, log } = this.#options;
     const kernels = parseKernels((await command(kernelsCommand(), APT_LOOK_TIMEOUT_MS, signal)).stdout);
     if (oldKernels(kernels).length === 0) return [];
-    const unused = await command(unusedCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
+    const unused = await command(unusedCommand(scope), APT_SIMULATE_TIMEOUT_MS, signal);
     const plan = unused.succeeded ? parseSimulation(unused.stdout) : null;
     const names = removableKernels(kernels, plan?.removed.map(({ name }) => name) ?? []);
     if (names.length === 0) return [];
@@ -323,7 +346,7 @@ export class AptPackageManager implements PackageManager {
     words: CommandWords,
     timeoutMs: number,
     signal: AbortSignal,
-  ): Promise<StepResult<readonly string[]>> {
+  ): Promise<StepResult<SourceProblems>> {
     const { bounds, clock, command, log } = this.#options;
     const pauseMs = loweredBound(APT_FETCH_RETRY_MS, bounds?.aptFetchRetryMs);
     const progress = await FetchProgress.begin(command, step === "refresh" ? LISTS : ARCHIVES, signal);
@@ -331,10 +354,11 @@ export class AptPackageManager implements PackageManager {
     let outageEndMs = -Infinity;
     for (let fruitless = 0;;) {
       const run = await command(words, timeoutMs, signal);
-      if (run.succeeded || this.#succeededExceptForHooks(run)) return done([]);
+      if (run.succeeded || this.#succeededExceptForHooks(run)) return done({});
       const failure = await this.#judgeFetch(step, run, signal);
-      const skipped = step === "refresh" ? await this.#skipUnusableSources(run, failure.reason, signal) : [];
-      if (skipped.length > 0) return done(skipped);
+      const maySkip = step === "refresh" && run.exitCode === APT_FAILED && mayBeUnusableSource(failure.reason);
+      const skipped = maySkip ? await this.#skipUnusableSources(run, { isLastTry: false }, signal) : null;
+      if (skipped !== null) return done(skipped);
       const isLocked = failure.reason === "LockTimeout";
       const isOutage = mayBeOutage(failure.reason, run.lines);
       if (isLocked) {
@@ -348,7 +372,11 @@ export class AptPackageManager implements PackageManager {
         lockEndMs = undefined;
         outageEndMs = clock.monotonicMs() + FETCH_OUTAGE_MAX_MS;
       } else if (!isOutage || clock.monotonicMs() >= outageEndMs) {
-        if (++fruitless >= APT_FETCH_TRIES_MAX) return failed(failure);
+        fruitless++;
+      }
+      if (fruitless >= APT_FETCH_TRIES_MAX) {
+        const unreachable = maySkip ? await this.#skipUnusableSources(run, { isLastTry: true }, signal) : null;
+        return unreachable === null ? failed(failure) : done(unreachable);
       }
       log.state(`apt-${step}`, "packages cannot be fetched yet", { step, error: failure.error }, "warn");
       await clock.sleep(pauseMs, signal);

@@ -52,6 +52,7 @@ function scripted(answers: (name: string, times: number) => Answer, system: "run
 }
 
 const NEVER = new AbortController().signal;
+const REFRESH_CALLS = ["apt-get update", "apt-get autoclean", "apt-get indextargets"];
 const LOCKED = "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (apt-get)\n";
 const DOWN = "E: Failed to fetch http://127.0.0.1/dists/stable/InRelease  503\n";
 
@@ -116,7 +117,7 @@ Deno.test("a site's hook that fails after apt's work does not undo it", async ()
   const hook =
     "E: Problem executing scripts APT::Update::Post-Invoke-Success 'x'\nE: Sub-process returned an error code\n";
   const { calls, packages } = scripted((name) => name === "apt-get update" ? [100, hook] : [0, ""]);
-  assertEquals([(await packages.refresh(NEVER)).ok, calls], [true, ["apt-get update", "apt-get autoclean"]]);
+  assertEquals([(await packages.refresh(NEVER)).ok, calls], [true, REFRESH_CALLS]);
 });
 
 Deno.test("a failure during system shutdown is blamed on the shutdown, and is not retried", async () => {
@@ -256,7 +257,7 @@ Deno.test("a failed upgrade's archives are deleted but its result is kept; each 
   }
   const { calls, packages } = scripted(() => [0, ""]);
   await packages.refresh(NEVER);
-  assertEquals(calls, ["apt-get update", "apt-get autoclean"]);
+  assertEquals(calls, REFRESH_CALLS);
 });
 
 const KERNELS = ["25", "26", "28"].map((abi) => `ii linux-image-6.1.0-${abi}-amd64 6.1.${abi}-1`).join("\n");
@@ -317,7 +318,7 @@ Deno.test("refresh() skips a source that is gone, but only if it can remove that
       return name === "rm" ? [removalCode, ""] : [0, INDEX_FILES];
     });
     const result = await clock.advanceUntil(packages.refresh(NEVER), 600_000);
-    return [result.ok ? result.value : result.failure.reason, calls.slice(0, 3)];
+    return [result.ok ? result.value.skippedSources : result.failure.reason, calls.slice(0, 3)];
   };
   const calls = ["apt-get update", "apt-get indextargets", "rm"];
   assertEquals(await refresh(0), [["http://deb.example old (gone)"], calls]);
@@ -329,5 +330,20 @@ Deno.test("refresh() retries and names a mirror that is down, although another s
   const { calls, clock, packages } = scripted(() => [100, both]);
   const result = await clock.advanceUntil(packages.refresh(NEVER), 600_000);
   const error = "E: Failed to fetch http://far.example stable InRelease: 503  Service Unavailable";
-  assertEquals([result.ok || result.failure.error, calls], [error, Array(APT_FETCH_TRIES_MAX).fill("apt-get update")]);
+  assertEquals(result.ok || result.failure.error, error);
+  assertEquals(calls, [...Array(APT_FETCH_TRIES_MAX).fill("apt-get update"), "apt-get indextargets"]);
+});
+
+Deno.test("refresh() skips an unreachable source only if its last try fails too", async () => {
+  const refused =
+    "Hit:1 http://deb.example stable InRelease\nErr:2 http://deb.example old InRelease\n  Connection failed\n";
+  const refresh = (failures: number) => {
+    const { clock, packages } = scripted((name, times) =>
+      name === "apt-get update" && times <= failures ? [100, refused] : [0, INDEX_FILES]
+    );
+    return clock.advanceUntil(packages.refresh(NEVER), 600_000);
+  };
+  assertEquals(await refresh(APT_FETCH_TRIES_MAX - 1), { ok: true, value: {} });
+  const value = { skippedSources: ["http://deb.example old (unreachable)"], hasUnreachableSource: true };
+  assertEquals(await refresh(APT_FETCH_TRIES_MAX), { ok: true, value });
 });

@@ -113,7 +113,7 @@ export function isWorthRepeating(reason: string): boolean {
   return ["IndexRefreshFailed", "DownloadFailed", "HashMismatch", "OutOfMemory"].includes(reason);
 }
 
-/** Whether a refresh may have failed only because of sources that are gone or cannot be trusted. */
+/** Whether a refresh may have failed only because of sources that an upgrade can go on without. */
 export function mayBeUnusableSource(reason: string): boolean {
   return ["IndexRefreshFailed", "SignatureInvalid", "ReleaseExpired", "ReleaseInfoChanged"].includes(reason);
 }

@@ -1,12 +1,12 @@
 /**
- * Finds the sources that an upgrade can go on without, in the output of a failed `apt-get update`: those that have
- * answered, but are gone or cannot be trusted. Pure.
+ * Finds the sources that an upgrade can go on without, in the output of a failed `apt-get update`: those that are
+ * gone, refuse the device, cannot be trusted or cannot be reached. Pure.
  *
  * @module
  */
 
 /** What apt's closing messages say about a source, whose address is the first group. */
-const VERDICTS: readonly (readonly [pattern: RegExp, problem: string])[] = [
+const VERDICTS: readonly (readonly [pattern: RegExp, problem: SourceProblem])[] = [
   [/^E: The repository '(.+) Release' (?:does not have|no longer has) a Release file/, "gone"],
   [/^E: The repository '(.+) (?:In)?Release' is (?:not|no longer) signed/, "signature or key not valid"],
   [
@@ -20,8 +20,9 @@ const VERDICTS: readonly (readonly [pattern: RegExp, problem: string])[] = [
 /** A file that apt could not use, with the cause on the next line. */
 const FAILED_FILE = /^Err:\d+ (.+)\n +(.*)/gm;
 const RELEASE_FILE = / (?:InRelease|Release|Release\.gpg)$/;
-/** A package list, as `URI SUITE/COMPONENT ARCHITECTURE Packages` or `URI FOLDER Packages`. */
-const PACKAGE_LIST = /^(\S+ \S*?)(?:\/[^/ ]+(?: \S+)?)? (?:Packages|Sources)$/;
+/** An index file, such as `URI SUITE/COMPONENT ARCHITECTURE Packages` or `URI FOLDER Packages`. */
+const INDEX_FILE = /^(\S+ \S*?)(?:\/[^/ ]+(?: \S+)?)? (?:Packages|Sources|Translation-\S+)$/;
+const REFUSED = /^40[123] /;
 const NOT_FOUND = /^(?:404|410) |^File not found/;
 const NOT_VERIFIED =
   /^The following signatures |^At least one invalid signature|^Sub-process \S*sqv returned an error code/;
@@ -29,10 +30,19 @@ const NOT_VERIFIED =
 /** Errors that only repeat what {@link FAILED_FILE} has said. */
 const REPEATED = /^E: (?:Failed to fetch |Some index files failed to download)/;
 
+type SourceProblem =
+  | "gone"
+  | "access refused"
+  | "signature or key not valid"
+  | "Release file expired"
+  | "origin, label or suite changed"
+  /** The only problem that a retry may solve. */
+  | "unreachable";
+
 export interface SkippedSource {
   /** Its URI and suite, without a login. */
   readonly name: string;
-  readonly problem: string;
+  readonly problem: SourceProblem;
   /** The paths of its index files, without the suffix of a compression. */
   readonly indexFiles: readonly string[];
 }
@@ -40,24 +50,31 @@ export interface SkippedSource {
 interface FailedFile {
   readonly file: string;
   readonly cause: string;
-  /** Set for a missing package list of a source that has no Release file either. */
-  readonly goneSource: string | undefined;
+  /** The address from which apt tried to fetch the file. */
+  readonly source: string;
+  readonly problem: SourceProblem;
 }
 
 function failedFiles(output: string): FailedFile[] {
   // A source with `trusted=yes` needs no Release file, so apt ignores its absence and fails only on the package lists.
   const withoutRelease = Array.from(output.matchAll(/^Ign:\d+ (.+) Release$/gm), ([, address]) => address);
   return Array.from(output.matchAll(FAILED_FILE), ([, file = "", cause = ""]) => {
-    const source = PACKAGE_LIST.exec(file)?.[1];
-    const isGone = NOT_FOUND.test(cause) && withoutRelease.includes(source);
-    return { file, cause, goneSource: isGone ? source : undefined };
+    const source = INDEX_FILE.exec(file)?.[1] ?? file.replace(RELEASE_FILE, "");
+    // A mirror that has its Release file but lacks an index file may just be syncing.
+    const lacksRelease = RELEASE_FILE.test(file) || withoutRelease.includes(source);
+    return { file, cause, source, problem: lacksRelease ? problemOf(cause) : "unreachable" };
   });
 }
 
+function problemOf(cause: string): SourceProblem {
+  if (NOT_FOUND.test(cause)) return "gone";
+  if (REFUSED.test(cause)) return "access refused";
+  return NOT_VERIFIED.test(cause) ? "signature or key not valid" : "unreachable";
+}
+
 /** Whether the source itself is at fault, so that no retry helps. */
-function isLasting({ file, cause, goneSource }: FailedFile): boolean {
-  if (goneSource !== undefined) return true;
-  return RELEASE_FILE.test(file) && (NOT_FOUND.test(cause) || NOT_VERIFIED.test(cause));
+function isLasting({ problem }: FailedFile): boolean {
+  return problem !== "unreachable";
 }
 
 /** apt names a source either as `URI SUITE` or by the URL of its folder. This gives both the same form. */
@@ -68,7 +85,7 @@ function folderOf(address: string): string {
   return folder.replace(/[./]*\/$|\/\.$/, "");
 }
 
-function verdictOf(line: string): [folder: string, problem: string] | undefined {
+function verdictOf(line: string): [folder: string, problem: SourceProblem] | undefined {
   for (const [pattern, problem] of VERDICTS) {
     const address = pattern.exec(line)?.[1];
     if (address !== undefined) return [folderOf(address), problem];
@@ -80,26 +97,32 @@ function verdictOf(line: string): [folder: string, problem: string] | undefined 
  * The problem of each unusable source, by its folder. Empty if anything else has failed too. The cause of each failed
  * file decides, because apt also says "no longer has a Release file" when the link breaks at the wrong moment.
  */
-export function unusableSources(output: string): Map<string, string> {
+export function unusableSources(output: string): Map<string, SourceProblem> {
   const lines = output.split("\n");
-  const problems = new Map(lines.map(verdictOf).filter((verdict) => verdict !== undefined));
-  const files = failedFiles(output);
-  for (const { goneSource } of files) if (goneSource !== undefined) problems.set(folderOf(goneSource), "gone");
-  const failedSources = new Set(files.map(({ file, goneSource }) => goneSource ?? file));
   const hasOtherError = lines.some((line) => line.startsWith("E:") && !REPEATED.test(line) && !verdictOf(line));
-  const isExplained = files.every(isLasting) && failedSources.size <= problems.size;
-  return isExplained && !hasOtherError ? problems : new Map();
+  if (hasOtherError) return new Map();
+  const problems = new Map(lines.map(verdictOf).filter((verdict) => verdict !== undefined));
+  const hasMirrorList = problems.keys().some((folder) => folder.startsWith("mirror"));
+  const files = failedFiles(output);
+  for (const { source, problem } of files) {
+    const folder = folderOf(source);
+    // A source that is a list of mirrors has its verdict under the list's address, and its files under a mirror's.
+    const isMirror = hasMirrorList && !problems.has(folder) && problem !== "unreachable";
+    if (!isMirror) problems.set(folder, problem);
+  }
+  const isExplained = new Set(files.map(({ source }) => source)).size <= problems.size;
+  return isExplained ? problems : new Map();
 }
 
 /**
- * If one source is unusable and another unreachable, apt's errors name only the first. This returns errors for the
- * second, which is what fails the refresh and is worth a retry. It returns none in any other case.
+ * Errors for the unreachable sources, where apt's own errors would mislead. If another source is unusable, apt names
+ * only that one, and it calls a source that answers 503 "not signed". Returns none in any other case.
  */
 export function hiddenFetchErrors(output: string): string[] {
   const files = failedFiles(output);
-  const hasUnusable = files.some(isLasting) ||
-    /^E: (?:Release file for .* is expired|Repository .* changed)/m.test(output);
-  if (!hasUnusable) return [];
+  const isMisleading = files.some(isLasting) ||
+    /^E: (?:Release file for .* is expired|Repository .* changed|The repository .* is not signed)/m.test(output);
+  if (!isMisleading) return [];
   return files.filter((one) => !isLasting(one)).map(({ file, cause }) => `E: Failed to fetch ${file}: ${cause}`);
 }
 
@@ -109,7 +132,7 @@ export function hiddenFetchErrors(output: string): string[] {
  *
  * @param indexTargets The output of `indexFilesCommand`
  */
-export function sourcesToSkip(problems: ReadonlyMap<string, string>, indexTargets: string): SkippedSource[] {
+export function sourcesToSkip(problems: ReadonlyMap<string, SourceProblem>, indexTargets: string): SkippedSource[] {
   const targets = Array.from(
     indexTargets.matchAll(/^(\S+ \S*) (\/\S+)$/gm),
     ([, name = "", path = ""]) => ({ name, path }),

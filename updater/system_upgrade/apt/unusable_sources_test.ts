@@ -73,21 +73,26 @@ Deno.test("a source that has expired or changed its origin is skipped, and named
   assertEquals(skipped(expired(`${SITE}/dists/old`)), [`${SITE} old: Release file expired`]);
 });
 
-Deno.test("nothing is skipped if a mirror is unreachable, although apt says that its Release file is gone", () => {
-  for (const cause of ["Could not resolve 'deb.example'", "503  Service Unavailable", "403  Forbidden"]) {
-    assertEquals(skipped(missing(`${SITE} old`, cause)), [], cause);
+Deno.test("a source's problem is the cause of its failure, although apt says that its Release file is gone", () => {
+  for (const cause of ["Could not resolve 'deb.example'", "503  Service Unavailable", "407  Proxy Authentication"]) {
+    assertEquals(skipped(missing(`${SITE} old`, cause)), [`${SITE} old: unreachable`], cause);
   }
+  assertEquals(skipped(missing(`${SITE} old`, "403  Forbidden")), [`${SITE} old: access refused`]);
 });
 
-Deno.test("nothing is skipped if anything else has failed too", () => {
+Deno.test("a source that fails beside one that is gone counts as unreachable, also if it lacks only an index file", () => {
   for (
     const other of [
       `Err:3 ${SITE} stable InRelease\n  Connection failed [IP: 192.0.2.1 80]\n`,
       `Err:3 ${SITE} stable/main amd64 Packages\n  404  Not Found\n`,
-      `Err:3 ${SITE} stable Release\n  404  Not Found\n`,
-      `E: Release file for ${SITE}/dists/stable/InRelease is not valid yet (invalid for another 2d).\n`,
+      `Err:3 ${SITE} stable/main Translation-en\n  Connection timed out\n`,
     ]
-  ) assertEquals(skipped(other + missing(`${SITE} old`)), [], other);
+  ) assertEquals(skipped(other + missing(`${SITE} old`)), [`${SITE} old: gone`, `${SITE} stable: unreachable`], other);
+});
+
+Deno.test("nothing is skipped if anything else has failed too", () => {
+  const early = `E: Release file for ${SITE}/dists/stable/InRelease is not valid yet (invalid for another 2d).\n`;
+  assertEquals(skipped(early + missing(`${SITE} old`)), []);
 });
 
 Deno.test("nothing is skipped if no source would be left, or if the source's index files are unknown", () => {
