@@ -21,7 +21,7 @@ interface FileEdit {
   readonly args?: readonly string[];
   /** The script finds each as `/volumes/NAME`. */
   readonly volumes?: readonly string[];
-  /** A file of the device, which the script finds as `/file`. */
+  /** A file or folder of the device, which the script finds as `/file`. */
   readonly file?: string;
 }
 

@@ -97,6 +97,13 @@ export function ownerEdits(container: MountingContainer): VolumeEdit[] {
   return distinct([...roots, ...folders]).map((place) => ({ action: "chown", ...place }));
 }
 
+/** The {@link ownerEdits} of a container that leaves, without those that a container that stays has made too. */
+export function ownerEditsToUndo(leaving: MountingContainer, staying: readonly MountingContainer[]): VolumeEdit[] {
+  const identify = (edit: VolumeEdit) => `${edit.owner} ${keyOf(edit)}`;
+  const needed = new Set(staying.flatMap(ownerEdits).map(identify));
+  return ownerEdits(leaving).filter((edit) => !needed.has(identify(edit)));
+}
+
 /** A path in a volume, with the volume's owner. */
 type Place = Omit<VolumeEdit, "action">;
 

@@ -165,3 +165,9 @@ export function pullLine(line: string): PullLine {
     return {};
   }
 }
+
+/** Whether a version is older than `major.minor`. An unknown version counts as an old one. */
+export function isBefore(version: string, major: number, minor: number): boolean {
+  const [first, second] = version.split(".").map((part) => Number.parseInt(part));
+  return ((first || 0) - major || (second || 0) - minor) < 0;
+}

@@ -33,6 +33,7 @@ import {
   inspectedImage,
   inspectedRuns,
   inspectedSize,
+  isBefore,
   keepsRunning,
   lacksMemoryController,
   listed,
@@ -64,6 +65,7 @@ import { freeBytesAt } from "./pull_space.ts";
 import { storedLogin } from "./registry_login.ts";
 import { type DownloadSettings, ResumingPull } from "./resuming_pull.ts";
 import { engineReference, type LogSettings, specGenerator } from "./spec_generator.ts";
+import { deleteVolume, keepVolume } from "./volume_keepers.ts";
 
 /** Timeout for a step of a pull that downloads no layer, in ms: a slow card takes long to unpack and write gigabytes. */
 const PODMAN_PULL_TIMEOUT_MS = 120 * 60_000;
@@ -143,7 +145,7 @@ export class PodmanEngine implements ContainerEngine {
     this.#machineRoot = options.machineRoot ?? "";
     this.networking = new PodmanNetworking(this.#api, this.#machineRoot);
     const editor = new FileEditor(this.#api, this.#machineRoot);
-    this.#volumes = new PodmanVolumes(this.#api, editor);
+    this.#volumes = new PodmanVolumes(this.#api, editor, this.#machineRoot);
     this.#logLimit = new LogLimit({
       api: this.#api,
       editor,
@@ -481,6 +483,8 @@ export class PodmanEngine implements ContainerEngine {
 
   async remove(id: string): Promise<void> {
     await this.#lastWords?.save(id, this.#pastRuns.endingOf(id));
+    // A refusal must not prevent the removal, which may be what frees a full disk.
+    await this.#keepVolumes(id).catch(ignoreRefusal);
     await this.#volumes.beforeRemoval(id);
     this.#unstarted.delete(id);
     this.#pastRuns.forget(id);
@@ -507,10 +511,19 @@ export class PodmanEngine implements ContainerEngine {
     return true;
   }
 
-  async removeVolume(name: string): Promise<void> {
-    const path = `/libpod/volumes/${encodeURIComponent(name)}`;
-    const what = `remove the volume ${name.slice(0, 12)}`;
-    // Podman answers 409 if a container has the volume.
-    await this.#api.expect({ what, method: "DELETE", path, query: { force: "false" } }, [204, 404, 409]);
+  /** Protects a container's anonymous volumes from a power cut during its removal. Podman 4 needs no protection. */
+  async #keepVolumes(id: string): Promise<void> {
+    if (isBefore(await this.version(), 5, 0)) return;
+    for (const { name } of (await this.inspect(id)).volumes) {
+      if (await keepVolume(this.#api, name)) await this.#trySync();
+    }
+  }
+
+  restoreOwners(id: string): Promise<void> {
+    return this.#volumes.restoreOwners(id);
+  }
+
+  removeVolume(name: string): Promise<boolean> {
+    return deleteVolume(this.#api, name);
   }
 }

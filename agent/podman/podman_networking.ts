@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { flag, list, nullable, object, optional } from "../../contracts/core/codec.ts";
 import { HOST_GATEWAY } from "../../contracts/containers/container_settings.ts";
 import { engineError, ignoreRefusal } from "./engine_error.ts";
-import { anyString, type PodmanVersions } from "./podman_answers.ts";
+import { anyString, isBefore, type PodmanVersions } from "./podman_answers.ts";
 import { inspection, type PodmanApi, readVersions } from "./podman_api.ts";
 import type { ContainerNetwork, ContainerSpec, Networking } from "./port.ts";
 import { ScratchContainer } from "./scratch_container.ts";
@@ -240,10 +240,4 @@ function readResolvConf(path: string): ResolvConf | null {
   } catch {
     return null;
   }
-}
-
-/** An unknown version counts as an old one. */
-function isBefore(version: string, major: number, minor: number): boolean {
-  const [first, second] = version.split(".").map((part) => Number.parseInt(part));
-  return ((first || 0) - major || (second || 0) - minor) < 0;
 }

@@ -10,12 +10,14 @@ import { posix } from "node:path";
 import { list, map, nullable, object, optional } from "../../contracts/core/codec.ts";
 import { ignoreRefusal } from "./engine_error.ts";
 import type { FileEditor } from "./file_editor.ts";
+import { type DataFolders, FormerOwners } from "./former_owners.ts";
 import {
   editsBeforeFirstStart,
   editsBeforeRemoval,
   type MountingContainer,
   MOUNTS_ANNOTATION,
   ownerEdits,
+  ownerEditsToUndo,
   readMountRecord,
   type VolumeEdit,
 } from "./mount_points.ts";
@@ -34,23 +36,30 @@ done`;
 
 const IDLE_STATES = ["configured", "created", "exited"];
 
+const mount = object({ Name: optional(anyString), Source: optional(anyString), Destination: anyString });
 const inspected = object({
   Id: anyString,
   State: object({ Status: anyString, StartedAt: anyString }),
   Config: object({ Annotations: optional(nullable(map(anyString, anyString, 4_096))) }),
-  Mounts: optional(nullable(list(object({ Name: optional(anyString), Destination: anyString }), 4_096))),
+  Mounts: optional(nullable(list(mount, 4_096))),
 });
 const listedIds = list(object({ Id: anyString }), Number.MAX_SAFE_INTEGER);
 
-type Inspected = MountingContainer & { readonly id: string };
+interface Inspected extends MountingContainer {
+  readonly id: string;
+  readonly isRunning: boolean;
+  readonly folders: DataFolders;
+}
 
 export class PodmanVolumes {
   readonly #api: PodmanApi;
   readonly #editor: FileEditor;
+  readonly #formerOwners: FormerOwners;
 
-  constructor(api: PodmanApi, editor: FileEditor) {
+  constructor(api: PodmanApi, editor: FileEditor, machineRoot = "") {
     this.#api = api;
     this.#editor = editor;
+    this.#formerOwners = new FormerOwners(editor, machineRoot);
   }
 
   async beforeStart(id: string): Promise<void> {
@@ -60,11 +69,13 @@ export class PodmanVolumes {
     if (!container.hasRun && container.isIdle) await this.#tidy(what, container, editsBeforeFirstStart);
     const edits = ownerEdits(container);
     if (edits.length === 0) return;
+    const setting = `set the owner of the volumes of ${id.slice(0, 12)}`;
+    if (!container.hasRun && container.isIdle) await this.#formerOwners.note(setting, edits, container.folders);
     // This creates the mount points, and gives a new volume the owner that it has in the image.
     if (container.isIdle) {
       await this.#api.expect({ what, method: "POST", path: `${containerPath(id)}/init` }, [204, 304]);
     }
-    const edit = this.#edit(`set the owner of the volumes of ${id.slice(0, 12)}`, edits);
+    const edit = this.#edit(setting, edits);
     // If the container has run before, its first start has already set the owner. A failure is then ignored, so that a
     // disk that is too full for the editor does not keep the container down.
     await (container.hasRun ? edit.catch(ignoreRefusal) : edit);
@@ -73,7 +84,27 @@ export class PodmanVolumes {
   async beforeRemoval(id: string): Promise<void> {
     const what = `remove ${id.slice(0, 12)}`;
     const container = await this.#inspect(id);
-    if (container?.record !== undefined) await this.#tidy(what, container, editsBeforeRemoval);
+    if (container?.record === undefined) return;
+    await this.#tidy(what, container, editsBeforeRemoval);
+    await this.#restoreOwners(container, ({ hasRun, isIdle }) => hasRun || !isIdle);
+  }
+
+  /** Undoes the changes of owner that a stopped container has made, unless a running container needs them. */
+  async restoreOwners(id: string): Promise<void> {
+    const container = await this.#inspect(id);
+    if (container !== undefined) await this.#restoreOwners(container, ({ isIdle }) => !isIdle);
+  }
+
+  /** Ignores a refusal, so that a container can leave a disk that is too full for the editor. */
+  async #restoreOwners(container: Inspected, isStaying: (other: Inspected) => boolean): Promise<void> {
+    if (container.isRunning || ownerEdits(container).length === 0) return;
+    const what = `restore the owner of the volumes of ${container.id.slice(0, 12)}`;
+    try {
+      const others = await this.#sharing(what, container);
+      await this.#formerOwners.restore(what, ownerEditsToUndo(container, others.filter(isStaying)), container.folders);
+    } catch (error) {
+      ignoreRefusal(error);
+    }
   }
 
   /** An empty file that stays behind is no reason to keep a container from starting or leaving. */
@@ -108,8 +139,10 @@ export class PodmanVolumes {
     return {
       id: Id,
       isIdle: IDLE_STATES.includes(State.Status),
+      isRunning: State.Status === "running",
       hasRun: Date.parse(State.StartedAt) > 0,
       volumes: new Map(volumes),
+      folders: new Map(Mounts?.flatMap(({ Name, Source }) => Name && Source ? [[Name, Source]] : [])),
       record: readMountRecord(Config.Annotations?.[MOUNTS_ANNOTATION]),
     };
   }

@@ -200,7 +200,7 @@ export interface ContainerEngine {
    * @param kill Gives it no time, so that it cannot exit with 0 and look like a finished job
    */
   stop(id: string, kill?: boolean): Promise<void>;
-  /** Removes a stopped container, but none of its volumes. Does nothing if it is missing. */
+  /** Removes a stopped container, but none of its volumes, even if the power fails. Does nothing if it is missing. */
   remove(id: string): Promise<void>;
   /** Holds some disk space back for {@link ContainerEngine.killOnFullDisk}, if there is room. It is cheap once that is done. */
   reserveSpace(): Promise<void>;
@@ -210,6 +210,11 @@ export interface ContainerEngine {
    * @returns false if no space is reserved; the container is then untouched
    */
   killOnFullDisk(id: string): Promise<boolean>;
-  /** Deletes a volume with its data. Does nothing if it is missing, or a container has it. */
-  removeVolume(name: string): Promise<void>;
+  /**
+   * Gives the volumes that a stopped container has taken for its user back to their former owners, as its removal does.
+   * Its next start takes them again.
+   */
+  restoreOwners(id: string): Promise<void>;
+  /** Deletes a volume with its data, unless it is missing or a container has it. @returns whether it was deleted */
+  removeVolume(name: string): Promise<boolean>;
 }

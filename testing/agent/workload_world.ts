@@ -45,7 +45,7 @@ class WorkloadLife {
       statuses: { show: (views) => this.#show(views) },
       blockers: this.blockers,
       clock: world.clock,
-      log: silentLogger,
+      log: world.log,
       backoff: { random: () => 0.99 },
       resyncMs: WORKLOAD_RESYNC_MS,
       kept: {
@@ -104,6 +104,7 @@ export class WorkloadWorld {
   /** The device's documents in `device-secrets`, by version. */
   readonly delivered = new Map<string, Uint8Array>();
   isDiskFull = false;
+  log = silentLogger;
   /** What a path of the device leads to. */
   exposedBinds: ExposedBinds = () => Promise.resolve(undefined);
   #life: WorkloadLife | null = null;

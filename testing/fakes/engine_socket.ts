@@ -142,8 +142,8 @@ async function answer(engine: FakeEngine, request: Request, logFileOf: LogFileOf
   if (kind === "secrets") return await secret(engine, name, request);
   if (kind === "networks") return await network(engine, name, request);
   if (kind === "volumes" && request.method === "DELETE") {
-    await engine.removeVolume(name);
-    return new Response(null, { status: 204 });
+    if (!engine.volumes.has(name)) return new Response(null, { status: 404 });
+    return new Response(null, { status: await engine.removeVolume(name) ? 204 : 409 });
   }
   if (kind === "volumes") {
     return Response.json([...engine.volumes].map(([Name, type]) => ({ Name, Anonymous: type === "anonymous" })));

@@ -299,14 +299,21 @@ export class FakeEngine implements ContainerEngine {
     return true;
   }
 
-  async removeVolume(name: string): Promise<void> {
-    await this.#change(`remove volume ${name}`, () => this.#removeUnused(name));
+  /** Only notes the call, because these volumes have no owners. */
+  async restoreOwners(id: string): Promise<void> {
+    const made = this.#containers.get(id);
+    const setsOwner = made?.spec.volumes.some(({ gid, uid }) => (uid ?? gid) !== undefined);
+    if (setsOwner) await this.#call(`restore owners ${made?.container.name}`);
   }
 
-  #removeUnused(volume: string): void {
+  removeVolume(name: string): Promise<boolean> {
+    return this.#change(`remove volume ${name}`, () => this.#removeUnused(name));
+  }
+
+  #removeUnused(volume: string): boolean {
     const hasIt = ({ spec, volumes = [] }: Made) =>
       volumes.some(({ name }) => name === volume) || spec.volumes.some(({ source }) => source === volume);
-    if (!this.#containers.values().some(hasIt)) this.volumes.delete(volume);
+    return !this.#containers.values().some(hasIt) && this.volumes.delete(volume);
   }
 
   /** The paths of an image's `VOLUME`s. */

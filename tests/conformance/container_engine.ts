@@ -238,10 +238,10 @@ export const ENGINE_SUITE: readonly { readonly name: string; run(world: EngineWo
       const volumes = [{ type: "named", source: "kept", target: "/kept", readOnly: false }] as const;
       const id = await engine.create(spec(world, "user", { image: remoteImage, volumes }));
       const [{ name } = { name: "" }] = (await engine.inspect(id)).volumes;
-      await engine.removeVolume(name);
+      assertEquals(await engine.removeVolume(name), false);
       await engine.remove(id);
       assertEquals((await world.volumes()).sort(), [name, "kept"].sort());
-      for (const _ of ["present", "missing"]) await engine.removeVolume(name);
+      for (const isPresent of [true, false]) assertEquals(await engine.removeVolume(name), isPresent);
       assertEquals(await world.volumes(), ["kept"]);
     },
   },

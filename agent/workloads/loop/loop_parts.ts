@@ -82,7 +82,7 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
 
   const outage = new PodmanOutage({ ...options, lookAgainIn });
   const interrupted = new InterruptedRuns(bootId);
-  const volumes = new AnonymousVolumes(engine, clock);
+  const volumes = new AnonymousVolumes(engine, clock, options.log);
   const survey = new ContainerSurvey(engine, deviceId, volumes);
   const restarts = new RestartCounts(clock);
   const observing = { outage, interrupted, volumes, survey, restarts };

@@ -11,6 +11,7 @@
 import { accepts } from "../../../contracts/core/codec.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import type { Clock } from "../../../lib/deadline.ts";
+import type { Logger } from "../../../lib/log.ts";
 import type { AnonymousVolume, ContainerEngine } from "../../podman/port.ts";
 import type { Ownership } from "../container_labels.ts";
 import type { HeldState } from "../desired_state.ts";
@@ -38,12 +39,14 @@ function isOfContainer(volume: Remembered, { container, deployment, deploymentId
 export class AnonymousVolumes {
   readonly #engine: Pick<ContainerEngine, "removeVolume">;
   readonly #clock: Clock;
+  readonly #log: Logger;
   /** Newest last. */
   #volumes: readonly Remembered[] = [];
 
-  constructor(engine: Pick<ContainerEngine, "removeVolume">, clock: Clock) {
+  constructor(engine: Pick<ContainerEngine, "removeVolume">, clock: Clock, log: Logger) {
     this.#engine = engine;
     this.#clock = clock;
+    this.#log = log;
   }
 
   /** Restores what the previous agent process saved. */
@@ -100,8 +103,11 @@ export class AnonymousVolumes {
   async prune(): Promise<void> {
     const nowMs = this.#clock.monotonicMs();
     for (const expired of this.#volumes.filter(({ endsMs = Infinity }) => endsMs <= nowMs)) {
-      await this.#engine.removeVolume(expired.name);
-      this.#volumes = this.#volumes.filter((volume) => volume !== expired);
+      const { deployment, name: volume, target } = expired;
+      if (await this.#engine.removeVolume(volume)) {
+        this.#log.info("deleted a volume whose deployment has not returned", { deployment, volume, target });
+      }
+      this.#volumes = this.#volumes.filter((other) => other !== expired);
     }
   }
 }

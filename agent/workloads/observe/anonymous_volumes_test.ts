@@ -1,6 +1,7 @@
 /** What becomes of an image's own volume when its deployment leaves the device. */
 import { assert, assertEquals, assertNotEquals } from "@std/assert";
 import { defined } from "../../../contracts/core/defined.ts";
+import { createLogger } from "../../../lib/log.ts";
 import { app, publish, until } from "../../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
 import { entryOf } from "../../../testing/samples/workload_samples.ts";
@@ -106,4 +107,13 @@ afterLeaving("a volume waits anew after an older agent has saved it", async (wor
   world.desire([entryOf(1, DB)]);
   await until(world, "ready");
   assertEquals(volumeOf(world), volume);
+});
+
+afterLeaving("the agent logs a volume that it deletes, once", async (world, volume) => {
+  const lines: string[] = [];
+  world.log = createLogger({ sink: (line) => lines.push(line), format: "json" });
+  await restartWith(world, 1);
+  await world.clock.advance(2 * HOUR_MS);
+  const deletions = lines.filter((line) => line.includes("deleted a volume")).map((line) => JSON.parse(line));
+  assertEquals(deletions.map((one) => [one.deployment, one.volume, one.target]), [["web-1", volume, "/anonymous"]]);
 });

@@ -61,3 +61,51 @@ Deno.test({
     assertEquals((await service.podman("volume", "ls", "--quiet")).stdout, "data\n");
   },
 });
+
+Deno.test({
+  name: `Podman: a volume goes back to its former owner when the container that has taken it leaves${skipped}`,
+  ignore: missing !== undefined,
+  fn: async () => {
+    await using stack = new AsyncDisposableStack();
+    const service = stack.adopt(await PodmanService.start(), (service) => service.close());
+    const engine = new PodmanEngine(service.socket);
+    const start = async (name: string, owner = {}) => {
+      const content = containerContent({
+        name,
+        image: service.image,
+        command: ["/bin/sleep", "600"],
+        volumes: [{ type: "named", source: "data", target: "/data", ...owner }],
+        files: [{ target: "/data/my lib/settings", content: name }],
+      });
+      const id = await engine.create({ ...content, name });
+      await engine.start(id);
+      return id;
+    };
+    const discard = async (id: string) => {
+      await engine.stop(id, true);
+      await engine.remove(id);
+    };
+    const owners = async () => {
+      const { stdout } = await service.podman("exec", "old", "busybox", "stat", "-c", "%u:%g", "/data", "/data/my lib");
+      return stdout.trim().split("\n");
+    };
+
+    // A new volume has no former owner.
+    const first = await start("first", { uid: 999, gid: 999 });
+    await start("old");
+    await discard(first);
+    assertEquals(await owners(), ["999:999", "999:999"]);
+
+    const next = await start("next", OWNER);
+    await engine.stop(next, true);
+    await engine.restoreOwners(next);
+    assertEquals(await owners(), ["999:999", "999:999"]);
+
+    await engine.start(next);
+    const neighbour = await start("neighbour", OWNER);
+    await discard(next);
+    assertEquals(await owners(), ["1000:70", "1000:70"]);
+    await discard(neighbour);
+    assertEquals(await owners(), ["999:999", "999:999"]);
+  },
+});

@@ -10,7 +10,7 @@ import { containerOf, entryDocument } from "../../../testing/samples/workload_sa
 import type { ImageRegistry } from "../../../testing/servers/podman/image_registry.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
-import { appLayer, askPodman, PODMAN_STORAGE, startRegistry } from "../lab_podman.ts";
+import { appLayer, askPodman, PODMAN_STORAGE, podmanSocket, startRegistry } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
@@ -31,7 +31,13 @@ async function deploy(lab: LabFleet, generation: number, changes: Parameters<typ
     stopTimeoutSeconds: 1,
     ...changes,
   });
-  await new DesiredStateWriter(lab.fleet.bus, DEVICE_ID).write([entryDocument(1, [app], generation)]);
+  const entry = { ...entryDocument(1, [app], generation), schema: 5 };
+  await new DesiredStateWriter(lab.fleet.bus, DEVICE_ID).write([entry]);
+}
+
+/** Runs a script in the deployed container. The script must have no single quote. */
+async function runInApp({ device }: LabFleet, script: string): Promise<string> {
+  return await device.sh(`podman --url unix://${await podmanSocket(device)} exec web-1.app /bin/sh -c '${script}'`);
 }
 
 function untilStatus(lab: LabFleet, status: string): Promise<unknown> {
@@ -159,5 +165,60 @@ const cutInPull: Scenario = {
   },
 };
 
+/** Halts Podman's service as soon as it begins to delete the folder `/cache` of a container. */
+const HALT_IN_REMOVAL = `cache=$(ls -d ${PODMAN_STORAGE}/overlay/*/diff/cache)
+  slice=/sys/fs/cgroup$(systemctl show --property ControlGroup --value user@$(id -u fleet-agent))/app.slice
+  timeout 60 sh -c "until [ $cache -nt /run/filled ]; do sleep 0.01; done"
+  kill -STOP $(cat $slice/podman.service/cgroup.procs)
+  test $cache -nt /run/filled`;
+
+const cutInRemoval: Scenario = {
+  name: "workloads-cut-in-removal",
+  title: "the image's volume keeps its data if the power fails while a change removes the old container",
+  options: WORKLOAD_OPTIONS,
+  async run(lab) {
+    const { device } = lab;
+    await using registry = await startRegistry(lab);
+    const image = await publish(lab, registry, "first");
+    await deployWithData(lab, image);
+    // So many folders make the removal last long enough to be interrupted.
+    await runInApp(lab, "busybox mkdir /cache; cd /cache; busybox seq 20000 | busybox xargs busybox mkdir");
+    await device.sh(`sync -f ${PODMAN_STORAGE}; touch /run/filled`);
+    await Promise.all([device.sh(HALT_IN_REMOVAL), deploy(lab, 2, { image, env: { TZ: "UTC" } })]);
+    await cutPower(lab);
+    await untilStatus(lab, "2 ready");
+    await untilServed(lab);
+  },
+};
+
+const ownerRolledBack: Scenario = {
+  name: "workloads-owner-rolled-back",
+  title: "the previous version can write to its volume after a failed version has given the volume to another user",
+  options: WORKLOAD_OPTIONS,
+  async run(lab) {
+    await using registry = await startRegistry(lab);
+    const image = await publish(lab, registry, "first");
+    const volume = { type: "named", source: "named", target: "/data" } as const;
+    await deploy(lab, 1, { image, user: "999:999", volumes: [volume] });
+    await untilStatus(lab, "1 ready");
+    await runInApp(lab, "busybox chmod 700 /data; echo old >/data/rows");
+    await deploy(lab, 2, {
+      image,
+      user: "1000:1000",
+      volumes: [{ ...volume, uid: 1_000, gid: 1_000 }],
+      command: ["/bin/sh", "-c", "echo tried >/data/new; echo new >>/data/rows"],
+      restartPolicy: "no",
+    });
+    await untilStatus(lab, "2 failed ContainerFailed");
+    assertEquals(await runInApp(lab, "cd /data; echo again >more; cat rows new more"), "old\ntried\nagain");
+  },
+};
+
 /** Images and volumes. */
-export const WORKLOAD_STORAGE: readonly Scenario[] = [cutAfterPull, cutInPull, damagedImage];
+export const WORKLOAD_STORAGE: readonly Scenario[] = [
+  cutAfterPull,
+  cutInPull,
+  cutInRemoval,
+  damagedImage,
+  ownerRolledBack,
+];
