@@ -11,9 +11,17 @@ import { systemFile } from "../../lib/system_files.ts";
 
 /** How long a bad level must last, in ms: longer than an upgrade's load, and three readings of an idle device. */
 export const STAYS_MS = 15 * 60_000;
-/** A Raspberry Pi slows its processor down from this temperature on, in °C. */
-const HOT_C = 80;
-const COOLED_C = 75;
+/** The limit of a sensor without a trip point, in °C. A Raspberry Pi's firmware slows the processor down from here on. */
+const DEFAULT_LIMIT_C = 80;
+/** A machine has cooled down once it is this far below its limit, in °C. */
+const COOLED_BY_C = 5;
+/** A trip point below this is not set, such as the two that Intel's processors leave at 0, in °C. */
+const TRIP_POINT_MIN_C = 40;
+/**
+ * The trip points at which the kernel slows the processor down or warns. An `active` one only starts a fan. A `critical` one
+ * switches the machine off, so no reading ever stays there.
+ */
+const TRIP_TYPE_REGEXP = /^(?:passive|hot)$/m;
 /** A machine is short of memory with less than a tenth of it available, but never with this much, in MiB. */
 const ENOUGH_MIB = 512;
 /** The shortage ends at this multiple of the limit. */
@@ -47,9 +55,15 @@ function memoryLevel(availableMiB = Infinity, totalMiB = Infinity): Level {
   return availableMiB < RECOVERED_FACTOR * limitMiB ? "between" : "good";
 }
 
-function heatLevel(tempC = -Infinity): Level {
-  if (tempC >= HOT_C) return "bad";
-  return tempC > COOLED_C ? "between" : "good";
+/** A sensor's reading, and the temperature from which it counts as too hot. */
+interface Sensor {
+  readonly tempC: number;
+  readonly limitC: number;
+}
+
+function heatLevel(sensor: Sensor | undefined): Level {
+  if (sensor === undefined || sensor.tempC <= sensor.limitC - COOLED_BY_C) return "good";
+  return sensor.tempC >= sensor.limitC ? "bad" : "between";
 }
 
 /** @param root Prefix of `/proc` and `/sys` */
@@ -58,9 +72,11 @@ export function machineReadings(clock: Pick<Clock, "monotonicMs">, root = ""): (
   let heat: Spell | null = null;
   return () => {
     const meminfo = systemFile(`${root}/proc/meminfo`);
-    const [memMiB, tempC] = [mebibytesOf(meminfo, "MemAvailable"), readTemperatureC(root)];
+    const memMiB = mebibytesOf(meminfo, "MemAvailable");
+    const sensor = readSensor(root);
+    const tempC = sensor?.tempC;
     shortage = nextSpell(shortage, memoryLevel(memMiB, mebibytesOf(meminfo, "MemTotal")), clock.monotonicMs());
-    heat = nextSpell(heat, heatLevel(tempC), clock.monotonicMs());
+    heat = nextSpell(heat, heatLevel(sensor), clock.monotonicMs());
     return defined({
       ...shortage?.hasLasted ? { lowMiB: memMiB } : { memMiB },
       ...heat?.hasLasted ? { hotC: tempC } : { tempC },
@@ -73,25 +89,50 @@ function mebibytesOf(meminfo: string, name: string): number | undefined {
   return kibibytes === undefined ? undefined : Math.floor(Number(kibibytes) / 1_024);
 }
 
-/** The hottest sensor of the processor, or else the hottest thermal zone. */
-function readTemperatureC(root: string): number | undefined {
-  const zones = foldersIn(`${root}/sys/class/thermal`).filter((folder) => /thermal_zone\d+$/.test(folder));
+/** Reads the processor's sensor that is nearest to its limit. Without a sensor of the processor, any thermal zone counts. */
+function readSensor(root: string): Sensor | undefined {
+  const zones = pathsIn(`${root}/sys/class/thermal`).filter((folder) => /thermal_zone\d+$/.test(folder));
   const processorZones = zones.filter((zone) => PROCESSOR_ZONE_REGEXP.test(systemFile(`${zone}/type`)));
   const monitors = () =>
-    foldersIn(`${root}/sys/class/hwmon`).filter((folder) =>
-      PROCESSOR_MONITOR_REGEXP.test(systemFile(`${folder}/name`))
-    );
-  return hottestC(processorZones, "temp") ?? hottestC(monitors(), "temp1_input") ?? hottestC(zones, "temp");
+    pathsIn(`${root}/sys/class/hwmon`).filter((folder) => PROCESSOR_MONITOR_REGEXP.test(systemFile(`${folder}/name`)));
+  return nearestToLimit(processorZones.map(readZone)) ?? nearestToLimit(monitors().map(readMonitor)) ??
+    nearestToLimit(zones.map(readZone));
 }
 
-/** The files hold thousandths of a degree. */
-function hottestC(folders: readonly string[], file: string): number | undefined {
-  const values = folders.map((folder) => Math.round(parseInt(systemFile(`${folder}/${file}`)) / 1_000))
-    .filter((value) => value >= PLAUSIBLE_C.min && value <= PLAUSIBLE_C.max);
-  return values.length === 0 ? undefined : Math.max(...values);
+function nearestToLimit(sensors: readonly Sensor[]): Sensor | undefined {
+  const marginC = ({ limitC, tempC }: Sensor) => limitC - tempC;
+  return sensors.filter(({ tempC }) => tempC >= PLAUSIBLE_C.min && tempC <= PLAUSIBLE_C.max)
+    .sort((one, other) => marginC(one) - marginC(other))[0];
 }
 
-function foldersIn(path: string): string[] {
+function readZone(zone: string): Sensor {
+  const tripPoints = pathsIn(zone)
+    .filter((path) => /trip_point_\d+_type$/.test(path) && TRIP_TYPE_REGEXP.test(systemFile(path)))
+    .map((path) => path.replace(/type$/, "temp"));
+  return { tempC: readDegrees(`${zone}/temp`), limitC: readLimit(tripPoints) };
+}
+
+function readMonitor(monitor: string): Sensor {
+  // AMD's driver reports a fixed maximum of 70 °C, whatever the processor can take.
+  const hasOwnMaximum = systemFile(`${monitor}/name`).trim() === "coretemp";
+  return {
+    tempC: readDegrees(`${monitor}/temp1_input`),
+    limitC: readLimit(hasOwnMaximum ? [`${monitor}/temp1_max`] : []),
+  };
+}
+
+/** Reads the lowest of the trip points in these files that is set. */
+function readLimit(files: readonly string[]): number {
+  const limits = files.map(readDegrees).filter((limitC) => limitC >= TRIP_POINT_MIN_C && limitC <= PLAUSIBLE_C.max);
+  return limits.length === 0 ? DEFAULT_LIMIT_C : Math.min(...limits);
+}
+
+/** Reads a file that holds thousandths of a degree. NaN if the file is missing. */
+function readDegrees(file: string): number {
+  return Math.round(parseInt(systemFile(file)) / 1_000);
+}
+
+function pathsIn(path: string): string[] {
   try {
     return Array.from(Deno.readDirSync(path), ({ name }) => `${path}/${name}`);
   } catch {

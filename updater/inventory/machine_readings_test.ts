@@ -57,3 +57,31 @@ Deno.test("machineReadings() reports a bad level only once it has lasted, and un
     assertEquals([after(1, 76, 149), after(1, 75, 150), after(1, 80, 99)], [true, false, false]);
     assertEquals([after(1, 0, 512, 64_000), after(STAYS_MS, 0, 512, 64_000)], [false, false]);
   }));
+
+Deno.test("machineReadings() takes a sensor's own trip point as its limit, where it has one", async () => {
+  const trip = (number: number, type: string, tempC: number) => ({
+    [`sys/class/thermal/thermal_zone0/trip_point_${number}_type`]: type,
+    [`sys/class/thermal/thermal_zone0/trip_point_${number}_temp`]: 1_000 * tempC,
+  });
+  const cpu = (tempC: number) => zone(0, "cpu-thermal", 1_000 * tempC);
+  const maximum = (tempC: number) => ({ "sys/class/hwmon/hwmon0/temp1_max": 1_000 * tempC });
+  const machines = [
+    [{ ...cpu(106), ...trip(0, "passive", 107), ...trip(1, "critical", 127) }, { tempC: 106 }],
+    [{ ...cpu(107), ...trip(0, "hot", 115), ...trip(1, "passive", 107) }, { hotC: 107 }],
+    [{ ...cpu(71), ...trip(0, "passive", 70), ...zone(1, "soc-thermal", 79_000) }, { hotC: 71 }],
+    [{ ...cpu(79), ...trip(0, "passive", 0), ...trip(1, "active", 50) }, { tempC: 79 }],
+    [{ ...cpu(80), ...trip(0, "critical", 110) }, { hotC: 80 }],
+    [{ ...monitor(0, "coretemp", 90_000), ...maximum(105) }, { tempC: 90 }],
+    [{ ...monitor(0, "k10temp", 75_000), ...maximum(70) }, { tempC: 75 }],
+  ] as const;
+  for (const [files, expected] of machines) {
+    await inTempDir(async (root) => {
+      write(root, files);
+      let nowMs = 0;
+      const read = machineReadings({ monotonicMs: () => nowMs }, root);
+      read();
+      nowMs = STAYS_MS;
+      assertEquals(read(), expected);
+    });
+  }
+});
