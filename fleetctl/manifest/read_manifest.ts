@@ -6,7 +6,7 @@
 import { defined } from "../../contracts/core/defined.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { checkManifest, listItems, type ManifestProblem } from "../../lib/manifest/check_manifest.ts";
-import { replaceAt } from "../../lib/manifest/member_at.ts";
+import { memberAt, replaceAt } from "../../lib/manifest/member_at.ts";
 import { validateManifestAt } from "../../lib/manifest/validate_manifest.ts";
 import { inputOf, type ManifestInput } from "./decode_manifest.ts";
 import { MANIFEST_MAX_BYTES } from "./read_input.ts";
@@ -131,7 +131,9 @@ function quotesHint(
   base: string,
   document: YamlDocument,
 ): string | undefined {
-  if (!/, not (?:a number|a boolean|null)$/.test(problem.message)) return undefined;
+  const member = memberAt(item, base, problem.path);
+  const value = member?.holder[member.key];
+  if (typeof value !== "number" && typeof value !== "boolean" && value !== null) return undefined;
   const source = document.plainSourceOf(problem.path);
   if (source === undefined || source === "") return undefined;
   const quoted = structuredClone(item);

@@ -16,6 +16,7 @@ import type { TaskRunSpec, TaskScheduleSpec } from "../../contracts/tasks/librar
 import { RESOURCE_NAME_MAX_CHARS } from "../../contracts/core/limits.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../../contracts/resources/resource.ts";
 import { KIND_RULES } from "./kind_rules.ts";
+import { memberAt } from "./member_at.ts";
 import { nearestName } from "./nearest_name.ts";
 
 /**
@@ -156,7 +157,8 @@ function documentProblems(decoder: Decoder<unknown>, value: unknown, base: strin
     return { path, message: `${path}: is not a known field`, hint };
   });
   const wrong = knownProblems(decoder, value, base).map(({ field, message }) => ({ path: field ?? "", message }));
-  return [...unknown, ...wrong.filter(({ path, message }) => !(meant.has(path) && message.endsWith(": is missing")))];
+  const isMistyped = (path: string) => meant.has(path) && memberAt(value, base, path) === undefined;
+  return [...unknown, ...wrong.filter(({ path }) => !isMistyped(path))];
 }
 
 function withKindHint(problem: ManifestProblem, value: unknown): ManifestProblem {

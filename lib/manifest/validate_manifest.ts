@@ -5,8 +5,10 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import { RESOURCE_MAX_BYTES } from "../../contracts/core/limits.ts";
+import { type Schema, schemaOf } from "../../contracts/core/schema.ts";
+import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { hiddenCause } from "../config/written_text.ts";
-import { checkManifest, type ManifestProblem, type ManifestResult } from "./check_manifest.ts";
+import { checkManifest, documentDecoder, type ManifestProblem, type ManifestResult } from "./check_manifest.ts";
 import { memberAt, replaceAt } from "./member_at.ts";
 
 /**
@@ -84,16 +86,26 @@ function withHiddenCause(problem: ManifestProblem, document: unknown, base: stri
  */
 function withClearMeanings(value: unknown, base: string, problems: readonly ManifestProblem[]): unknown {
   let copy: unknown = null;
-  for (const { path, message } of problems) {
+  for (const { path } of problems) {
     const found = memberAt(value, base, path);
     const text = found?.holder[found.key];
     if (typeof text !== "string") continue;
-    const meant = message.includes("must be an integer") ? numberOf(text) : meaningOf(text);
+    const meant = schemaAt(value, base, path)?.type === "integer" ? numberOf(text) : meaningOf(text);
     if (meant === text) continue;
     copy ??= structuredClone(value);
     replaceAt(copy, base, path, meant);
   }
   return copy;
+}
+
+/** The schema of one field of a manifest. Undefined for an unknown kind or field, and for an entry of a map. */
+function schemaAt(document: unknown, base: string, path: string): Schema | undefined {
+  const kind = RESOURCE_KINDS.find((known) => known === (document as { kind?: unknown }).kind);
+  let schema = kind && schemaOf(documentDecoder(kind));
+  for (const key of path.slice(base.length).match(/[^.[\]]+/g) ?? []) {
+    schema = schema?.items ?? schema?.properties?.[key];
+  }
+  return schema;
 }
 
 const SHA256_REGEXP = /^(?:sha-?256:)?([0-9a-f]{64})$/i;
