@@ -20,6 +20,15 @@ export const BLOCKED_CAUSES = [
 ] as const;
 export type BlockedCause = (typeof BLOCKED_CAUSES)[number];
 
+/** A message may have semicolons too, so it ends only where the next cause begins. */
+const CAUSE_SEPARATOR_REGEXP = new RegExp(`; (?=(?:${BLOCKED_CAUSES.join("|")}): )`);
+
+/** The message of one cause in an agent's `blocked` text. Undefined if that cause does not block the agent. */
+export function blockedMessage(blocked: string, cause: BlockedCause): string | undefined {
+  const prefix = `${cause}: `;
+  return blocked.split(CAUSE_SEPARATOR_REGEXP).find((entry) => entry.startsWith(prefix))?.slice(prefix.length);
+}
+
 /** The reasons of a heartbeat's `deferred`. */
 export const DEFER_REASONS = [
   "AgentNotReady",

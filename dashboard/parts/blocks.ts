@@ -7,6 +7,7 @@
 import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
 import { type Advice, type Block, type CellValue, type Column, shownColumns } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
+import { stepText } from "../../fleet/display/suggestions.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
 import { type Action, actionPath, actionsFor, commandLine, RESTART, shellText } from "../model/actions.ts";
@@ -136,7 +137,9 @@ export function advicePanel(visit: Visit, advice: readonly Advice[], frame = pan
   return advice.length > 0 &&
     frame(
       "What to do next",
-      advice.map(({ problem, steps }) => h`<h3>${withTimes(problem)}</h3><ol class="steps">${steps.map(step)}</ol>`),
+      advice.map(({ problem, steps }) =>
+        h`<h3>${withTimes(problem)}</h3><ol class="steps">${steps.map(stepText).map(step)}</ol>`
+      ),
     );
 }
 

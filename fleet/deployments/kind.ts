@@ -32,6 +32,7 @@ import { stateCell } from "../display/rollout_state.ts";
 import { awaitedBy, isAwaited, WAITING_FOR_COLUMN, waitingText } from "../display/waiting_text.ts";
 import { canaryAdvice, downloadText, windowAdvice, windowFields } from "../display/window_text.ts";
 import { imagesOf } from "../display/images.ts";
+import { commandStep, describeAction, rolloutAction } from "../display/suggestions.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
 import { offersUndo } from "../history/way_back.ts";
 import {
@@ -219,7 +220,7 @@ function healthAdvice({ metadata: { name }, status }: FleetDeployment): Advice[]
   return unhealthy <= failed ? [] : [{
     code: "DevicesUnhealthy",
     problem: `The containers of ${counted(unhealthy, "device")} do not run, or fail their health checks`,
-    steps: [`list them: ${shell`fleetctl deployment devices ${name} --phase unhealthy`}`],
+    steps: [commandStep("list them", shell`fleetctl deployment devices ${name} --phase unhealthy`)],
   }];
 }
 
@@ -237,11 +238,13 @@ function progressAdvice(deployment: FleetDeployment, canUndo: boolean): Advice[]
     code: "DevicesFailed",
     problem: `${counted(failed, "device")} cannot run this spec; containers that are already running stay up`,
     steps: [
-      `list them: ${shell`fleetctl deployment devices ${name} --phase failed`}`,
-      "find the cause: fleetctl describe device NAME",
-      `read a container's output: ${shell`fleetctl logs DEVICE ${name}/CONTAINER`}`,
+      commandStep("list them", shell`fleetctl deployment devices ${name} --phase failed`),
+      commandStep("find the cause", describeAction("device")),
+      commandStep("read a container's output", shell`fleetctl logs DEVICE ${name}/CONTAINER`),
       "fix the image, registry or device (the agent retries, except after RolledBack), or apply a corrected spec",
-      ...canUndo && !hasSucceeded(rollout) ? [`or go back: ${shell`fleetctl deployment undo ${name}`}`] : [],
+      ...canUndo && !hasSucceeded(rollout)
+        ? [commandStep("or go back", rolloutAction("deployment", "undo", name))]
+        : [],
     ],
   }];
   const troubles = [
@@ -275,8 +278,10 @@ function progressAdvice(deployment: FleetDeployment, canUndo: boolean): Advice[]
         code: "Pending",
         problem: `Waiting for ${counted(pending, "device")} to apply this spec and report back`,
         steps: [
-          `check whether they are online: ${shell`fleetctl deployment devices ${name} --phase pending`}`,
-          ...isAwaited(deployment, "OnHold") ? ["end the hold of a device: fleetctl device unhold NAME"] : [],
+          commandStep("check whether they are online", shell`fleetctl deployment devices ${name} --phase pending`),
+          ...isAwaited(deployment, "OnHold")
+            ? [commandStep("end the hold of a device", shell`fleetctl device unhold NAME`)]
+            : [],
         ],
       }];
     case "Ready":

@@ -4,6 +4,7 @@ import { deployment } from "../../testing/samples/operator_samples.ts";
 import { openRecord } from "../../testing/samples/rollout_samples.ts";
 import { type DeploymentStatusFacts, nextDeploymentStatus } from "../../testing/samples/status_samples.ts";
 import { rolloutSummary } from "../rollout/rollout.ts";
+import { stepText } from "../display/suggestions.ts";
 import { deploymentAdvice, deploymentState } from "./kind.ts";
 
 /** A deployment with the status that the operator writes. */
@@ -45,7 +46,7 @@ Deno.test("the advice for a deployment without targets has the labels to look fo
   const [advice] = deploymentAdvice(
     withStatus({ counts: { targets: 0, ready: 0, failed: 0, pending: 0, waiting: 0, due: 0 } }),
   );
-  assertEquals(advice?.steps, [
+  assertEquals(advice?.steps.map(stepText), [
     "compare allowedGroups and targetSelector with the devices: fleetctl get devices -l site=lab -l rack=7",
   ]);
 });
@@ -54,5 +55,5 @@ Deno.test("the advice for a deployment that waits for a device on hold says how 
   const waiting = withStatus({ counts: { targets: 2, ready: 1, failed: 0, pending: 1, waiting: 1, due: 0 } });
   const rollout = { ...rolloutSummary(openRecord()), waitingFor: [{ reason: "OnHold", devices: 1 }] };
   const [advice] = deploymentAdvice({ ...waiting, status: { targets: 2, ready: 1, failed: 0, pending: 1, rollout } });
-  assertEquals(advice?.steps.at(-1), "end the hold of a device: fleetctl device unhold NAME");
+  assertEquals(advice?.steps.map(stepText).at(-1), "end the hold of a device: fleetctl device unhold NAME");
 });

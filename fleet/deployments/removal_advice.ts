@@ -5,10 +5,10 @@
  */
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { RetainedDevices } from "../../contracts/deployments/removal.ts";
-import { shell } from "../../lib/shell_command.ts";
 import { type ConditionInput, stalled } from "../resources/conditions.ts";
 import type { Advice } from "../display/blocks.ts";
 import { counted, someNames } from "../display/format.ts";
+import { commandStep, rolloutAction } from "../display/suggestions.ts";
 import { addedGroups, pendingRemoval, removalId } from "./removal.ts";
 
 /** @param targets The number of targets that the deployment has now */
@@ -47,8 +47,8 @@ export function removalAdvice(deployment: FleetDeployment): Advice[] {
     code: "RemovalPending",
     problem: removalProblem(removal, deployment.status?.targets),
     steps: [
-      `to keep them running, revert the edit, or run: ${shell`fleetctl deployment undo ${name}`}`,
-      `if you meant it, remove them now: ${shell`fleetctl deployment proceed ${name}`}`,
+      commandStep("to keep them running, revert the edit, or run", rolloutAction("deployment", "undo", name)),
+      commandStep("if you meant it, remove them now", rolloutAction("deployment", "proceed", name)),
     ],
   }];
 }

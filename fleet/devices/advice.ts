@@ -7,18 +7,19 @@ import type { DeviceStatus, DeviceUpgrade } from "../../contracts/membership/dev
 import { NOT_RETRIED_MAX, STALE_AFTER_HEARTBEATS } from "../../contracts/core/limits.ts";
 import { managedPaths } from "../../contracts/core/managed_paths.ts";
 import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
+import { blockedMessage } from "../../contracts/devices/device_blockers.ts";
 import type { SystemUpgradeReason } from "../../contracts/updater/system_upgrade.ts";
 import { CLEAR_LOGIN, CLEAR_LOGIN_HINT } from "../../lib/bus/transport/clear_login.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import type { Advice } from "../display/blocks.ts";
 import { age, ageOf, duration, joined, withCause, withDetail } from "../display/format.ts";
+import { commandStep, logsAction, rolloutAction, type Step } from "../display/suggestions.ts";
 import { reportedValue } from "../ports/fleet_access.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../resources/kind.ts";
 import { usuallyBackByMs } from "../liveness/absences.ts";
 import { awaitedDeployments } from "./awaited_deployments.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
-import { hostLogCommand } from "./logs_command.ts";
 import { machineAdvice } from "./machine_health.ts";
 import { isClockWrong } from "./vitals.ts";
 import { activeHolds, holdText } from "./holds.ts";
@@ -36,8 +37,8 @@ const AGENT_CONFIG = managedPaths().agentConfig;
 const CHECK_NAME = `check that this name matches deviceId in ${AGENT_CONFIG} on the device`;
 const CHECK_CLOCK = "check time synchronization on the device: timedatectl status";
 const CHECK_UPDATER = [
-  "on the device, as root: systemctl status fleet-updater",
-  "if 'fleet-updater status' reports a corrupt journal: fleet-updater repair",
+  commandStep("on the device, as root", shell`systemctl status fleet-updater`),
+  commandStep("if 'fleet-updater status' reports a corrupt journal", shell`fleet-updater repair`),
 ];
 
 /** Problems that need a site visit come first. Empty for a healthy device. */
@@ -47,7 +48,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     const [state, undo] = spec.retired.revokedAt === undefined ? ["retired", "reinstate"] : ["revoked", "unrevoke"];
     return [
       advise("Retired", `The device is ${state}, so nothing targets it`, [
-        `to undo: ${shell`fleetctl device ${undo} ${name}`}`,
+        commandStep("to undo", shell`fleetctl device ${undo} ${name}`),
       ]),
     ];
   }
@@ -60,9 +61,9 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     sharedId(status, details),
     ...activeHolds(details.device, details.nowMs).map((hold) =>
       advise("OnHold", `The device is on hold ${holdText(hold)}`, [
-        `to end it early: ${
-          hold.isLocal ? "fleet-updater unhold, as root on the device" : shell`fleetctl device unhold ${name}`
-        }`,
+        hold.isLocal
+          ? commandStep("to end it early, on the device, as root", shell`fleet-updater unhold`)
+          : commandStep("to end it early", shell`fleetctl device unhold ${name}`),
       ])
     ),
     silence(status, details),
@@ -82,14 +83,14 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
   ].filter((advice) => advice !== undefined);
 }
 
-function advise(code: string, problem: string, steps: readonly string[] = []): Advice {
+function advise(code: string, problem: string, steps: readonly Step[] = []): Advice {
   return { code, problem, steps };
 }
 
-function agentLogSteps(name: string): string[] {
+function agentLogSteps(name: string): Step[] {
   return [
-    `read the agent's log: ${shell`fleetctl logs ${name}`}`,
-    `or with its earlier runs: ${hostLogCommand(name, "agent")}`,
+    commandStep("read the agent's log", logsAction(name)),
+    commandStep("or with its earlier runs", logsAction(name, { host: "agent" })),
   ];
 }
 
@@ -97,9 +98,9 @@ function quarantine({ quarantined, upgrade }: DeviceStatus): Advice | undefined 
   if (!quarantined) return undefined;
   const cause = withDetail("The updater could not restore the previous agent", upgrade?.reason);
   return advise("Quarantined", `${cause}, and rejects all upgrades until root repairs it on the device`, [
-    "on the device, as root: fleet-updater status",
-    "restore the previous agent and lift the quarantine: fleet-updater repair",
-    "wait until it is Online: fleetctl watch devices",
+    commandStep("on the device, as root", shell`fleet-updater status`),
+    commandStep("restore the previous agent and lift the quarantine", shell`fleet-updater repair`),
+    commandStep("wait until it is Online", shell`fleetctl watch devices`),
   ]);
 }
 
@@ -107,7 +108,7 @@ function failedPackage({ packageProblem }: DeviceStatus, name: string): Advice |
   if (packageProblem === undefined) return undefined;
   return advise("UpdaterPackageFailed", `The previous updater is still running: ${packageProblem}`, [
     "fix the cause or publish a fixed package, then start 'fleetctl task run'",
-    `read the updater's log: ${hostLogCommand(name, "updater")}`,
+    commandStep("read the updater's log", logsAction(name, { host: "updater" })),
   ]);
 }
 
@@ -116,7 +117,7 @@ function damagedAgent(status: DeviceStatus, name: string): Advice | undefined {
   if (damage === undefined) return undefined;
   const problem = `The updater went back to the previous agent at ${damage.lastTransitionTime}: ${damage.message}`;
   return advise("AgentDamaged", problem, [
-    `look for disk errors: ${hostLogCommand(name, "kernel")}`,
+    commandStep("look for disk errors", logsAction(name, { host: "kernel" })),
     "if there are any, or this happens again, replace the disk",
   ]);
 }
@@ -130,7 +131,7 @@ function sharedId({ sharedIdSince }: DeviceStatus, { device }: DeviceDetails): A
     [
       "find each duplicate (often a cloned SD card) and give it a new id: install.sh --device-id NAME",
       "if it joined with a token, delete /var/lib/harmony-fleet/agent/device-key there, and run install.sh --join",
-      `confirm that only one machine is left: ${shell`fleetctl device confirm ${name}`}`,
+      commandStep("confirm that only one machine is left", shell`fleetctl device confirm ${name}`),
     ],
   );
 }
@@ -143,8 +144,8 @@ function silence(status: DeviceStatus, { heartbeat, nowMs }: DeviceDetails): Adv
     const upgrade = withDetail("an upgrade", status.upgrade?.phase);
     return advise("Lost", `The device stopped reporting during ${upgrade} that should have ended by now; ${seen}`, [
       "restore power and network; the updater recovers automatically at boot",
-      "on the device, as root: fleet-updater status",
-      "on the device, as root: journalctl -u fleet-updater -u fleet-agent --since -1h",
+      commandStep("on the device, as root", shell`fleet-updater status`),
+      commandStep("on the device, as root", shell`journalctl -u fleet-updater -u fleet-agent --since -1h`),
     ]);
   }
   if (status.liveness !== "Stale") return undefined;
@@ -159,9 +160,9 @@ function silence(status: DeviceStatus, { heartbeat, nowMs }: DeviceDetails): Adv
     ? "The device is overdue, even for a metered link"
     : `The device has missed more than ${STALE_AFTER_HEARTBEATS} heartbeats`;
   return advise("Stale", `${what}; ${seen}`, [
-    "if many devices are stale, check NATS and the network first: fleetctl get devices",
+    commandStep("if many devices are stale, check NATS and the network first", shell`fleetctl get devices`),
     "otherwise check its power and connection; containers keep running offline, and it catches up when it reconnects",
-    "on the device: systemctl status fleet-agent",
+    commandStep("on the device", shell`systemctl status fleet-agent`),
   ]);
 }
 
@@ -172,35 +173,44 @@ function changedBeforeSilence({ recentChanges = [] }: DeviceDetails): Advice | u
     "ChangedBeforeSilence",
     `Before it fell silent, the device installed ${changes.join(", and earlier ")}`,
     [
-      "see whether other devices fell silent after the same change: fleetctl status",
+      commandStep("see whether other devices fell silent after the same change", shell`fleetctl status`),
     ],
   );
 }
 
-const STARTUP_STEPS: Readonly<Partial<Record<ReadinessStep, readonly string[]>>> = {
+const STARTUP_STEPS: Readonly<Partial<Record<ReadinessStep, readonly Step[]>>> = {
   lock: [
     "a second fleet-agent is running on the device; stop the one that 'systemctl status fleet-agent' does not list",
   ],
   config: [`on the device, list the errors in ${AGENT_CONFIG}: fleet-agent --self-test`],
-  podman: ["on the device: systemctl status podman.socket"],
+  podman: [commandStep("on the device", shell`systemctl status podman.socket`)],
   clock: [CHECK_CLOCK],
   tls: [`check the server's certificate against caFile in ${AGENT_CONFIG}, and check the device's clock`],
   nats: [`check the device's login in ${AGENT_CONFIG}, and its permissions on the server`],
   buckets: ["check that fleet-operator has created the buckets, and that the device's login may read them"],
   updater: CHECK_UPDATER,
-  version: ["the running agent is not the version being activated; on the device, as root: fleet-updater status"],
+  version: [
+    commandStep(
+      "the running agent is not the version being activated; on the device, as root",
+      shell`fleet-updater status`,
+    ),
+  ],
   snapshot: ["NATS is responding slowly, so check the server's load; the agent retries automatically"],
 };
 
 /** The causes that the agent only passes on from its updater. The agent's log says nothing more about them. */
-const UPDATER_CAUSE_REGEXP = /(?:^|; )(?:ledger|link|updater's journal): /;
+const UPDATER_CAUSES = ["ledger", "link", "updater's journal"] as const;
 
-const REPAIR_UPDATER = ["on the device, as root: fleet-updater status", "then follow docs/troubleshooting/repair.md"];
+const REPAIR_UPDATER = [
+  commandStep("on the device, as root", shell`fleet-updater status`),
+  "then follow docs/troubleshooting/repair.md",
+];
 
 function startup({ step, blocked, updaterVersion }: DeviceStatus, name: string): Advice | undefined {
   if (step === undefined || step === "ready") {
     if (blocked === undefined) return undefined;
-    const causeSteps = UPDATER_CAUSE_REGEXP.test(blocked) ? REPAIR_UPDATER : agentLogSteps(name);
+    const needsRepair = UPDATER_CAUSES.some((cause) => blockedMessage(blocked, cause) !== undefined);
+    const causeSteps = needsRepair ? REPAIR_UPDATER : agentLogSteps(name);
     const steps = updaterVersion === undefined ? CHECK_UPDATER : causeSteps;
     return advise("Blocked", `The agent is running but blocked: ${blocked}`, steps);
   }
@@ -214,8 +224,8 @@ function startup({ step, blocked, updaterVersion }: DeviceStatus, name: string):
 function restarting({ restartingSince: since }: DeviceStatus, name: string): Advice | undefined {
   if (since === undefined) return undefined;
   return advise("Restarting", `The agent has kept restarting since ${since}`, [
-    `see why it ended: ${hostLogCommand(name, "agent")}`,
-    "if it never stays up long enough to answer, on the device: journalctl -u fleet-agent",
+    commandStep("see why it ended", logsAction(name, { host: "agent" })),
+    commandStep("if it never stays up long enough to answer, on the device", shell`journalctl -u fleet-agent`),
   ]);
 }
 
@@ -228,7 +238,7 @@ function failedUpgrade(status: DeviceStatus, { device, isReleaseStopped }: Devic
     const what = desiredReason === "RolledBack" ? "was rolled back" : "failed";
     const failure = withDetail(`Release ${desiredRelease} ${what} here earlier`, how);
     return advise(desiredReason, withCause(`${failure} and is not retried automatically`, earlier?.error), [
-      `fix the cause, then retry: ${shell`fleetctl release retry ${desiredRelease}`}`,
+      commandStep("fix the cause, then retry", rolloutAction("release", "retry", desiredRelease)),
     ]);
   }
   const failure = withDetail(`The upgrade to ${upgrade.targetVersion ?? "the new version"} failed`, upgrade.reason);
@@ -242,14 +252,14 @@ function failureSteps(
   { failureClass, releaseName = "NAME" }: DeviceUpgrade,
   isReleaseStopped: boolean,
   name: string,
-): string[] {
-  const retry = `then retry, which is not automatic: ${shell`fleetctl release retry ${releaseName}`}`;
-  const pause = shell`fleetctl release pause ${releaseName}`;
+): Step[] {
+  const retry = commandStep("then retry, which is not automatic", rolloutAction("release", "retry", releaseName));
+  const pause = rolloutAction("release", "pause", releaseName);
   switch (failureClass) {
     case "version":
       return [
         "the new binary is at fault; read the post-mortem under Upgrade",
-        ...isReleaseStopped ? [] : [`keep it from reaching more devices: ${pause}`],
+        ...isReleaseStopped ? [] : [commandStep("keep it from reaching more devices", pause)],
         "fix it and release a new version",
       ];
     case "environment":
@@ -257,11 +267,14 @@ function failureSteps(
     case "policy":
       return [
         "the artifact does not match the release",
-        `check url, sha256, maxBytes and version: ${shell`fleetctl get release ${releaseName} -o yaml`}`,
+        commandStep("check url, sha256, maxBytes and version", shell`fleetctl get release ${releaseName} -o yaml`),
         "apply the corrected release; devices try a corrected artifact immediately",
       ];
     default:
-      return [`report this as a bug, with the updater's log: ${hostLogCommand(name, "updater")}`, retry];
+      return [
+        commandStep("report this as a bug, with the updater's log", logsAction(name, { host: "updater" })),
+        retry,
+      ];
   }
 }
 
@@ -270,7 +283,7 @@ function rollback({ upgrade, liveness }: DeviceStatus, { nowMs }: DeviceDetails)
   const problem = `The updater has been restoring the previous agent for ${ageOf(upgrade.updatedAt, nowMs)}`;
   return advise("RollingBack", withDetail(problem, upgrade.reason), [
     "wait: it retries for as long as the network, NATS or the clock keeps that agent from starting",
-    "to step in, on the device, as root: fleet-updater repair",
+    commandStep("to step in, on the device, as root", shell`fleet-updater repair`),
   ]);
 }
 
@@ -282,9 +295,12 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
   switch (code) {
     case "NoGroups":
       return advise(code, "The device is not in any group, so nothing can target it", [
-        `export it: ${shell`fleetctl get device ${name} -o yaml > ${name}.yaml`}`,
-        `add a group to spec.groups, and preview the change: ${shell`fleetctl apply -f ${name}.yaml --dry-run`}`,
-        `apply it: ${shell`fleetctl apply -f ${name}.yaml`}`,
+        commandStep("export it", shell`fleetctl get device ${name} -o yaml > ${name}.yaml`),
+        commandStep(
+          "add a group to spec.groups, and preview the change",
+          shell`fleetctl apply -f ${name}.yaml --dry-run`,
+        ),
+        commandStep("apply it", shell`fleetctl apply -f ${name}.yaml`),
       ]);
     case "Conflict":
       return advise(code, `Releases ${tiedReleases.join(", ")} have the same priority, so none is installed`, [
@@ -292,7 +308,7 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
       ]);
     case "ReleaseUnreadable":
       return advise(code, "The operator cannot read this device's release, so the device keeps its current agent", [
-        "find the unreadable release: fleetctl get releases",
+        commandStep("find the unreadable release", shell`fleetctl get releases`),
         "delete it and apply it again, or upgrade fleet-operator",
       ]);
     case "SourceForm":
@@ -302,12 +318,12 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
     case "NoArtifact": {
       const needed = `${status.arch ?? "this architecture"}, build type ${status.form ?? "unknown"}`;
       return advise(code, `Release ${desiredRelease} has no artifact for ${needed}`, [
-        `add one to spec.artifacts: ${shell`fleetctl get release ${desiredRelease} -o yaml`}`,
+        commandStep("add one to spec.artifacts", shell`fleetctl get release ${desiredRelease} -o yaml`),
       ]);
     }
     case "TooManyFailures":
       return advise(code, `${NOT_RETRIED_MAX} existing releases have failed on this device, so it gets no more`, [
-        "delete the releases you no longer need: fleetctl get releases",
+        commandStep("delete the releases you no longer need", shell`fleetctl get releases`),
       ]);
     case "UpdaterTooOld":
       return advise(code, `The updater cannot fetch this kind of URL; it supports ${joined(capabilities) ?? "none"}`, [
@@ -319,7 +335,7 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
       return status.step === "updater" ? undefined : advise(code, "The agent cannot reach its updater", CHECK_UPDATER);
     case "Paused":
       return advise(code, `Release ${desiredRelease} is paused`, [
-        `resume it: ${shell`fleetctl release resume ${desiredRelease}`}`,
+        commandStep("resume it", rolloutAction("release", "resume", desiredRelease)),
       ]);
     case "WaitingForCanaries":
     case "WaitingForWave":
@@ -328,7 +344,7 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
       const awaited = { WaitingForCanaries: "its canaries", WaitingForWave: "an earlier wave", Queued: "a free slot" };
       const why = code === "ReleaseHeld" ? "is held" : `waits for ${awaited[code]}`;
       return advise(code, `Release ${desiredRelease} ${why}, so this device has not started its upgrade`, [
-        `see its progress: ${shell`fleetctl release status ${desiredRelease}`}`,
+        commandStep("see its progress", shell`fleetctl release status ${desiredRelease}`),
       ]);
     }
     case "NoDeviceInfo":
@@ -379,8 +395,13 @@ function failedSystemUpgrade({ device, systemUpgrades }: DeviceDetails): Advice 
   const { error, reason = "Internal" } = latest;
   return advise("SystemUpgradeFailed", withCause(`The last system upgrade failed (${reason})`, error), [
     SYSTEM_UPGRADE_STEPS[reason as SystemUpgradeReason] ?? `look up ${reason} in docs/troubleshooting/reasons.md`,
-    ...reason === "ReadOnlyFileSystem" ? [`to read it: ${hostLogCommand(device.metadata.name, "kernel")}`] : [],
-    `then start a new task: ${shell`fleetctl task run NAME --group GROUP -l device-id=${device.metadata.name}`}`,
+    ...reason === "ReadOnlyFileSystem"
+      ? [commandStep("to read it", logsAction(device.metadata.name, { host: "kernel" }))]
+      : [],
+    commandStep(
+      "then start a new task",
+      shell`fleetctl task run NAME --group GROUP -l device-id=${device.metadata.name}`,
+    ),
   ]);
 }
 
@@ -405,7 +426,7 @@ function* vitalsAdvice({ heartbeat, nowMs }: DeviceDetails): Iterable<Advice> {
     const problem = `A credential or certificate ${leftMs < 0 ? "expired" : "expires"} at ${credentialsExpireAt}`;
     yield advise("CredentialsExpire", problem, [
       "replace it while the device still connects",
-      "if it is the CA of NATS: fleetctl nats move --trust FILE",
+      commandStep("if it is the CA of NATS", shell`fleetctl nats move --trust FILE`),
     ]);
   }
 }

@@ -16,6 +16,7 @@ import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { addDevices, target } from "../../testing/fleetctl/troubled_fleet.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 import { DESIRED_REASONS } from "../releases/attempt.ts";
+import { stepText } from "../display/suggestions.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS, deviceAdvice, INTENT_PENDING_WARNING_MS } from "./advice.ts";
 import type { DeviceDetails } from "./sections.ts";
 import { workloadAdvice } from "./workload_advice.ts";
@@ -107,13 +108,14 @@ Deno.test("deviceAdvice() covers every startup step", () => {
 Deno.test("deviceAdvice() points to the updater when a running agent has lost it", () => {
   const details = view({ step: "ready", blocked: "it waits" });
   const { updaterVersion: _, ...status } = sampleDeviceStatus({ step: "ready", blocked: "it waits" });
-  const steps = (device: Device) => deviceAdvice({ ...details, device })[0]?.steps.join("\n") ?? "";
+  const steps = (device: Device) => deviceAdvice({ ...details, device })[0]?.steps.map(stepText).join("\n") ?? "";
   assert(steps({ ...details.device, status }).includes("systemctl status fleet-updater"));
   assert(steps(details.device).includes("--host agent"));
 });
 
 Deno.test("deviceAdvice() points to the repair guide when the updater's link or records block the agent", () => {
-  const steps = (blocked: string) => deviceAdvice(view({ step: "ready", blocked }))[0]?.steps.join("\n") ?? "";
+  const steps = (blocked: string) =>
+    deviceAdvice(view({ step: "ready", blocked }))[0]?.steps.map(stepText).join("\n") ?? "";
   for (const blocked of ["link: it does not exist", "podman: it waits; ledger: it is corrupt"]) {
     assert(steps(blocked).includes("docs/troubleshooting/repair.md"), blocked);
   }
@@ -244,7 +246,7 @@ function adviceFor(
   } as const;
   const found = [{ deviceId: "d1", deploymentId: UID, desired: { kind: "absent" }, status: { kind: "value", value } }];
   const [advice] = workloadAdvice({ device: {}, deployments: { found } } as unknown as DeviceDetails);
-  return { problem: advice?.problem ?? "", step: advice?.steps[0] };
+  return { problem: advice?.problem ?? "", step: advice?.steps.map(stepText)[0] };
 }
 
 Deno.test("workloadAdvice() names the setting, agent, manifest or secret to fix", () => {

@@ -9,6 +9,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { deploymentChange } from "../deployments/staged_deployment.ts";
 import type { Advice } from "../display/blocks.ts";
 import { isAwaited } from "../display/waiting_text.ts";
+import { commandStep, rolloutAction } from "../display/suggestions.ts";
 import { isWithCanaries } from "../rollout/conditions.ts";
 import { cohortName } from "../rollout/target.ts";
 import { windowOf } from "../windows/waiting.ts";
@@ -31,8 +32,8 @@ export function awaitedDeployments(details: DeviceDetails): Advice[] {
     if (code === undefined) return [];
     const { name } = deployment.metadata;
     const step = code === "Paused"
-      ? `resume it: ${shell`fleetctl deployment resume ${name}`}`
-      : `see its progress: ${shell`fleetctl deployment status ${name}`}`;
+      ? commandStep("resume it", rolloutAction("deployment", "resume", name))
+      : commandStep("see its progress", shell`fleetctl deployment status ${name}`);
     return {
       code,
       problem: `Deployment ${name} ${AWAITED[code]}, so this device does not have its latest spec`,

@@ -19,8 +19,8 @@ import {
 import { shell } from "../../lib/shell_command.ts";
 import { type Advice, type Block, section, tableBlock, toned } from "../display/blocks.ts";
 import { age, byteSize, instantWithAge, joined } from "../display/format.ts";
+import { commandStep, logsAction, type Step } from "../display/suggestions.ts";
 import type { Reported } from "../ports/fleet_access.ts";
-import { hostLogCommand } from "./logs_command.ts";
 import { diskLevel, fullDisks } from "./vitals.ts";
 
 const MIB = 1_024 * 1_024;
@@ -92,13 +92,17 @@ export function absencesSection({ status }: Device): Block {
 }
 
 /** What to do about the largest part. */
-const REMEDIES: Readonly<Record<Exclude<DiskPart, "other">, (device: string) => string>> = {
+const REMEDIES: Readonly<Record<Exclude<DiskPart, "other">, (device: string) => Step>> = {
   images: () => "use smaller images, or images that share their layers",
   volumes: () => "have the application delete old data from its volumes",
   containers: (device) =>
-    `delete what a container wrote outside its volumes: ${shell`fleetctl restart ${device} DEPLOYMENT --recreate`}`,
-  logs: () => "on the device, as root: journalctl --vacuum-size=100M; du -sh /var/log/*",
-  agents: (device) => `the updater deletes old agents when it starts: ${shell`fleetctl device reboot ${device}`}`,
+    commandStep(
+      "delete what a container wrote outside its volumes",
+      shell`fleetctl restart ${device} DEPLOYMENT --recreate`,
+    ),
+  logs: () => commandStep("on the device, as root", shell`journalctl --vacuum-size=100M; du -sh /var/log/*`),
+  agents: (device) =>
+    commandStep("the updater deletes old agents when it starts", shell`fleetctl device reboot ${device}`),
 };
 
 export function* machineAdvice(details: MachineDetails): Iterable<Advice> {
@@ -107,7 +111,7 @@ export function* machineAdvice(details: MachineDetails): Iterable<Advice> {
   const diskSteps = (mount: string) => {
     const [largest = "other"] = diskUse ? largestFirst(diskUse) : [];
     if (largest !== "other") return [REMEDIES[largest](name)];
-    return [`on the device, see what uses the space: ${shell`du -xh ${mount} | sort -h | tail`}`];
+    return [commandStep("on the device, see what uses the space", shell`du -xh ${mount} | sort -h | tail`)];
   };
   const full = fullDisks({ freeBytes });
   for (const mount of full) {
@@ -125,7 +129,7 @@ export function* machineAdvice(details: MachineDetails): Iterable<Advice> {
   }
   if (isShort) {
     const steps = [
-      `see whether the kernel has killed a program: ${hostLogCommand(name, "kernel")}`,
+      commandStep("see whether the kernel has killed a program", logsAction(name, { host: "kernel" })),
       "give each container a limits.memoryMiB",
     ];
     yield { code: "MemoryLow", problem: "The device stays short of memory", steps };

@@ -18,6 +18,7 @@ import { entryState, foundReport } from "../deployments/reports.ts";
 import { deploymentStatusColumns } from "../deployments/kind.ts";
 import { type Block, type CellValue, type Field, section, tableBlock, toned } from "../display/blocks.ts";
 import { age, ageOf, byteSize, duration, instantWithAge, joined, partialList, withDetail } from "../display/format.ts";
+import { logsAction } from "../display/suggestions.ts";
 import {
   type DeploymentOnDevice,
   type Listing,
@@ -26,7 +27,6 @@ import {
   type SystemUpgradeOnDevice,
 } from "../ports/fleet_access.ts";
 import { phaseTone } from "../resources/kind.ts";
-import { hostLogCommand } from "./logs_command.ts";
 import type { RecentChange } from "./recent_changes.ts";
 
 /** Maximum number of system upgrades per device that `fleetctl describe` lists; JSON has all that are kept. */
@@ -75,7 +75,7 @@ function agentUpgradeBlocks(details: DeviceDetails): Block[] {
     ["Drained in", drainMs === undefined ? undefined : duration(drainMs)],
     ["Detail", status.detail || undefined],
     ["Error", toned(status.error, "bad")],
-    ["Journal", journalUnit && hostLogCommand(details.device.metadata.name, "agent")],
+    ["Journal", journalUnit && logsAction(details.device.metadata.name, { host: "agent" }).command],
     waiting,
   ];
   return [{ fields }, timeline(status), ...(postMortem === undefined ? [] : [postMortemSection(postMortem)])];
@@ -168,7 +168,7 @@ function systemUpgradeFields(
     ["Detail", status.detail],
     ["Error", toned(status.error, "bad")],
     ["Command", failedCommand && joined([failedCommand.command, exitText(failedCommand)])],
-    ["Journal", journalUnit && hostLogCommand(device, "system-upgrade")],
+    ["Journal", journalUnit && logsAction(device, { host: "system-upgrade" }).command],
   ];
 }
 

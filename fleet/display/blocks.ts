@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { type Step, stepText } from "./suggestions.ts";
 
 /** What a colour means. The renderer picks the colour. */
 export type Tone = "good" | "busy" | "bad" | "faint" | "strong";
@@ -72,7 +73,12 @@ export interface Advice {
   readonly code: string;
   readonly problem: string;
   /** In order. */
-  readonly steps: readonly string[];
+  readonly steps: readonly Step[];
+}
+
+/** Advice as JSON and YAML output give it to scripts, with each step as one string. */
+export function adviceDocument({ code, problem, steps }: Advice) {
+  return { code, problem, steps: steps.map(stepText) };
 }
 
 export function toned(text: string | undefined, tone: Tone | undefined): Cell | undefined {

@@ -7,10 +7,10 @@ import type { NamedDevices, WindowStatus } from "../../contracts/deployments/cha
 import { workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
 import type { DeploymentStatus, FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { Awaited } from "../../contracts/rollouts/rollout_record.ts";
-import { shell } from "../../lib/shell_command.ts";
 import { localTimeText } from "../../lib/window_times.ts";
 import type { Advice, Field } from "./blocks.ts";
 import { counted, joined, partialList, withCause } from "./format.ts";
+import { commandStep, rolloutAction } from "./suggestions.ts";
 
 export function windowFields({ spec, status }: FleetDeployment): Field[] {
   if (spec.window === undefined) return [];
@@ -86,7 +86,10 @@ export function canaryAdvice(name: string, awaited: readonly Awaited[] = []): Ad
     problem: `No device changes until a canary is on during its window (${partialList(names, devices)})`,
     steps: [
       "leave a canary on, or move the window",
-      `or label a device that stays on with canary=true, and choose again: ${shell`fleetctl deployment retry ${name}`}`,
+      commandStep(
+        "or label a device that stays on with canary=true, and choose again",
+        rolloutAction("deployment", "retry", name),
+      ),
     ],
   }));
 }

@@ -27,6 +27,7 @@ import {
 import { byteSize, counted, joined, kebab } from "../display/format.ts";
 import { stateCell } from "../display/rollout_state.ts";
 import { awaitedBy, WAITING_FOR_COLUMN, waitingText } from "../display/waiting_text.ts";
+import { commandStep, describeAction, rolloutAction, type Step } from "../display/suggestions.ts";
 import type { FleetAccess } from "../ports/fleet_access.ts";
 import { offersUndo } from "../history/way_back.ts";
 import {
@@ -263,7 +264,7 @@ function placementAdvice(release: AgentRelease): Advice[] {
       return [{
         code: "Conflict",
         problem: `Another release also has priority ${release.spec.priority}; devices that match both get neither`,
-        steps: ["find the other release: fleetctl get releases", BREAK_TIE_STEP],
+        steps: [commandStep("find the other release", shell`fleetctl get releases`), BREAK_TIE_STEP],
       }];
     case "NoTargets":
       return [{
@@ -282,21 +283,21 @@ function failureAdvice(name: string, status: AgentReleaseStatus, hasStopped: boo
     count: (typeof PROBLEMS)[number] | "updaterTooOld",
     code: string,
     what: string,
-    steps: string[],
+    steps: Step[],
   ): Advice[] =>
     !status[count] ? [] : [{
       code,
       problem: `${counted(status[count], "device")} ${what}`,
-      steps: [`list them: ${shell`fleetctl release devices ${name} --phase ${kebab(count)}`}`, ...steps],
+      steps: [commandStep("list them", shell`fleetctl release devices ${name} --phase ${kebab(count)}`), ...steps],
     }];
   const fixAndRetry = [
-    "find the cause: fleetctl describe device NAME",
-    `fix it, then release a new version or retry this one: ${shell`fleetctl release retry ${name}`}`,
+    commandStep("find the cause", describeAction("device")),
+    commandStep("fix it, then release a new version or retry this one", rolloutAction("release", "retry", name)),
   ];
   return [
     ...advise("quarantined", "Quarantined", "could not restore the previous agent and must be repaired locally", [
-      ...hasStopped ? [] : [`stop the rollout: ${shell`fleetctl release pause ${name}`}`],
-      "on each device, as root: fleet-updater repair",
+      ...hasStopped ? [] : [commandStep("stop the rollout", rolloutAction("release", "pause", name))],
+      commandStep("on each device, as root", shell`fleet-updater repair`),
     ]),
     ...advise("lost", "Lost", "stopped reporting during the upgrade", [
       "restore power and network; the updater recovers automatically at boot",

@@ -25,6 +25,7 @@ import {
   toned,
 } from "../display/blocks.ts";
 import { ageOf, instantWithAge, joined } from "../display/format.ts";
+import { type Step, stepText } from "../display/suggestions.ts";
 import type { FleetAccess, ReceivedStatus } from "../ports/fleet_access.ts";
 
 export type Labels = Readonly<Record<string, string>>;
@@ -193,8 +194,9 @@ export function phaseTone(phase: AgentUpgradeStatus["phase"] | SystemUpgradeStat
 /** Several problems of one rollout often have the same remedy. Only the first of them offers it. */
 export function withoutRepeats(advice: readonly Advice[]): Advice[] {
   const offered = new Set<string>();
-  const isNew = (step: string) => {
-    const verb = /: fleetctl (?:(?:release|deployment) (?=retry|undo)|(?=describe device))(\w+)/.exec(step)?.[1];
+  const isNew = (step: Step) => {
+    const verb = /: fleetctl (?:(?:release|deployment) (?=retry|undo)|(?=describe device))(\w+)/.exec(stepText(step))
+      ?.[1];
     if (verb === undefined) return true;
     if (offered.has(verb)) return false;
     offered.add(verb);

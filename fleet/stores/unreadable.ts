@@ -18,6 +18,7 @@ import { shell } from "../../lib/shell_command.ts";
 import { conditionsSection, type Description, metadataFields } from "../resources/kind.ts";
 import { KINDS, qualifiedName } from "../kinds/registry.ts";
 import type { MalformedChange, ResourceOf, ResourceStore, UnreadableResource } from "../ports/resource_store.ts";
+import { commandStep } from "../display/suggestions.ts";
 
 /** The parts of a document before they are encoded; spec and status as they came, unknown members included. */
 export interface DocumentParts<K extends ResourceKind> {
@@ -141,7 +142,7 @@ export function describeUnreadable(resource: UnreadableResource, nowMs: number):
       code: "NotAccepted",
       problem: `It cannot be read: ${problem}. ${UNREADABLE_EFFECT}`,
       steps: [
-        `see what is stored: ${shell`fleetctl get ${singular} ${metadata.name} -o yaml`}`,
+        commandStep("see what is stored", shell`fleetctl get ${singular} ${metadata.name} -o yaml`),
         "correct its manifest and apply it again",
       ],
     }],

@@ -5,6 +5,7 @@
  */
 import type { Advice, Block, Count, Field } from "../../fleet/display/blocks.ts";
 import { joined } from "../../fleet/display/format.ts";
+import { stepText } from "../../fleet/display/suggestions.ts";
 import type { Description } from "../../fleet/resources/kind.ts";
 import { printable } from "../../lib/printable.ts";
 import { type Layout, printableCell, renderTable } from "./table.ts";
@@ -51,7 +52,7 @@ function renderAdvice(advice: readonly Advice[], { paint, width }: Layout): stri
   if (advice.length === 0) return "";
   const lines = advice.flatMap(({ code, problem, steps }) => [
     hanging(INDENT, `${paint(code, "bad")}: ${printable(problem)}`, width),
-    ...steps.map((step) => hanging(`${INDENT}${INDENT}- `, printable(step), width)),
+    ...steps.map((step) => hanging(`${INDENT}${INDENT}- `, printable(stepText(step)), width)),
   ]);
   return `\n${paint("What to do next:", "strong")}\n${lines.join("")}`;
 }

@@ -8,7 +8,7 @@ import { type Command, Option } from "commander";
 import { BUCKETS, documentMaxBytes, SERVER_MOVE_KEY } from "../../../contracts/buckets.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import type { DeviceInfo } from "../../../contracts/devices/device.ts";
-import { BLOCKED_CAUSES } from "../../../contracts/devices/device_blockers.ts";
+import { blockedMessage } from "../../../contracts/devices/device_blockers.ts";
 import { errorText, FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import { MOVE_AUTHORITIES_MAX, type ServerMove, serverMove } from "../../../contracts/devices/server_move.ts";
 import { counted, joined, someNames } from "../../../fleet/display/format.ts";
@@ -213,9 +213,6 @@ async function readProgress(bus: Bus, fleet: FleetAccess, move: ServerMove): Pro
   return { total: devices.size, behind: Map.groupBy([...devices.keys()].filter(reasonOf).sort(), reasonOf) };
 }
 
-/** Devices report what blocks them only as one text. A message may have semicolons too, so it ends at the next cause. */
-const MOVE_PROBLEM_REGEXP = new RegExp(`(?:^|; )move: (.*?)(?:; (?:${BLOCKED_CAUSES.join("|")}): |$)`);
-
 /** Null if the device has adopted the move. An agent that was rolled back to an older one reports no move at all. */
 export function whyBehind(
   { blocked = "", serverMove: adopted }: Pick<DeviceInfo, "blocked" | "serverMove">,
@@ -224,7 +221,7 @@ export function whyBehind(
   if (adopted === undefined) return "the agent is too old to move; release a newer one";
   if (adopted === generation) return null;
   if (adopted > generation) return "it has a later move, which a restore has undone here; repeat --to or --trust";
-  return MOVE_PROBLEM_REGEXP.exec(blocked)?.[1] ?? "not tried yet, or offline";
+  return blockedMessage(blocked, "move") ?? "not tried yet, or offline";
 }
 
 function progressText({ authorities, servers, updatedAt, withdraw }: ServerMove, { behind, total }: Progress): string {

@@ -20,6 +20,7 @@ import { kindArgument, type NamedResources, namedTargetOf, outputOption, type Ou
 import { idOfHost } from "../device_lookup.ts";
 import { notFound, tableLayout } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
+import { adviceDocument } from "../../../fleet/display/blocks.ts";
 
 const HELP = `
 Examples:
@@ -65,10 +66,11 @@ export async function describeCommand(
       continue;
     }
     for (const text of description.notes ?? []) await note(terminal, text);
-    if (output !== "table" && output !== "wide") documents.push({ ...description.data, advice: description.advice });
-    else {await terminal.out(
-        (index === 0 ? "" : "\n\n") + renderDescription(description, tableLayout(output, terminal)),
-      );}
+    if (output !== "table" && output !== "wide") {
+      documents.push({ ...description.data, advice: description.advice.map(adviceDocument) });
+    } else {
+      await terminal.out((index === 0 ? "" : "\n\n") + renderDescription(description, tableLayout(output, terminal)));
+    }
   }
   const json = names.length === 1 ? documents[0] : documents;
   const printJson = jsonPrinter(output);

@@ -7,6 +7,7 @@ import type { Command } from "commander";
 import type { RetainedDevices } from "../../../contracts/deployments/removal.ts";
 import { resourceIdentity } from "../../../contracts/resources/resource_identity.ts";
 import { counted } from "../../../fleet/display/format.ts";
+import { adviceDocument } from "../../../fleet/display/blocks.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { progressOf, STAGED, targetCounts } from "../../../fleet/kinds/staged.ts";
 import { pendingRemoval, removalId } from "../../../fleet/deployments/removal.ts";
@@ -215,7 +216,7 @@ async function statusCommand(
   const resource = await fleet.store.get(kind, name);
   if (resource === null) return await notFound(kind, name, context);
   const { description, progress } = await progressOf(resource, fleet);
-  const document = { ...description.data, advice: description.advice };
+  const document = { ...description.data, advice: description.advice.map(adviceDocument) };
   if (output === "table") await terminal.out(renderDescription(description, terminal));
   else await terminal.out(output === "json" ? printableJson(document) : yamlStream([document]));
   return { done: EXIT.ok, blocked: EXIT.blocked, unfinished: EXIT.unfinished }[progress];

@@ -1,0 +1,82 @@
+/**
+ * The commands that findings and advice suggest, as data. The dashboard makes its buttons and links from the data, and
+ * the terminal prints the command line. One function builds both, so they cannot disagree.
+ *
+ * A command that has neither a button nor a page, such as `journalctl`, is a plain `ShellCommand`.
+ *
+ * @module
+ */
+import type { HostLogName } from "../../contracts/containers/logs.ts";
+import { shell, type ShellCommand } from "../../lib/shell_command.ts";
+
+export type RolloutVerb = "pause" | "resume" | "proceed" | "retry" | "undo";
+
+/** One of a device's logs. Without any member, it is the log of the running agent. */
+interface LogChoice {
+  /** `DEPLOYMENT/CONTAINER`. */
+  readonly container?: string;
+  /** Whether to read the container that a rollback has removed. */
+  readonly previous?: boolean;
+  readonly host?: HostLogName;
+}
+
+/** A `fleetctl` command about one resource. */
+export interface SuggestedAction {
+  readonly verb: RolloutVerb | "delete" | "describe" | "devices" | "logs";
+  /** The resource's kind as `fleetctl` calls it, such as `release`. */
+  readonly noun: string;
+  /** Undefined if the reader has to choose the resource. The command then says `NAME`. */
+  readonly name: string | undefined;
+  /** Narrows the list of the verb `devices`. */
+  readonly phase?: string;
+  /** What the verb `logs` reads. */
+  readonly log?: LogChoice;
+  readonly command: ShellCommand;
+}
+
+export function rolloutAction(noun: "release" | "deployment", verb: RolloutVerb, name: string): SuggestedAction {
+  return { verb, noun, name, command: shell`fleetctl ${noun} ${verb} ${name}` };
+}
+
+export function deleteAction(noun: string, name: string): SuggestedAction {
+  return { verb: "delete", noun, name, command: shell`fleetctl delete ${noun} ${name}` };
+}
+
+export function describeAction(noun: string, name?: string): SuggestedAction {
+  return { verb: "describe", noun, name, command: shell`fleetctl describe ${noun} ${name}` };
+}
+
+/** The action that lists a resource's devices, or only those in one phase. */
+export function devicesAction(noun: "release" | "deployment" | "task", name: string, phase?: string): SuggestedAction {
+  if (phase === undefined) return { verb: "devices", noun, name, command: shell`fleetctl ${noun} devices ${name}` };
+  return { verb: "devices", noun, name, phase, command: shell`fleetctl ${noun} devices ${name} --phase ${phase}` };
+}
+
+export function logsAction(device: string | undefined, log: LogChoice = {}): SuggestedAction {
+  return { verb: "logs", noun: "device", name: device, log, command: logsCommand(device, log) };
+}
+
+function logsCommand(device: string | undefined, { container, host, previous }: LogChoice): ShellCommand {
+  if (host !== undefined) return shell`fleetctl logs ${device} --host ${host}`;
+  if (container === undefined) return shell`fleetctl logs ${device}`;
+  if (previous) return shell`fleetctl logs ${device} ${container} --previous`;
+  return shell`fleetctl logs ${device} ${container}`;
+}
+
+/** A step of advice: words alone, or words that introduce a command. */
+export type Step = string | CommandStep;
+
+interface CommandStep {
+  readonly words: string;
+  readonly command: ShellCommand;
+  readonly action?: SuggestedAction;
+}
+
+export function commandStep(words: string, suggested: ShellCommand | SuggestedAction): Step {
+  if (typeof suggested === "string") return { words, command: suggested };
+  return { words, command: suggested.command, action: suggested };
+}
+
+export function stepText(step: Step): string {
+  return typeof step === "string" ? step : `${step.words}: ${step.command}`;
+}
