@@ -147,8 +147,15 @@ export type EarlierFailure = {
   readonly blocking?: boolean;
 };
 
-/** How many absences a status lists: the nights of a week, and one more. */
+/** The longest list of `absences` that older programs accept. It also limits `shortAbsences`. */
 export const ABSENCES_MAX = 8;
+/** The limit of `earlierAbsences`. With `absences`, they cover over two weeks of nights and lunch breaks. */
+export const EARLIER_ABSENCES_MAX = 24;
+
+const absence = object({
+  from: described("When it was found silent.", instant),
+  until: described("When it was back.", instant),
+});
 
 /** Decodes the status of a device; it is written on transitions only. */
 export const deviceStatus: Decoder<DeviceStatus> = object({
@@ -184,10 +191,15 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
   livenessSince: described("When the liveness last changed.", instant),
   absences: described(
     "The last times that it was offline for half an hour or more, newest last.",
-    optional(list(
-      object({ from: described("When it was found silent.", instant), until: described("When it was back.", instant) }),
-      ABSENCES_MAX,
-    )),
+    optional(list(absence, ABSENCES_MAX)),
+  ),
+  earlierAbsences: described(
+    "The absences before those, newest last. They show its weekly hours.",
+    optional(list(absence, EARLIER_ABSENCES_MAX)),
+  ),
+  shortAbsences: described(
+    "The last times that it was offline for less than half an hour, newest last.",
+    optional(list(absence, ABSENCES_MAX)),
   ),
   heartbeatIntervalMs: described("The interval that its last heartbeat announced, if any.", optional(integer(1))),
   credentialsExpireAt: described("When the first of its credentials and certificates expires.", optional(instant)),
@@ -260,6 +272,8 @@ export type DeviceStatus = {
   readonly liveness: Liveness;
   readonly livenessSince: string;
   readonly absences?: { readonly from: string; readonly until: string }[];
+  readonly earlierAbsences?: { readonly from: string; readonly until: string }[];
+  readonly shortAbsences?: { readonly from: string; readonly until: string }[];
   readonly heartbeatIntervalMs?: number;
   readonly credentialsExpireAt?: string;
   readonly fullDisks?: string[];

@@ -1,48 +1,106 @@
 /**
- * A device's most recent long offline periods. They show whether the device is online during a change window, and at
+ * A device's most recent offline periods. They show whether the device is online during a change window, and at
  * which hours it is usually switched off.
  *
  * @module
  */
-import { ABSENCES_MAX, type DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { defined } from "../../contracts/core/defined.ts";
+import { ABSENCES_MAX, type DeviceStatus, EARLIER_ABSENCES_MAX } from "../../contracts/membership/device_resource.ts";
 import type { Opening } from "../../lib/window_times.ts";
 
-/**
- * The shortest absence that is recorded, in ms. Short ones, such as reboots, would push nightly absences out of the
- * list.
- */
-const ABSENCE_MIN_MS = 30 * 60_000;
+/** The shortest long absence, in ms. Shorter ones have their own list, or reboots would push the nights out. */
+const LONG_ABSENCE_MS = 30 * 60_000;
 
 const DAY_MS = 86_400_000;
-/** Opening hours repeat from one day to the next, or from one week to the next. */
-const PERIODS_MS = [DAY_MS, 7 * DAY_MS];
+/** How many days an absence stays relevant. A shop that has closed for three weeks still knows its weekends. */
+const MEMORY_DAYS = 35;
+/** Opening hours repeat daily or weekly. Each habit is judged by its latest few absences. */
+const HABITS = [{ periodDays: 1, latest: 3 }, { periodDays: 7, latest: 2 }];
+/** The fewest absences that make a habit. A single absence may have been an outage or a holiday. */
+const HABIT_ABSENCES_MIN = 2;
 /** How far a device may stray from its usual hours, in ms: half an hour for the staff, and an hour for summer time. */
 export const USUAL_HOURS_SLACK_MS = 90 * 60_000;
 
+type Absence = NonNullable<DeviceStatus["absences"]>[number];
+
 /**
- * The time by which a device should be back, if it is off at its *usual hours*: it also went offline at about this time
- * a day or a week ago. From that time on, the device is silent like any other.
+ * The time by which a device should be back, if it is off at its *usual hours*. From that time on, the device is silent
+ * like any other.
+ *
+ * The device may stay off as long as in the shortest of its last three absences that began at about this hour, or of its
+ * last two at this hour and weekday, whichever is longer.
  *
  * @returns undefined if the device is online, or has gone offline at an unusual time
  */
 export function usuallyBackByMs(status: DeviceStatus | undefined): number | undefined {
   if (status?.absences === undefined || status.liveness === "Online") return undefined;
-  const offSinceMs = Date.parse(status.livenessSince);
-  const returnsMs = status.absences.flatMap(({ from, until }) =>
-    PERIODS_MS.filter((periodMs) => Math.abs(Date.parse(from) + periodMs - offSinceMs) <= USUAL_HOURS_SLACK_MS)
-      .map((periodMs) => Date.parse(until) + periodMs)
-  );
-  return returnsMs.length === 0 ? undefined : Math.max(...returnsMs) + USUAL_HOURS_SLACK_MS;
+  const returns = [...returnsByDaysAgo(status)];
+  const usualReturnsMs = HABITS.flatMap(({ latest, periodDays }) => {
+    const matching = returns.filter(([daysAgo]) => daysAgo % periodDays === 0).slice(-latest);
+    return matching.length < HABIT_ABSENCES_MIN ? [] : Math.min(...matching.map(([, atMs]) => atMs));
+  });
+  return usualReturnsMs.length === 0 ? undefined : Math.max(...usualReturnsMs) + USUAL_HOURS_SLACK_MS;
 }
 
-/** The list changes only when the device comes back, which rewrites its status anyway. */
-export function withAbsences(previous: DeviceStatus | undefined, status: DeviceStatus): DeviceStatus {
-  const absences = [...previous?.absences ?? []];
-  if (previous !== undefined && previous.liveness !== "Online" && status.liveness === "Online") {
-    const [from, until] = [previous.livenessSince, status.livenessSince];
-    if (Date.parse(until) - Date.parse(from) >= ABSENCE_MIN_MS) absences.push({ from, until });
+/**
+ * For each earlier day on which a silent device went offline at about the same hour, when it would be back if that day
+ * repeated itself. The oldest day comes first. If an outage came just before closing time, only the night counts.
+ */
+function returnsByDaysAgo(status: DeviceStatus): Map<number, number> {
+  const offSinceMs = Date.parse(status.livenessSince);
+  const returns = new Map<number, number>();
+  for (const { from, until } of longAbsencesOf(status)) {
+    const agoMs = offSinceMs - Date.parse(from);
+    const daysAgo = Math.round(agoMs / DAY_MS);
+    const isSameHour = Math.abs(agoMs - daysAgo * DAY_MS) <= USUAL_HOURS_SLACK_MS;
+    if (!isSameHour || daysAgo < 1 || daysAgo > MEMORY_DAYS) continue;
+    returns.set(daysAgo, Date.parse(until) + daysAgo * DAY_MS);
   }
-  return absences.length === 0 ? status : { ...status, absences: absences.slice(-ABSENCES_MAX) };
+  return returns;
+}
+
+function longAbsencesOf({ absences = [], earlierAbsences = [] }: DeviceStatus): Absence[] {
+  return [...earlierAbsences, ...absences];
+}
+
+/** The recorded absences of any length that ended after a time, oldest first. */
+export function absencesSince(status: DeviceStatus, sinceMs: number): { fromMs: number; untilMs: number }[] {
+  // An absence lies ahead of the device's present liveness if the broker's clock has been set back.
+  const latestMs = Date.parse(status.livenessSince);
+  if (latestMs <= sinceMs) return [];
+  return [...longAbsencesOf(status), ...status.shortAbsences ?? []]
+    .map(({ from, until }) => ({ fromMs: Date.parse(from), untilMs: Date.parse(until) }))
+    .filter(({ untilMs }) => untilMs > sinceMs && untilMs <= latestMs)
+    .sort((a, b) => a.fromMs - b.fromMs);
+}
+
+/** Adds the device's absences to its next status. They change only when it comes back, which rewrites the status anyway. */
+export function withAbsences(previous: DeviceStatus | undefined, status: DeviceStatus): DeviceStatus {
+  if (previous === undefined) return status;
+  const isBack = previous.liveness !== "Online" && status.liveness === "Online";
+  const { absences, earlierAbsences, shortAbsences } = isBack
+    ? listsOnReturn(previous, status.livenessSince)
+    : previous;
+  return { ...status, ...defined({ absences, earlierAbsences, shortAbsences }) };
+}
+
+/** The lists of a silent device's absences, with the one that has just ended. An empty list is undefined. */
+function listsOnReturn(silent: DeviceStatus, until: string) {
+  const ended = { from: silent.livenessSince, until };
+  const long = longAbsencesOf(silent);
+  const short = [...silent.shortAbsences ?? []];
+  const ageMs = ({ from }: Absence) => Date.parse(until) - Date.parse(from);
+  if (ageMs(ended) >= LONG_ABSENCE_MS) long.push(ended);
+  // A new device is `Unknown` until its first heartbeat. That is no absence.
+  else if (ageMs(ended) > 0 && silent.agentVersion !== undefined) short.push(ended);
+
+  const isRelevant = (absence: Absence) => ageMs(absence) <= MEMORY_DAYS * DAY_MS;
+  const latest = (list: Absence[], max: number) => list.length === 0 ? undefined : list.slice(-max);
+  return {
+    absences: latest(long, ABSENCES_MAX),
+    earlierAbsences: latest(long.slice(0, -ABSENCES_MAX).filter(isRelevant), EARLIER_ABSENCES_MAX),
+    shortAbsences: latest(short.filter(isRelevant), ABSENCES_MAX),
+  };
 }
 
 export function wasAbsentDuring(status: DeviceStatus | undefined, { closesMs, opensMs }: Opening): boolean {

@@ -28,9 +28,11 @@ async function reportOn(fleet: MemoryFleet) {
   return { ...report, codes: report.findings.map(({ code, urgent }) => urgent ? `${code}!` : code) };
 }
 
-/** Went off some minutes ago. The day before, it went off at the same time for ten hours. */
+/** Went off some minutes ago. On the two days before, it went off at the same time for ten hours. */
 function closedFor(minutes: number): Partial<DeviceStatus> {
-  const absences = [{ from: ago((minutes + DAY) * MINUTE_MS), until: ago((minutes + DAY - 600) * MINUTE_MS) }];
+  const absences = [minutes + 2 * DAY, minutes + DAY].map((start) => (
+    { from: ago(start * MINUTE_MS), until: ago((start - 600) * MINUTE_MS) }
+  ));
   return { ...silentFor(minutes), absences };
 }
 /** How long such a device may stay off, in minutes. */

@@ -422,6 +422,54 @@ spec:
                         maxLength: 24
                         pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                         format: date-time
+                earlierAbsences:
+                  description: The absences before those, newest last. They show its weekly hours. Up to 24 items.
+                  type: array
+                  maxItems: 24
+                  items:
+                    type: object
+                    required:
+                      - from
+                      - until
+                    properties:
+                      from:
+                        description: When it was found silent. A UTC time such as 2026-01-31T12:00:00.000Z.
+                        type: string
+                        minLength: 1
+                        maxLength: 24
+                        pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                        format: date-time
+                      until:
+                        description: When it was back. A UTC time such as 2026-01-31T12:00:00.000Z.
+                        type: string
+                        minLength: 1
+                        maxLength: 24
+                        pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                        format: date-time
+                shortAbsences:
+                  description: The last times that it was offline for less than half an hour, newest last. Up to 8 items.
+                  type: array
+                  maxItems: 8
+                  items:
+                    type: object
+                    required:
+                      - from
+                      - until
+                    properties:
+                      from:
+                        description: When it was found silent. A UTC time such as 2026-01-31T12:00:00.000Z.
+                        type: string
+                        minLength: 1
+                        maxLength: 24
+                        pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                        format: date-time
+                      until:
+                        description: When it was back. A UTC time such as 2026-01-31T12:00:00.000Z.
+                        type: string
+                        minLength: 1
+                        maxLength: 24
+                        pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                        format: date-time
                 heartbeatIntervalMs:
                   description: The interval that its last heartbeat announced, if any. At least 1.
                   type: integer

@@ -118,7 +118,7 @@ testWith("promtool", "no alert fires while the whole fleet is off at its usual h
   const devices = await fleet.addIdleDevices(3, { site: "harbour" });
   await fleet.startOperator(IMPATIENT);
   await fleet.until({ 'devices{liveness="stale"}': 3 });
-  const absences = [{ from: inDays(-1), until: inDays(-0.5) }];
+  const absences = [-2, -1].map((day) => ({ from: inDays(day), until: inDays(day + 0.5) }));
   const { store } = fleet.world;
   for (const { id } of devices) {
     const { metadata, status } = await store.get("Device", id) ?? {};
