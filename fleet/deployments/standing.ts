@@ -22,6 +22,7 @@ import type { FleetDeployment } from "../../contracts/deployments/fleet_deployme
 import { valuesDigest } from "../../contracts/containers/secrets.ts";
 import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { joined } from "../display/format.ts";
+import { comebackAfter } from "../liveness/exposure.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import type { Outcome } from "../rollout/tally.ts";
 import { cohortName, type PriorState, type Process, silenceOf, type Target } from "../rollout/target.ts";
@@ -179,6 +180,7 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   const isOnline = status?.liveness === "Online";
   const stage = stageOf(deployment, view, progress);
   const silence = silenceOf(metadata, status);
+  const tookAtMs = isRunning ? tookAt(deployment, view, part, silence.silentSinceMs) : undefined;
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
   // A crash that no unstable change explains may be part of an outage, which the analysis looks for.
   const crashesOnStable = hasCrashed(report) && !isSuspectUnstable(deployment, view);
@@ -198,7 +200,8 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
     toldAtMs: isSent && entry !== undefined
       ? Math.max(entry.receivedAtMs, workedAtMs, Date.parse(status?.livenessSince ?? "") || 0)
       : undefined,
-    tookAtMs: isRunning ? tookAt(deployment, view, part, silence.silentSinceMs) : undefined,
+    tookAtMs,
+    comeback: comebackAfter(tookAtMs, view.device),
     failingSinceMs: crashesOnStable && report ? failingSinceMs(entry, report) : undefined,
     ...silence,
     heartbeatAtMs,

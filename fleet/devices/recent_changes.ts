@@ -8,8 +8,9 @@ import type { Device, DeviceStatus } from "../../contracts/membership/device_res
 import type { DeploymentChangeRecord, RolloutHistoryRecord } from "../../contracts/history/history_records.ts";
 import { changedAtMs, foundReport } from "../deployments/reports.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
+import { isSoonAfter, SOON_AFTER_MS } from "../liveness/exposure.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
-import { agentChangedAtMs, SOON_AFTER_MS } from "../rollout/target.ts";
+import { agentChangedAtMs } from "../rollout/target.ts";
 import { valueChangeText } from "../secrets/catalog.ts";
 import { usuallyBackByMs } from "../liveness/absences.ts";
 import { isSilent } from "./health.ts";
@@ -74,8 +75,11 @@ export async function readRecentChanges(
   const troubleAtMs = isSilent(status) ? Date.parse(status.livenessSince) : crashedAtMs;
   const agent = agentChange(status);
   const switches = deployments.map((onDevice) => ({ onDevice, atMs: switchedAtMs(onDevice, status) ?? -Infinity }));
-  const lastMs = Math.max(agent?.atMs ?? 0, ...switches.map(({ atMs }) => atMs));
-  const soonMs = troubleAtMs - SOON_AFTER_MS - extraSilenceMs(status);
+  const timesMs = [agent?.atMs ?? 0, ...switches.map(({ atMs }) => Math.max(0, atMs))];
+  const lastMs = Math.max(...timesMs);
+  // A change from before the last hour is recent too, if the device has been offline for most of the time since.
+  const recentMs = timesMs.filter((atMs) => isSoonAfter(atMs, troubleAtMs, device));
+  const soonMs = Math.min(troubleAtMs - SOON_AFTER_MS - extraSilenceMs(status), ...recentMs);
   const fromMs = backByMs === undefined ? soonMs : Math.min(soonMs, lastMs - SOON_AFTER_MS);
   const installed = agent === undefined || agent.atMs < fromMs ? [] : [agent];
   for (const { atMs, onDevice } of switches.filter(({ atMs }) => atMs >= fromMs)) {

@@ -12,6 +12,7 @@ import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import { memoized } from "../../lib/memoized.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import { joined } from "../display/format.ts";
+import { comebackAfter } from "../liveness/exposure.ts";
 import type { Change, TakenChange } from "../rollout/change.ts";
 import type { Candidate } from "../rollout/gate.ts";
 import { summaryIn } from "../rollout/migration.ts";
@@ -112,6 +113,7 @@ export function rolloutTargetOf(
     isOnHold: conditionOf({ status }, "OnHold") !== undefined,
     toldAtMs: toldAt(release, view, stage),
     tookAtMs,
+    comeback: comebackAfter(tookAtMs, view),
     failingSinceMs: prior === "failing" ? restartingSinceMs : undefined,
     ...silenceOf(metadata, status),
     heartbeatAtMs,

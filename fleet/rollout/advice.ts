@@ -85,7 +85,7 @@ export function holdAdvice(
     ],
     DevicesSilent: [
       look,
-      `if they were switched off or lost their network, the ${noun} continues when they return`,
+      `if they were switched off or lost their network, the ${noun} continues once they are back and stay online`,
       undo,
     ],
     DevicesRestarting: [look, undo],

@@ -20,7 +20,7 @@ import {
 } from "./groups.ts";
 import { holdRule, type Problem } from "./holds.ts";
 import type { Member } from "./sample.ts";
-import { fellSilent, hasFailedByChange, isOffAsUsual, type Silence, type Target } from "./target.ts";
+import { fellSilent, hasFailedByChange, isOffAsUsual, isOnProbation, type Silence, type Target } from "./target.ts";
 
 /** The change is to blame if the share of its devices in trouble is more than this many times that of the baseline. */
 const UNLIKE_FACTOR = 2;
@@ -60,7 +60,7 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const { baselineCrashes, changed } = comparison;
   if (record.phase === "Succeeded") {
     // Only the devices that join are protected now. Many of them are switched off for shipping once they are ready.
-    const lost = silentAmong(changed, facts).filter(([, { stage }]) => stage === "underWay");
+    const lost = silentAmong(changed, record, facts).filter(([, { stage }]) => stage === "underWay");
     const { doubtedAt, problem } = judgeSilence(lost, comparison, record, facts) ?? {};
     return { problem: problem ?? brakeProblem(changed, record, facts), doubtedAt, isOutage: false };
   }
@@ -77,7 +77,7 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const crashed = changed.filter(([id, { fault }]) =>
     (fault === "crash" && !isOutage) || (remembered.has(id) && fault !== "change")
   );
-  const silent = silentAmong(changed, facts);
+  const silent = silentAmong(changed, record, facts);
   const verdict = judgeCrashes(crashed, sampleOf(crashes, changed), comparison, facts) ??
     judgeSilence(silent, comparison, record, facts);
   return {
@@ -127,9 +127,15 @@ function judgeCrashes(
   return sampledGroup && verdictOn(sampledGroup, "sampled devices");
 }
 
-/** The devices that fell silent soon after they took the change, outside their usual hours. */
-function silentAmong(changed: readonly Member[], { nowMs }: RolloutFacts): Member[] {
-  return changed.filter(([, target]) => fellSilent(target, 0) && !isOffAsUsual(target, nowMs));
+/**
+ * The devices that fell silent soon after they took the change, outside their usual hours. During a hold for silence, the
+ * devices on probation count too. Otherwise a power cycle would let the change spread until they fell silent again.
+ */
+function silentAmong(changed: readonly Member[], { hold }: RolloutRecord, { nowMs }: RolloutFacts): Member[] {
+  const isHeld = hold?.reason === "DevicesSilent";
+  return changed.filter(([, target]) =>
+    (fellSilent(target, 0) && !isOffAsUsual(target, nowMs)) || (isHeld && isOnProbation(target, nowMs))
+  );
 }
 
 function judgeSilence(
@@ -140,12 +146,14 @@ function judgeSilence(
 ): Verdict | undefined {
   if (silent.length === 0) return undefined;
   const { change: { title }, nowMs, overdueMs } = facts;
-  const expected = changed.filter(([, target]) => !isOffAsUsual(target, nowMs));
+  const counted = new Set(silent);
+  const expected = changed.filter((member) => counted.has(member) || !isOffAsUsual(member[1], nowMs));
   // Once nearly all devices have the change, no baseline shows how many come and go anyway.
   const limit = record.phase === "Observing" ? areMost : areMany;
   for (const group of blamedGroups(expected, silent, facts, limit)) {
     // An outage excuses only silence that began at the same time. Otherwise shops that close later would lift a hold.
-    const times = group.hit.map(([, { silentSinceMs = 0 }]) => silentSinceMs).sort((a, b) => a - b);
+    const times = group.hit.map(([, { comeback, silentSinceMs }]) => silentSinceMs ?? comeback?.leftAtMs ?? 0);
+    times.sort((a, b) => a - b);
     const [fromMs, toMs] = [(times[0] ?? 0) - overdueMs, (times.at(-1) ?? 0) + overdueMs];
     const among = (devices: Iterable<Silence>) => silenceAmong(devices, fromMs, toMs, nowMs);
     const targets = among(baseline);
@@ -156,7 +164,7 @@ function judgeSilence(
     const mayBeOutage = !holdRule(record.hold)?.isUrgent;
     if (mayBeOutage && nowMs - Date.parse(doubtedAt) < overdueMs) return { dying: group.hit.length, doubtedAt };
     const message = `${countText(group)} fell silent soon after installing ${title}; ${baselineText(targets, "did")}`;
-    return { problem: problemOf("DevicesSilent", message, group), dying: group.hit.length };
+    return { problem: problemOf("DevicesSilent", message + probationText(group), group), dying: group.hit.length };
   }
   return undefined;
 }
@@ -217,6 +225,12 @@ function problemOf(reason: Problem["reason"], message: string, { hit }: Group): 
 
 function countText({ cohort, hit, members, trait }: Group, devices = "devices"): string {
   return [`${hit.length} of ${members.length}`, cohort, devices, trait && `with ${trait}`].filter(Boolean).join(" ");
+}
+
+/** Explains why a hold for silence counts devices that are online. Empty if it counts none. */
+function probationText({ hit }: Group): string {
+  const back = hit.filter(([, { isOnline }]) => isOnline).length;
+  return back === 0 ? "" : `; ${back} came back, but must stay online for twice as long as before`;
 }
 
 function baselineText({ hit, size }: Share, verb: string): string {

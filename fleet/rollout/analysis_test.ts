@@ -2,6 +2,7 @@ import { assertEquals } from "@std/assert";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { CRASHES_MAX } from "../../contracts/rollouts/wave_limits.ts";
 import {
+  backAfter,
   CRASHED,
   DONE,
   factsOf,
@@ -31,6 +32,10 @@ function analysisOf(groups: readonly Group[], record: Partial<RolloutRecord> = {
   return analyze(openRecord({ doubtedAt: instantAfter(0), ...record }), factsOf(groups, { nowMs: START_MS + afterMs }));
 }
 
+/** A device that fell silent after five minutes, and came back ten minutes before the usual time of the analysis. */
+const BACK = { ...DONE, ...backAfter(110 * MINUTE_MS) };
+const HELD = { hold: { id: "held", reason: "DevicesSilent", message: "" } };
+
 const CASES: Readonly<Record<string, readonly [reason: string | undefined, ...Group[]]>> = {
   "three of ten fall silent": ["DevicesSilent", [3, DEAD], [7, DONE], [90]],
   "two of ten fall silent": [undefined, [2, DEAD], [8, DONE], [90]],
@@ -38,6 +43,8 @@ const CASES: Readonly<Record<string, readonly [reason: string | undefined, ...Gr
   "three of 30 fall silent": [undefined, [3, DEAD], [27, DONE]],
   "they fall silent at the end of the hour": ["DevicesSilent", [3, DONE, silentAfter(SOON_AFTER_MS)]],
   "they are switched off after the hour": [undefined, [3, DONE, silentAfter(SOON_AFTER_MS + 1)]],
+  "they fall silent at the end of their hour online": ["DevicesSilent", [3, BACK, silent(165)]],
+  "they are switched off after their hour online": [undefined, [3, BACK, silent(166)]],
   "nobody knows when they took it": [undefined, [3, DEAD, { tookAtMs: 0 }]],
   "they are on hold": [undefined, [3, DEAD, { isOnHold: true }]],
   "they are off as usual": [undefined, [10, DEAD, USUAL]],
@@ -237,4 +244,20 @@ Deno.test("after success only the brake applies, to the attempts of the last day
 
 Deno.test("one or two dead devices are reported only if they are the majority", () => {
   assertEquals([analysisOf([[2, DEAD], [1, DONE]]).dying, analysisOf([[2, DEAD], [2, DONE]]).dying], [2, undefined]);
+});
+
+Deno.test("devices on probation keep a hold for silence, but raise none and delay no undo", () => {
+  const message = (groups: Group[], record: Partial<RolloutRecord>, afterMs = 2 * HOUR_MS - 1) =>
+    analysisOf(groups, record, afterMs).problem?.message.split("; ").at(-1);
+  assertEquals(message([[2, BACK], [1, DEAD]], HELD), "2 came back, but must stay online for twice as long as before");
+  assertEquals(message([[2, BACK], [1, DEAD]], HELD, 2 * HOUR_MS), undefined);
+  assertEquals(message([[3, BACK], [27, DONE]], HELD), undefined);
+  assertEquals(message([[3, BACK]], {}), undefined);
+  assertEquals(message([[3, BACK, { prior: "ranWell" }]], HELD), undefined);
+});
+
+Deno.test("devices that fall silent on probation keep the hold, even at closing time", () => {
+  const reason = (minutes: number) =>
+    analysisOf([[3, BACK, silent(minutes), USUAL]], HELD, 3 * HOUR_MS).problem?.reason;
+  assertEquals([reason(119), reason(120)], ["DevicesSilent", undefined]);
 });

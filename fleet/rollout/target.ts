@@ -10,10 +10,10 @@ import { HEARTBEAT_INTERVAL_MS } from "../../contracts/core/limits.ts";
 import type { StoredMetadata } from "../../contracts/resources/resource.ts";
 import { CANARY_LABEL, CANARY_VALUE } from "../../contracts/tasks/task_run.ts";
 import { usuallyBackByMs } from "../liveness/absences.ts";
+import { type Comeback, SOON_AFTER_MS } from "../liveness/exposure.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
 
-/** How long after a change silence is blamed on it, in ms: longer than any start, and shorter than a working day. */
-export const SOON_AFTER_MS = 3_600_000;
+export { SOON_AFTER_MS };
 
 /** How long a device may have been down before anybody can tell, in ms. */
 export const UNNOTICED_MS = 300_000;
@@ -64,6 +64,8 @@ export interface Target {
   readonly toldAtMs: number | undefined;
   /** When it installed the change, failed to, or may do so without reporting it. A device without this belongs to the baseline. */
   readonly tookAtMs: number | undefined;
+  /** Set if it went offline soon after it took the change, and came back. It may be silent again. */
+  readonly comeback?: Comeback | undefined;
   /** When it began to crash on what it ran before. */
   readonly failingSinceMs: number | undefined;
   readonly silentSinceMs: number | undefined;
@@ -145,9 +147,18 @@ export function isTrying({ isOnline, stage, toldAtMs }: Target): boolean {
   return isOnline && toldAtMs !== undefined && (stage === "due" || stage === "underWay");
 }
 
-/** Whether the device installed the change at or after `sinceMs`, and fell silent soon after. */
+/** Whether the device installed the change at or after `sinceMs`, and fell silent in its first hour online with it. */
 export function fellSilent(target: Target, sinceMs: number): boolean {
-  const { extraSilenceMs, isOnHold, silentSinceMs, tookAtMs } = target;
+  const { comeback, extraSilenceMs, isOnHold, silentSinceMs, tookAtMs } = target;
   if (silentSinceMs === undefined || tookAtMs === undefined || isOnHold) return false;
-  return tookAtMs >= sinceMs && silentSinceMs - tookAtMs <= SOON_AFTER_MS + extraSilenceMs;
+  const hourEndsMs = comeback?.hourEndsMs ?? tookAtMs + SOON_AFTER_MS;
+  return tookAtMs >= sinceMs && silentSinceMs <= hourEndsMs + extraSilenceMs;
+}
+
+/**
+ * Whether the device has come back from silence, and has not stayed online for long enough since. A device that returns to
+ * content that it has run well needs no probation, so an undo never waits for one.
+ */
+export function isOnProbation({ comeback, prior, silentSinceMs }: Target, nowMs: number): boolean {
+  return comeback !== undefined && prior !== "ranWell" && (silentSinceMs ?? nowMs) < comeback.probationEndsMs;
 }

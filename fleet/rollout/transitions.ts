@@ -14,7 +14,7 @@ import { judgedContent, type RolloutFacts } from "./change.ts";
 import { areMany } from "./groups.ts";
 import { holdRule } from "./holds.ts";
 import { isAway, newCohort } from "./places.ts";
-import { fellSilent, hasFailedByChange, isImpaired, isOffAsUsual, SOON_AFTER_MS } from "./target.ts";
+import { fellSilent, hasFailedByChange, isImpaired, isOffAsUsual, isPresent, SOON_AFTER_MS } from "./target.ts";
 
 export type Phase = NonNullable<RolloutRecord["phase"]>;
 
@@ -84,9 +84,9 @@ export const TRANSITIONS: readonly Transition[] = [
   {
     from: "Observing",
     to: "Succeeded",
-    when: "an hour has passed, nothing holds it, and the devices that were switched off as usual are back",
+    when: "an hour has passed, nothing holds it, and the devices that were switched off have had their hour online",
     guard: (record, facts) =>
-      isCalm(record) && facts.nowMs - Date.parse(record.stableAt ?? "") >= OBSERVATION_MS && !awaitsOpeningTime(facts),
+      isCalm(record) && facts.nowMs - Date.parse(record.stableAt ?? "") >= OBSERVATION_MS && !awaitsTimeOnline(facts),
     enter: (_, { change, nowMs }) => ({ content: judgedContent(change, nowMs), crashes: undefined }),
   },
 ];
@@ -127,10 +127,13 @@ function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, target
   return { members: [], cohorts: reopened, openedAt: instantAt(nowMs) };
 }
 
-/** Devices that were switched off as usual soon after the change have yet to show that they come back. */
-function awaitsOpeningTime({ nowMs, targets }: RolloutFacts): boolean {
-  const off = targets.values().filter((target) => isOffAsUsual(target, nowMs) && fellSilent(target, 0));
-  return areMany({ hit: off.toArray().length, size: targets.size });
+/** Whether many devices have yet to run the change for an hour, because they are off as usual or have been offline. */
+function awaitsTimeOnline({ nowMs, targets }: RolloutFacts): boolean {
+  const awaited = targets.values().filter((target) => {
+    if (isPresent(target)) return nowMs < (target.comeback?.hourEndsMs ?? 0);
+    return isOffAsUsual(target, nowMs) && fellSilent(target, 0);
+  });
+  return areMany({ hit: awaited.toArray().length, size: targets.size });
 }
 
 function isProven({ cohorts = [] }: RolloutRecord, facts: RolloutFacts): boolean {

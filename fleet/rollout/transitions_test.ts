@@ -2,6 +2,7 @@ import { assertEquals } from "@std/assert";
 import { HOLD_REASONS, type RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { assertGolden } from "../../testing/assert/golden.ts";
 import {
+  backAfter,
   CANARY,
   CHANGE,
   DONE,
@@ -137,4 +138,11 @@ Deno.test("the observation lasts until the devices that were switched off as usu
   const phase = (off: number, hours: number) =>
     phaseAfter(record, [[off, closed], [10, DONE]], after(hours * OBSERVATION_MS));
   assertEquals([phase(2, 1), phase(3, 1), phase(3, 10)], ["Succeeded", "Observing", "Succeeded"]);
+});
+
+Deno.test("the observation lasts until the devices that are back have had their hour online", () => {
+  const record = openRecord({ phase: "Observing", stableAt: instantAfter(0) });
+  const phase = (back: number, minutes: number) =>
+    phaseAfter(record, [[back, DONE, backAfter(600 * MINUTE_MS)], [10, DONE]], after(minutes * MINUTE_MS));
+  assertEquals([phase(2, 601), phase(3, 654), phase(3, 655)], ["Succeeded", "Observing", "Succeeded"]);
 });

@@ -45,7 +45,7 @@ export function recordAfterStep(record: RolloutRecord, byMs: number, nowMs: numb
 /** A heartbeat from before the last step proves nothing, and whatever the device had begun counts from that step. */
 export function targetAfterStep(target: Target, id: string, fleet: FleetCache, nowMs: number): Target {
   const mark = fleet.clockStep;
-  const { deferral, process, toldAtMs, tookAtMs } = target;
+  const { comeback, deferral, process, toldAtMs, tookAtMs } = target;
   // An operator that has just started may not have marked a step back yet.
   const heartbeatAtMs = isAhead(target.heartbeatAtMs ?? 0, nowMs) ? nowMs : target.heartbeatAtMs;
   if (mark === null) return heartbeatAtMs === target.heartbeatAtMs ? target : { ...target, heartbeatAtMs };
@@ -57,6 +57,7 @@ export function targetAfterStep(target: Target, id: string, fleet: FleetCache, n
     heartbeatAtMs: heartbeat && steppedAtMs(heartbeat, mark) !== undefined ? 0 : heartbeatAtMs,
     toldAtMs: toldAtMs && since(toldAtMs),
     tookAtMs: tookAtMs !== undefined && isAhead(tookAtMs, nowMs) ? stepMs : tookAtMs,
+    comeback: isAhead(comeback?.backAtMs ?? 0, nowMs) ? undefined : comeback,
     deferral: deferral && { ...deferral, sinceMs: since(deferral.sinceMs) },
     // This is where a soak would begin, so in doubt the later time is the safe one.
     process: process && { ...process, sinceMs: Math.min(nowMs, Math.max(process.sinceMs, stepMs)) },

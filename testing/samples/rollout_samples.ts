@@ -73,6 +73,13 @@ export function silentAfter(ms: number): Partial<Target> {
   return { isOnline: false, silentSinceMs: START_MS + ms, slot: undefined };
 }
 
+/** A device that fell silent five minutes after the start, and came back that many ms after the start. */
+export function backAfter(ms: number): Partial<Target> {
+  const backAtMs = START_MS + ms;
+  const ends = { hourEndsMs: backAtMs + 55 * MINUTE_MS, probationEndsMs: backAtMs + 10 * MINUTE_MS };
+  return { comeback: { leftAtMs: START_MS + 5 * MINUTE_MS, backAtMs, ...ends } };
+}
+
 /** A number of like devices. Later traits override earlier ones. */
 export type Group = readonly [count: number, ...traits: Partial<Target>[]];
 

@@ -131,7 +131,11 @@ export class Admin {
       const [first] = unfinished;
       if (first === undefined) break;
       const isAnybodyAway = stage.machines.some(({ isOnline }) => !isOnline);
-      movedAtMs = isAnybodyAway ? world.nowMs() : Math.max(movedAtMs, truth.starts.at(-1)?.atMs ?? 0);
+      // A hold for silence lasts until the devices that are back have stayed online for a while.
+      const isFairlyHeld = unfinished.some((kind) =>
+        chronicle.rollouts[kind]?.hold?.reason === "DevicesSilent" && this.#isBlameFair(kind)
+      );
+      movedAtMs = isAnybodyAway || isFairlyHeld ? world.nowMs() : Math.max(movedAtMs, truth.starts.at(-1)?.atMs ?? 0);
       // A metered device that was cut off during its soak finishes it only with its next heartbeat.
       const intervalMs = Math.max(...stage.machines.map(({ pace }) => pace.intervalMs ?? 0));
       const hasStalled = world.nowMs() - movedAtMs >= Math.max(STALL_MAX_S * 1_000, 2 * intervalMs);
@@ -164,6 +168,12 @@ export class Admin {
     );
   }
 
+  #isBlameFair(kind: Kind): boolean {
+    // The hold of a deployment may be that of its workload or of its secret.
+    const subjects = kind === "deployment" ? [kind, "secret"] as const : [kind];
+    return subjects.some((subject) => this.#stage.blame.mayBlame(subject));
+  }
+
   #mayProceed(kind: Kind): boolean {
     const { chronicle, world } = this.#stage;
     const hold = chronicle.rollouts[kind]?.hold;
@@ -178,17 +188,16 @@ export class Admin {
   #needsPerson(kind: Kind, { device = "", reason }: RolloutHold): boolean {
     const { blame, lost, truth, withdrawn, world } = this.#stage;
     const staysAway = (one: Machine) => lost.has(one) || !one.hasNetwork && !truth.restless.has(one);
-    // The hold of a deployment may be that of its workload or of its secret.
-    const subjects = kind === "deployment" ? [kind, "secret"] as const : [kind];
-    const isBlameFair = () => subjects.some((subject) => blame.mayBlame(subject));
-    if (reason === "DevicesSilent") return this.#stage.machines.filter(staysAway).length >= HARMED_MIN && isBlameFair();
+    if (reason === "DevicesSilent") {
+      return this.#stage.machines.filter(staysAway).length >= HARMED_MIN && this.#isBlameFair(kind);
+    }
     // Devices that are switched off and on four times after a release look like agents that crash.
     const rebooting = this.#stage.machines.filter(rebootsOften);
     if (reason === "DevicesRestarting" && kind === "release" && rebooting.length >= HARMED_MIN) return true;
     if (reason === "DevicesRestarting" || reason === "BrakeApplied") {
       // A crash counts against every change that the device had taken, until somebody acts.
       const crashed = this.#stage.machines.filter(({ crashes }) => crashes.some((crash) => crash.kind === kind));
-      if (crashed.length >= HARMED_MIN && isBlameFair()) return true;
+      if (crashed.length >= HARMED_MIN && this.#isBlameFair(kind)) return true;
       // Devices that fall ill within an hour of one version, and stay ill on the next, look like a fault that was not fixed.
       const fellIllAfterChange = (one: Machine) =>
         truth.troubles.some(({ fromMs, machine, symptom }) =>

@@ -8,7 +8,8 @@ import { assert } from "@std/assert";
 import type { Finding } from "../../../fleet/status/finding.ts";
 import { commandFor, isTypo, KINDS, type Subject } from "./changes.ts";
 import type { Machine } from "./machine.ts";
-import { HARMED_MIN } from "./plain_harm.ts";
+import { QUIET_MS } from "./pace.ts";
+import { HARMED_MIN, SILENCE_NOTICED_WITHIN_S } from "./plain_harm.ts";
 import { findingsOn } from "./report_referee.ts";
 import type { Outage, Trouble, Truth } from "./truth.ts";
 import { type Status, TICK_S, type World } from "./world.ts";
@@ -93,7 +94,7 @@ export class BlameReferee {
     if (this.final.has(subject)) return false;
     const sinceMs = this.#world.nowMs() - CLEARED_WITHIN_MS;
     const troubles = this.#truth.troubles.filter((trouble) =>
-      ((trouble.untilMs ?? Infinity) >= sinceMs || isCrash(trouble)) && this.#follows(trouble, subject, named)
+      countsUntilMs(trouble, subject) >= sinceMs && this.#follows(trouble, subject, named)
     );
     const unexplained = Map.groupBy(troubles, ({ cause }) => cause).values()
       .filter((alike) => !this.#isExplained(alike, subject)).flatMap((alike) => alike.map(({ machine }) => machine));
@@ -112,9 +113,18 @@ export class BlameReferee {
     const isNamed = last !== undefined && last.content === named;
     // A change is sent a tick before the device reads it.
     if (!(isPresent || isNamed) || fromMs < changed.fromMs - TICK_S * 1_000) return false;
-    if (symptom === "silence") return fromMs - changed.untilMs <= HOUR_MS;
+    if (symptom === "silence") return this.#onlineMs(machine, changed.untilMs, fromMs) <= HOUR_MS;
     const wasBroken = machine.isUnhealthy ? !this.#truth.isNewlyUnhealthy(machine) : !machine.canDownload;
     return symptom === kind && (kind === "release" || !wasBroken);
+  }
+
+  /** For how long a device was online between two times. */
+  #onlineMs(machine: Machine, startMs: number, endMs: number): number {
+    const silences = this.#truth.troubles.filter((one) => one.machine === machine && one.symptom === "silence");
+    const overlapsMs = silences.map(({ fromMs, untilMs = endMs }) =>
+      Math.min(untilMs, endMs) - Math.max(fromMs, startMs)
+    );
+    return overlapsMs.reduce((onlineMs, overlapMs) => onlineMs - Math.max(0, overlapMs), endMs - startMs);
   }
 
   /** @param troubles They all have one cause */
@@ -165,7 +175,18 @@ export class BlameReferee {
   }
 }
 
-/** A crash counts even after the container has recovered. */
+/**
+ * Until when trouble may count against a change. A crash counts even after the container has recovered. A device that is
+ * back from silence counts until it has stayed online for twice as long as it seemed to last with the change.
+ */
+function countsUntilMs(trouble: Trouble, subject: Subject): number {
+  const { fromMs, machine: { changed, pace }, symptom, untilMs = Infinity } = trouble;
+  if (symptom !== "silence") return isCrash(trouble) ? Infinity : untilMs;
+  const unheardMs = pace.isMetered ? QUIET_MS : 0;
+  const missedAtMs = fromMs + SILENCE_NOTICED_WITHIN_S * 1_000 + unheardMs;
+  return untilMs + 2 * Math.max(0, missedAtMs - (changed[subject]?.fromMs ?? Infinity)) + unheardMs;
+}
+
 function isCrash({ fromMs, machine, symptom }: Trouble): boolean {
   return machine.crashes.some(({ atMs, kind }) => kind === symptom && atMs <= fromMs);
 }

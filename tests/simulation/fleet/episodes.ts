@@ -102,20 +102,22 @@ async function darkSite({ admin, kind, stage }: Cast): Promise<void> {
   await admin.finish();
 }
 
-/** Shops switch off every evening, on the second day soon after a good change. Some may not come back. */
+/** Shops switch off every evening, on the third day soon after a good change. Some may not come back. */
 async function closingTime({ admin, kind, stage }: Cast): Promise<void> {
   const { dice, machines, truth, world } = stage;
   const sites = dice.some(dice.pick([2, 4]), SITES);
   const shops = machines.filter(({ traits }) => sites.includes(traits.site ?? ""));
   await stage.age(2);
-  const closesAtMs = world.nowMs() + 24 * HOUR_MS;
-  const firstMorning = stage.cutOff(shops);
-  await stage.run(150);
-  await stage.skip(10);
-  firstMorning();
-  await stage.run(45);
-  await stage.skip((closesAtMs - world.nowMs()) / HOUR_MS + dice.pick([-0.5, 0]));
-  await stage.run(45);
+  for (const earlierHours of [0, dice.pick([0.5, 0])]) {
+    const closesAtMs = world.nowMs() + 24 * HOUR_MS;
+    const open = stage.cutOff(shops);
+    await stage.run(150);
+    await stage.skip(10);
+    open();
+    await stage.run(45);
+    await stage.skip((closesAtMs - world.nowMs()) / HOUR_MS - earlierHours);
+    await stage.run(45);
+  }
   await admin.change(kind, undefined, EVERYWHERE);
   const isFinished = dice.chance(0.6);
   await (isFinished ? admin.finish() : stage.run(dice.pick([15, 60])));
@@ -166,8 +168,9 @@ async function wholeObservation({ admin, kind, stage }: Cast): Promise<void> {
   await admin.change(kind);
   await admin.finish();
   await stage.run(2_400);
-  if (dice.chance(0.5)) stage.after(600, stage.darken(dice.pick(SITES)));
-  await stage.run(1_260);
+  const darkS = dice.chance(0.5) ? 600 : 0;
+  if (darkS > 0) stage.after(darkS, stage.darken(dice.pick(SITES)));
+  await stage.run(1_260 + darkS);
   const { content, targets } = truth.wishes[kind] ?? {};
   if (!chronicle.demoted.has(content) && targets?.size) assertEquals(chronicle.rollouts[kind]?.phase, "Succeeded");
 }

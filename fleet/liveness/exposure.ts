@@ -1,0 +1,62 @@
+/**
+ * How long a device has been online with a change. Only that time shows whether the change takes the device offline, so
+ * neither a night nor the wait for somebody to restart the device counts.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { absencesSince } from "./absences.ts";
+import { isIntermittent } from "./intermittent.ts";
+import { extraSilenceMs } from "./liveness.ts";
+
+/** How long after a change silence is blamed on it, in ms: longer than any start, and shorter than a working day. */
+export const SOON_AFTER_MS = 3_600_000;
+
+/** A probation is this many times as long as the device lasted with the change, because a fault is not punctual. */
+const PROBATION_FACTOR = 2;
+
+/** The latest return of a device that went offline soon after a change. */
+export interface Comeback {
+  readonly leftAtMs: number;
+  readonly backAtMs: number;
+  /** When the device completes its first hour online with the change. That hour may have ended before it left. */
+  readonly hourEndsMs: number;
+  /** Until when the device must stay online to show that the change does not take it offline again. */
+  readonly probationEndsMs: number;
+}
+
+/**
+ * Follows a device through its absences since a change. An absence matters if it began in the device's first hour
+ * online with the change, or during the probation after another such absence.
+ *
+ * @returns undefined if the device has not been absent, if its latest absence does not matter, or if it is intermittent
+ */
+export function comebackAfter(
+  changedAtMs: number | undefined,
+  { metadata, status }: Pick<Device, "metadata" | "status">,
+): Comeback | undefined {
+  if (changedAtMs === undefined || status === undefined || isIntermittent(metadata)) return undefined;
+  const extraMs = extraSilenceMs(status);
+  let comeback: Comeback | undefined;
+  let lastedMs = 0;
+  for (const { fromMs, untilMs } of absencesSince(status, changedAtMs)) {
+    const { backAtMs = changedAtMs, hourEndsMs = changedAtMs + SOON_AFTER_MS, probationEndsMs = 0 } = comeback ?? {};
+    if (fromMs > Math.max(hourEndsMs + extraMs, probationEndsMs)) return undefined;
+    lastedMs = Math.max(lastedMs, fromMs - backAtMs);
+    // A device that was already off when the change was sent has nothing to prove.
+    const probationMs = lastedMs === 0 ? 0 : PROBATION_FACTOR * Math.min(lastedMs, SOON_AFTER_MS) + extraMs;
+    comeback = {
+      leftAtMs: fromMs,
+      backAtMs: untilMs,
+      hourEndsMs: hourEndsMs + untilMs - Math.max(fromMs, changedAtMs),
+      probationEndsMs: untilMs + probationMs,
+    };
+  }
+  return comeback;
+}
+
+/** Whether trouble began in the device's first hour online with a change, or before the change. */
+export function isSoonAfter(changedAtMs: number, troubleAtMs: number, device: Device): boolean {
+  const hourEndsMs = comebackAfter(changedAtMs, device)?.hourEndsMs ?? changedAtMs + SOON_AFTER_MS;
+  return troubleAtMs <= hourEndsMs + extraSilenceMs(device.status);
+}
