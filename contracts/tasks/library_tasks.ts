@@ -77,6 +77,8 @@ export type TaskPlanManifest = {
   readonly incapable: number;
   /** SHA-256 over the bytes of each chunk, in order. */
   readonly chunks: string[];
+  /** How many documents list the deployments that were healthy on the canaries. Absent if there are none. */
+  readonly baselineParts?: number;
   /** When the plan was made, by the broker's clock. */
   readonly createdAt: string;
   /** The run's creation time plus its deadline, copied into every attempt. */
@@ -128,6 +130,7 @@ export type TaskScheduleSpec = {
   readonly template: TaskRunSpec;
   readonly suspend?: boolean;
   readonly runRequestedAt?: string;
+  readonly acknowledgedTask?: string;
 };
 
 /** A stored schedule of system upgrades. */

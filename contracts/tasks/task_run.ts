@@ -151,6 +151,17 @@ export const taskRunStatus: Decoder<TaskRunStatus> = object({
   expiresAt: described("The deadline.", optional(instant)),
   completedAt: described("When the run ended.", optional(instant)),
   lastError: described("Latest error, with the device's id if it concerns one.", optional(detail)),
+  awaitedDeployment: described(
+    "A deployment that was healthy on a canary before the run, and has not been healthy since the canary finished.",
+    optional(object({
+      name: described("The name of the deployment.", resourceName),
+      device: described("The canary.", deviceId),
+    })),
+  ),
+  unprovenCanary: described(
+    "A canary whose packages began to change, and which has not shown that it works. It stops the run's schedule.",
+    optional(deviceId),
+  ),
   conditions: optional(conditions),
   observedGeneration,
 });
@@ -168,6 +179,8 @@ export type TaskRunStatus = {
   readonly expiresAt?: string;
   readonly completedAt?: string;
   readonly lastError?: string;
+  readonly awaitedDeployment?: { readonly name: string; readonly device: string };
+  readonly unprovenCanary?: string;
   readonly conditions?: Condition[];
   readonly observedGeneration?: number;
 };
@@ -202,6 +215,20 @@ export type TaskPlanChunk = {
   readonly others: string[];
 };
 
+/** Decodes a part of a plan's baseline: canaries on which one deployment was healthy when the plan was made. */
+export const deploymentBaseline = object({
+  deploymentId: uuid,
+  name: resourceName,
+  canaries: list(deviceId, TASK_PLAN_CHUNK_DEVICES_MAX),
+});
+/** A part of a plan's baseline. */
+export type DeploymentBaseline = Decoded<typeof deploymentBaseline>;
+
+/** Key of a part of a plan's baseline in `task-plan`. */
+export function baselineKey(runId: string, nonce: string, index: number): string {
+  return `${runId}.${nonce}.baseline.${index}`;
+}
+
 /** Decodes the members of a manifest, without cross-field checks. */
 export const taskPlanManifestShape = object({
   schema: integer(1),
@@ -215,6 +242,7 @@ export const taskPlanManifestShape = object({
   canaries: integer(0, FLEET_SIZE_MAX),
   incapable: integer(0),
   chunks: list(sha256Hex, TASK_PLAN_CHUNKS_MAX, 1),
+  baselineParts: optional(integer(1)),
   createdAt: instant,
   expiresAt: instant,
 });

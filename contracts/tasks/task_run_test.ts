@@ -26,7 +26,8 @@ import {
 import { pure } from "../../testing/pure.ts";
 
 pure("a task run's status validates every field", () => {
-  assertStrictDecoder(taskRunStatus, taskRun.status);
+  const awaitedDeployment = { name: "web", device: "pi-1" };
+  assertStrictDecoder(taskRunStatus, { ...taskRun.status, awaitedDeployment, unprovenCanary: "pi-1" });
 });
 
 pure("a task run's spec requires every member, with the right type", () => {
@@ -89,7 +90,7 @@ pure("a task run's phases and reasons are closed lists", () => {
 
 pure("a task plan's manifest and chunk validate every field", () => {
   const targetSelector = { ...planManifest.spec.targetSelector, matchExpressions: [] };
-  const full = { ...planManifest, spec: { ...planManifest.spec, targetSelector } };
+  const full = { ...planManifest, baselineParts: 1, spec: { ...planManifest.spec, targetSelector } };
   assertStrictDecoder(taskPlanManifest, full, {
     anything: ["spec.targetSelector.matchExpressions"],
     neededByRule: ["spec.systemUpgradeV1"],

@@ -15,7 +15,7 @@ import {
   refined,
   text,
 } from "../core/codec.ts";
-import { detail, instant, reason, resourceName, shortText } from "../core/formats.ts";
+import { detail, deviceId, instant, reason, resourceName, shortText } from "../core/formats.ts";
 import { CRON_MAX_CHARS } from "../core/limits.ts";
 import { type Condition, conditions, observedGeneration, type StoredResource } from "../resources/resource.ts";
 import { described, withRules } from "../core/schema.ts";
@@ -107,6 +107,10 @@ export const taskScheduleSpec = object({
   template: described("The spec of each TaskRun. A change affects only later runs.", taskRunSpec),
   suspend: described("If true, every tick is skipped. An active run continues.", optional(flag)),
   runRequestedAt: described("Asks for one extra run at this time, even while suspended.", optional(writtenTime)),
+  acknowledgedTask: described(
+    "Set it to status.stoppedBy.task to resume a schedule that a canary has stopped, as 'fleetctl schedule resume' does.",
+    optional(resourceName),
+  ),
 });
 /** The spec of a schedule. */
 export type TaskScheduleSpec = Decoded<typeof taskScheduleSpec>;
@@ -130,6 +134,13 @@ const lastRun = object({
   reason: described("Why it ended.", optional(reason)),
   expiresAt: described("Its deadline.", instant),
   completedAt: described("When it ended, or was found deleted.", optional(instant)),
+  unprovenCanary: described("As in the status of the TaskRun.", optional(deviceId)),
+});
+
+const stoppedBy = object({
+  task: described("The name of the TaskRun. Copy it to spec.acknowledgedTask to resume the schedule.", resourceName),
+  canary: described("The canary that failed or stayed away after its packages began to change.", deviceId),
+  at: described("When the TaskRun ended.", instant),
 });
 
 const lastSkipped = object({
@@ -144,10 +155,14 @@ export const taskScheduleStatus: Decoder<TaskScheduleStatus> = object({
   since: described("When that expression took effect. Earlier ticks never run.", optional(instant)),
   lastTick: described("The latest tick that was run or skipped.", optional(instant)),
   lastRequest: described("The latest runRequestedAt that was run or skipped.", optional(instant)),
-  nextTick: described("The next tick. Absent if the schedule is suspended or not accepted.", optional(instant)),
+  nextTick: described(
+    "The next tick. Absent if the schedule is suspended, stopped or not accepted.",
+    optional(instant),
+  ),
   claim: described("The run that an operator is about to create.", optional(claim)),
   lastRun: described("The latest run.", optional(lastRun)),
   lastSkipped: described("The latest tick or request that got no run.", optional(lastSkipped)),
+  stoppedBy: described("The run that has stopped the schedule. Every tick is skipped meanwhile.", optional(stoppedBy)),
   conditions: optional(conditions),
   observedGeneration,
 });
@@ -167,6 +182,7 @@ export type TaskScheduleStatus = {
     readonly reason?: string;
     readonly expiresAt: string;
     readonly completedAt?: string;
+    readonly unprovenCanary?: string;
   };
   readonly lastSkipped?: {
     readonly dueAt: string;
@@ -174,6 +190,7 @@ export type TaskScheduleStatus = {
     readonly reason: string;
     readonly message: string;
   };
+  readonly stoppedBy?: { readonly task: string; readonly canary: string; readonly at: string };
   readonly conditions?: Condition[];
   readonly observedGeneration?: number;
 };

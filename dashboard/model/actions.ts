@@ -11,6 +11,7 @@ import { KINDS } from "../../fleet/kinds/registry.ts";
 import { STAGED, targetCounts } from "../../fleet/kinds/staged.ts";
 import { pendingRemoval } from "../../fleet/deployments/removal.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
+import { activeStop } from "../../fleet/schedules/schedule_plan.ts";
 import { type ShellCommand, shellWords } from "../../lib/shell_command.ts";
 
 export interface CommandLine {
@@ -144,7 +145,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       label: "Resume",
       effect: "It runs again from its next tick.",
       noDryRun: true,
-      applies: ({ spec }) => spec.suspend === true,
+      applies: (schedule) => schedule.spec.suspend === true || activeStop(schedule) !== undefined,
     },
     deletion("TaskSchedule", "It starts no more runs."),
   ],

@@ -4,10 +4,12 @@
  * @module
  */
 import type { TaskHistoryRecord } from "../../contracts/tasks/task_run.ts";
+import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { type Column, numberColumn, type Tone, toned } from "../../fleet/display/blocks.ts";
 import { age, joined } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/rollout/rollout_history.ts";
 import { nextTicks } from "../../fleet/schedules/kind.ts";
+import { activeStop } from "../../fleet/schedules/schedule_plan.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { START_RUN } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
@@ -89,10 +91,16 @@ export async function runsPage(visit: Visit): Promise<Page> {
   return { title: "Runs", body };
 }
 
+function nextRunText(schedule: TaskSchedule | undefined, nowMs: number): string {
+  if (schedule === undefined) return "deleted";
+  if (activeStop(schedule) !== undefined) return "stopped by a canary";
+  if (schedule.spec.suspend) return "suspended";
+  return `next: ${joined(nextTicks(schedule, nowMs).map((tick) => timeText(tick, nowMs))) ?? "never"}`;
+}
+
 function yearRow({ live, nowMs }: Visit, name: string | undefined, runs: readonly Run[]): MarkupContent {
   const schedule = live.view.schedules.get(name ?? "");
-  const ticks = schedule && joined(nextTicks(schedule, nowMs).map((tick) => timeText(tick, nowMs)));
-  const next = schedule === undefined ? "deleted" : schedule.spec.suspend ? "suspended" : `next: ${ticks ?? "never"}`;
+  const next = nextRunText(schedule, nowMs);
   const byMonth = Map.groupBy(runs.toReversed(), monthOf);
   const now = new Date(nowMs);
   // A year touches thirteen calendar months.

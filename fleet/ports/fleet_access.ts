@@ -27,7 +27,7 @@ import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import type { TaskAttempt } from "../../contracts/updater/reboot.ts";
 import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
-import type { TaskHistoryRecord, TaskPlanManifest } from "../../contracts/tasks/task_run.ts";
+import type { DeploymentBaseline, TaskHistoryRecord, TaskPlanManifest } from "../../contracts/tasks/task_run.ts";
 import type { BucketUsage, BusEntry } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "./alarms.ts";
 import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
@@ -96,6 +96,8 @@ export interface TaskPlan {
   readonly manifest: TaskPlanManifest;
   readonly canaries: readonly string[];
   readonly others: readonly string[];
+  /** The deployments that were healthy on the canaries before the run. Absent if there were none. */
+  readonly baseline?: readonly DeploymentBaseline[];
 }
 
 /** A device that matches but is not a target. */

@@ -22,8 +22,9 @@ import {
   placementFields,
   placementWarnings,
 } from "../resources/kind.ts";
-import { workloadText } from "../tasks/kind.ts";
+import { CORRECT_PACKAGE_STEP, workloadText } from "../tasks/kind.ts";
 import { oldOperatorAdvice } from "../resources/old_operator.ts";
+import { activeStop } from "./schedule_plan.ts";
 import { readTicks, recurrenceText, tickText } from "./ticks.ts";
 
 /** How long after a tick a missing reaction suggests that no operator is running, in ms: more than one claim. */
@@ -93,6 +94,7 @@ function handledUntilMs({ lastTick, since }: TaskSchedule["status"] = {}): numbe
 }
 
 function nextCell(schedule: TaskSchedule, nowMs: number): CellValue {
+  if (activeStop(schedule) !== undefined) return toned("stopped", "bad");
   if (schedule.spec.suspend) return toned("suspended", "busy");
   return joined(nextTicks(schedule, nowMs).map((tick) => shortTime(tick, nowMs))) ?? toned("not accepted", "bad");
 }
@@ -100,6 +102,7 @@ function nextCell(schedule: TaskSchedule, nowMs: number): CellValue {
 async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAccess): Promise<Description> {
   const { metadata, spec, status: { conditions, lastRun, lastSkipped } = {} } = schedule;
   const ticks = nextTicks(schedule, nowMs);
+  const stop = activeStop(schedule);
   const due = (
     { dueAt, manual }: { dueAt: string; manual: boolean },
   ): Field => [manual ? "Requested" : "Tick", instantWithAge(dueAt, nowMs)];
@@ -107,6 +110,7 @@ async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAcces
     ...metadataFields(metadata, nowMs),
     ["Schedule", `${recurrenceText(spec.schedule)} (UTC)`],
     ["Suspended", spec.suspend ? toned("yes", "busy") : "no"],
+    ["Stopped by", stop && toned(`task ${stop.task}, ${instantWithAge(stop.at, nowMs)}`, "bad")],
     ["Workload", spec.template.rebootV1 && workloadText(spec.template)],
     ...placementFields(spec.template),
     ["Deadline", `${age(spec.template.deadlineSeconds * 1_000)} for each run`],
@@ -127,7 +131,7 @@ async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAcces
     data: { schedule, nextTicks: ticks },
     blocks: [
       { fields },
-      section(spec.suspend ? "Next ticks, if resumed" : "Next ticks", { lines }),
+      section(spec.suspend || stop ? "Next ticks, if resumed" : "Next ticks", { lines }),
       section("Last run", { fields: run }),
       section("Last skipped", { fields: skipped }),
       conditionsSection(conditions, nowMs),
@@ -136,8 +140,14 @@ async function describe(schedule: TaskSchedule, nowMs: number, fleet: FleetAcces
   };
 }
 
+/** Says why a schedule has stopped. */
+export function stopText({ canary, task }: { readonly canary: string; readonly task: string }): string {
+  return `The canary ${canary} did not pass task ${task} after its packages began to change`;
+}
+
 /** Most urgent first. */
-export function* scheduleAdvice({ metadata, spec, status }: TaskSchedule, nowMs: number): Iterable<Advice> {
+export function* scheduleAdvice(schedule: TaskSchedule, nowMs: number): Iterable<Advice> {
+  const { metadata, spec, status } = schedule;
   const advice = (code: string, problem: string, ...steps: string[]) => ({ code, problem, steps });
   const { problem } = readTicks(spec.schedule);
   const { lastRun, lastSkipped, nextTick, observedGeneration } = status ?? {};
@@ -158,7 +168,16 @@ export function* scheduleAdvice({ metadata, spec, status }: TaskSchedule, nowMs:
       "correct the clock of the NATS servers; if it is right now, delete the schedule and apply it again",
     );
   }
-  if (lastRun?.phase === "Failed") {
+  const stop = activeStop(schedule);
+  if (stop !== undefined) {
+    yield advice(
+      "ScheduleStopped",
+      `${stopText(stop)}, so the schedule skips every tick`,
+      `find the cause: ${shell`fleetctl describe device ${stop.canary}`}`,
+      CORRECT_PACKAGE_STEP,
+      `resume the schedule: ${shell`fleetctl schedule resume ${metadata.name}`}`,
+    );
+  } else if (lastRun?.phase === "Failed") {
     yield advice(
       "LastRunFailed",
       "The last run failed",

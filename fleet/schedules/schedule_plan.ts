@@ -77,6 +77,14 @@ export function openRunName({ metadata, status }: TaskSchedule): string | undefi
   return status?.lastRun?.completedAt === undefined ? status?.lastRun?.name : undefined;
 }
 
+/**
+ * The run that keeps a schedule from ticking, unless someone has acknowledged it. Its canary has the new packages already,
+ * so the canary would pass the next run with nothing to do, and every other device would get those packages.
+ */
+export function activeStop({ spec, status }: Pick<TaskSchedule, "spec" | "status">): TaskScheduleStatus["stoppedBy"] {
+  return status?.stoppedBy?.task === spec.acknowledgedTask ? undefined : status?.stoppedBy;
+}
+
 /** The request that has been neither run nor skipped. One that came along in a copied manifest does not count. */
 export function openRunRequest({ metadata, spec }: TaskSchedule, lastRequest: string | undefined): string | undefined {
   const { runRequestedAt = "" } = spec;
@@ -106,6 +114,10 @@ export function planSchedule(
     // It may be active, and then keeps the next tick from starting a second one.
     if (run !== null && trigger.dueAt > (status.lastRun?.dueAt ?? "")) status.lastRun = runRecord(run, trigger, nowMs);
   }
+  const stop = newStop(stored?.lastRun, status.lastRun) ?? status.stoppedBy;
+  // An acknowledged stop is forgotten, so that it does not return if a manifest drops the acknowledgement.
+  status.stoppedBy = stop?.task === spec.acknowledgedTask ? undefined : stop;
+  const isSuspended = spec.suspend === true || status.stoppedBy !== undefined;
 
   const { problem, ticks: parsed } = readTicks(spec.schedule);
   const accepted: ConditionInput = problem === undefined
@@ -123,14 +135,14 @@ export function planSchedule(
   if (ticks !== undefined) {
     // A tick that no operator saw before the schedule was resumed may well have passed while it was suspended.
     const wasSuspended = stored !== undefined && stored.nextTick === undefined;
-    handleTick(status, ticks, spec.suspend === true || wasSuspended, nowMs, restoredAt);
+    handleTick(status, ticks, isSuspended || wasSuspended, nowMs, restoredAt);
     const dueAt = openRunRequest(schedule, status.lastRequest);
     if (dueAt !== undefined && Date.parse(dueAt) <= nowMs) {
       claimOrSkip(status, { dueAt, manual: true }, RUN_REQUEST_LATE_MAX_MS, nowMs, restoredAt);
     }
     nextMs = ticks.after(latestMs(iso(nowMs), status.since, status.lastTick));
   }
-  status.nextTick = spec.suspend || nextMs === Infinity ? undefined : iso(nextMs);
+  status.nextTick = isSuspended || nextMs === Infinity ? undefined : iso(nextMs);
   const dueMs = [nextMs, latestMs(status.claim?.expiresAt), latestMs(spec.runRequestedAt)];
   return {
     status: defined(status),
@@ -156,12 +168,20 @@ function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs:
   }
 }
 
+/** The stop that a run causes if it has just ended, or been deleted, with an unproven canary. */
+function newStop(before: Draft["lastRun"], run: Draft["lastRun"]): Draft["stoppedBy"] {
+  if (run?.completedAt === undefined || run.unprovenCanary === undefined) return undefined;
+  const hadEnded = before?.name === run.name && before.completedAt !== undefined;
+  return hadEnded ? undefined : { task: run.name, canary: run.unprovenCanary, at: run.completedAt };
+}
+
 function runRecord({ metadata, spec, status }: TaskRun, { dueAt, manual }: Trigger, nowMs: number): Draft["lastRun"] {
   const phase = status?.phase ?? "Planning";
   const expiresAt = iso(runDeadlineMs({ metadata, spec }));
   const end = isTerminalRun(phase) &&
     defined({ reason: status?.reason, completedAt: status?.completedAt ?? iso(nowMs) });
-  return { name: metadata.name, dueAt, manual, phase, expiresAt, ...end };
+  const unprovenCanary = status?.unprovenCanary;
+  return defined({ name: metadata.name, dueAt, manual, phase, expiresAt, unprovenCanary, ...end });
 }
 
 function handleTick(status: Draft, ticks: Ticks, isSuspended: boolean, nowMs: number, restoredAt: string): void {
@@ -171,6 +191,9 @@ function handleTick(status: Draft, ticks: Ticks, isSuspended: boolean, nowMs: nu
   const tick = { dueAt: iso(tickMs), manual: false };
   // The claimed tick may yet get its run, so it is not called skipped.
   if (status.claim?.manual === false && status.claim.dueAt === tick.dueAt) return;
+  if (status.stoppedBy !== undefined) {
+    return skip(status, tick, "Suspended", `a canary of task ${status.stoppedBy.task} had stopped the schedule`);
+  }
   if (isSuspended) return skip(status, tick, "Suspended", "the schedule was suspended");
   const missedMs = status.claim === undefined ? ticks.latest(handledMs, tickMs - 1) : undefined;
   if (missedMs !== undefined) {

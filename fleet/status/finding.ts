@@ -67,6 +67,7 @@ export const FINDING_CODES = [
   "DevicesIneligible",
   "Conflict",
   "NotAccepted",
+  "ScheduleStopped",
   "ScheduleLate",
   "TickSkipped",
   "SharedId",

@@ -12,6 +12,7 @@ import type { TaskRun, TaskRunPhase, TaskRunReason } from "../../contracts/tasks
 import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { CONDITION_REASONS, conditionOf } from "../resources/conditions.ts";
+import { activeStop } from "../schedules/schedule_plan.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { counted, NAMED_DEVICES_MAX, partialList } from "../display/format.ts";
 import { KINDS } from "../kinds/registry.ts";
@@ -128,6 +129,7 @@ function verdictOf(resource: JudgedResource): readonly [FindingCode | null, stat
     case "TaskSchedule": {
       const { metadata, spec, status } = resource;
       if (conditionOf(resource, "Accepted")?.status === "False") return ["NotAccepted", "NotAccepted"];
+      if (activeStop(resource) !== undefined) return ["ScheduleStopped", "stopped"];
       // A tick becomes ScheduleLate, and a spec that no operator has seen becomes OperatorDown.
       const isIdle = status?.observedGeneration === metadata.generation && status.nextTick === undefined;
       return [isIdle && !spec.suspend ? "ScheduleLate" : null, "active, but without a next tick"];

@@ -8,6 +8,8 @@ import type { TaskSchedule, TaskScheduleStatus } from "../../contracts/tasks/tas
 import { shell } from "../../lib/shell_command.ts";
 import { counted, someNames } from "../display/format.ts";
 import { sameJson } from "../resources/same_json.ts";
+import { stopText } from "../schedules/kind.ts";
+import { activeStop } from "../schedules/schedule_plan.ts";
 import { taskAdvice } from "../tasks/kind.ts";
 import { TOO_OLD_FOR_REBOOTS, UPGRADE_OPERATOR } from "../resources/old_operator.ts";
 import { workloadOf } from "../tasks/registry.ts";
@@ -207,10 +209,22 @@ export function reportedSkip(
   return dueAt > (lastRun?.dueAt ?? "") && nowMs - Date.parse(dueAt) <= RUN_FAILED_SHOWN_MS ? lastSkipped : undefined;
 }
 
-function* scheduleFindings({ metadata: { name }, spec, status = {} }: TaskSchedule, nowMs: number): Generator<Finding> {
+function* scheduleFindings(schedule: TaskSchedule, nowMs: number): Generator<Finding> {
+  const { metadata: { name }, spec, status = {} } = schedule;
+  const common = { subject: `schedule/${name}`, urgent: false, command: shell`fleetctl describe schedule ${name}` };
+  const stop = activeStop(schedule);
+  if (stop !== undefined) {
+    yield {
+      ...common,
+      code: "ScheduleStopped",
+      what: "A canary has stopped it, so it skips every tick",
+      why: [stopText(stop), "Repairing the canary does not keep a bad package from the other devices"],
+      since: stop.at,
+      next: `It patches no device until you correct the cause and run '${shell`fleetctl schedule resume ${name}`}'`,
+    };
+  }
   const { nextTick } = status;
   if (spec.suspend || nextTick === undefined) return;
-  const common = { subject: `schedule/${name}`, urgent: false, command: shell`fleetctl describe schedule ${name}` };
   if (nowMs - Date.parse(nextTick) > SCHEDULE_LATE_AFTER_MS) {
     yield {
       ...common,

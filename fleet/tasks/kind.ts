@@ -4,6 +4,7 @@
  * @module
  */
 import { type LeftOutReason, TASK_RUN_IMMUTABLE, type TaskRun, taskRunStatus } from "../../contracts/tasks/task_run.ts";
+import { SCHEDULE_UID_LABEL } from "../../contracts/tasks/task_schedule.ts";
 import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../resources/conditions.ts";
@@ -158,6 +159,10 @@ async function canaryAdvice({ metadata, status }: TaskRun, nowMs: number, fleet:
   }];
 }
 
+/** A repaired canary has nothing left to install, so it would pass the next task without trying the bad package. */
+export const CORRECT_PACKAGE_STEP =
+  "if a package is at fault, correct or withdraw it at its source: repairing the canary protects no other device";
+
 /** A failed task never resumes, so most advice ends with starting a new one. */
 export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
   if (status === undefined) return [NO_STATUS_ADVICE];
@@ -168,6 +173,11 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
   const { capability, incapable, words } = workloadOf(spec);
   const isReboot = spec.rebootV1 !== undefined;
   const job = isReboot ? "reboot" : "system upgrade";
+  const retrySteps = (retry: string) => {
+    if (status.unprovenCanary === undefined) return [retry];
+    const isScheduled = metadata.labels?.[SCHEDULE_UID_LABEL] !== undefined;
+    return [CORRECT_PACKAGE_STEP, isScheduled ? "resume the task's schedule: fleetctl schedule resume NAME" : retry];
+  };
   switch (reason) {
     case "WaitingForGroups":
       return advise("The operator cannot read the devices' groups; it retries until the deadline", [
@@ -208,19 +218,29 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
         ],
       );
     case "CanaryFailed":
+      if (status.awaitedDeployment !== undefined) {
+        const { device, name } = status.awaitedDeployment;
+        return advise(
+          `Deployment ${name} did not recover on a canary, so the remaining devices were not ${words.done}`,
+          [
+            `find the cause: ${shell`fleetctl describe device ${device}`}`,
+            ...retrySteps("fix it, then start a new task"),
+          ],
+        );
+      }
       return advise(
         `A canary failed, so the remaining devices were not ${words.done}${
           isReboot ? "" : "; finished upgrades are not undone"
         }`,
         [
           `find the cause: ${list("failed")}`,
-          "fix it, then start a new task",
+          ...retrySteps("fix it, then start a new task"),
         ],
       );
     case "CanaryTimedOut":
       return advise(`A canary missed the deadline, so the remaining devices were not ${words.done}`, [
         `see whether it was slow or never answered: ${list("failed")}`,
-        "start a new task, with a longer --deadline if it was slow",
+        ...retrySteps("start a new task, with a longer --deadline if it was slow"),
       ]);
     case "DevicesFailed":
       return advise(`The ${words.noun} failed on ${counted(status.failed, "device")}`, [

@@ -1,5 +1,6 @@
 /**
- * Encodes and loads a frozen plan: size-limited chunks, a manifest that lists their digests, and the devices left out.
+ * Encodes and loads a frozen plan: size-limited chunks, a manifest that lists their digests, the devices left out, and
+ * the *baseline*, which says which deployments were healthy on the canaries.
  *
  * @module
  */
@@ -9,6 +10,9 @@ import { sha256Hex } from "../../contracts/core/digest.ts";
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/core/limits.ts";
 import {
+  baselineKey,
+  type DeploymentBaseline,
+  deploymentBaseline,
   TASK_PLAN_SCHEMA,
   type TaskLeftOut,
   taskLeftOut,
@@ -33,6 +37,7 @@ interface PlanInput {
   readonly targets: Pick<RunTargets, "canaries" | "others"> & {
     readonly incapable: number;
   };
+  readonly baseline?: readonly DeploymentBaseline[];
   /** By the broker's clock. */
   readonly createdAtMs: number;
   readonly expiresAtMs: number;
@@ -69,8 +74,12 @@ export function planDocuments(input: PlanInput): PlanDocuments {
       others: others.slice(Math.max(0, from - canaries.length), Math.max(0, to - canaries.length)),
     });
   }
+  const baseline = (input.baseline ?? []).flatMap(splitBaseline).map((part, index) => ({
+    key: baselineKey(runId, nonce, index),
+    bytes: new TextEncoder().encode(JSON.stringify(part)),
+  }));
   return {
-    chunks,
+    chunks: [...chunks, ...baseline],
     manifest: {
       schema: TASK_PLAN_SCHEMA,
       runId,
@@ -83,10 +92,20 @@ export function planDocuments(input: PlanInput): PlanDocuments {
       canaries: canaries.length,
       incapable,
       chunks: digests,
+      ...baseline.length > 0 && { baselineParts: baseline.length },
       createdAt: new Date(createdAtMs).toISOString(),
       expiresAt: new Date(expiresAtMs).toISOString(),
     },
   };
+}
+
+/** Splits a deployment's canaries into parts that each fit into a document. */
+function splitBaseline({ canaries, ...deployment }: DeploymentBaseline): DeploymentBaseline[] {
+  const parts: DeploymentBaseline[] = [];
+  for (let from = 0; from < canaries.length; from += TASK_PLAN_CHUNK_DEVICES_MAX) {
+    parts.push({ ...deployment, canaries: canaries.slice(from, from + TASK_PLAN_CHUNK_DEVICES_MAX) });
+  }
+  return parts;
 }
 
 /** Reassembles a plan from its chunks and verifies them against the manifest. */
@@ -211,7 +230,20 @@ export async function loadPlan(
     const entries = await Promise.all(keys.slice(from, from + PLAN_CHUNKS_AT_ONCE).map((key) => plans.get(key)));
     for (const entry of entries) reader.add(entry?.value ?? null, intern);
   }
-  return reader.plan();
+  const baseline = await loadBaseline(plans, manifest);
+  return { ...reader.plan(), ...baseline.length > 0 && { baseline } };
+}
+
+async function loadBaseline(plans: KvBucket, manifest: TaskPlanManifest): Promise<DeploymentBaseline[]> {
+  const { baselineParts = 0, nonce, runId } = manifest;
+  const parts: DeploymentBaseline[] = [];
+  for (let index = 0; index < baselineParts; index++) {
+    const what = `list ${index} of the canaries' deployments`;
+    const entry = await plans.get(baselineKey(runId, nonce, index));
+    if (entry === null) throw planLost(`${what} is gone`);
+    parts.push(decodePart(deploymentBaseline, entry.value, what));
+  }
+  return parts;
 }
 
 /**

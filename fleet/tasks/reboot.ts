@@ -39,6 +39,8 @@ export const reboot: TaskWorkload<SystemUpgradeStatus> = {
     // The agent reports a success only once the broker has a heartbeat of the new boot.
     return result.kind !== "ignored" && status.phase === "succeeded" ? { kind: "succeeded", isLate } : result;
   },
+
+  effects: ({ summary }) => ({ bootId: summary?.bootIdAfter }),
 };
 
 /** Why a reboot that is ordered now would not happen soon. Completes "Cannot reboot NAME: …". */

@@ -42,6 +42,8 @@ export interface RunFacts {
   readonly expiresAtMs: number;
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
+  /** Set while a deployment has not recovered on a canary that has finished: when its time runs out. */
+  readonly recoverByMs?: number | undefined;
 }
 
 type RunDecision =
@@ -52,9 +54,14 @@ type RunDecision =
   /** Wait for a result or the deadline. */
   | { readonly kind: "wait"; readonly untilMs: number };
 
-export function decideRun({ canaries, expiresAtMs, nowMs, others }: RunFacts): RunDecision {
+export function decideRun({ canaries, expiresAtMs, nowMs, others, recoverByMs }: RunFacts): RunDecision {
   // The first canary that fails stops the run, whatever else is under way.
   if (canaries.failed > canaries.partial) return { kind: "fail", reason: "CanaryFailed" };
+  if (recoverByMs !== undefined) {
+    const untilMs = Math.min(recoverByMs, expiresAtMs);
+    if (nowMs >= untilMs) return { kind: "fail", reason: "CanaryFailed" };
+    if (canaries.released === canaries.targets) return { kind: "wait", untilMs };
+  }
   const failed = canaries.failed + others.failed;
   const ended = canaries.succeeded + others.succeeded + failed;
   // This precedes the deadline check: results that arrived in time count even if they are read later.
@@ -136,6 +143,8 @@ export interface RunStatusFacts {
   readonly incapable?: number;
   /** The latest error that is still relevant. */
   readonly lastError?: string | undefined;
+  readonly awaitedDeployment?: TaskRunStatus["awaitedDeployment"];
+  readonly unprovenCanary?: string | undefined;
 }
 
 export function nextRunStatus(previous: TaskRunStatus | undefined, facts: RunStatusFacts): TaskRunStatus {
@@ -158,6 +167,8 @@ export function nextRunStatus(previous: TaskRunStatus | undefined, facts: RunSta
     expiresAt: manifest?.expiresAt ?? new Date(expiresAtMs).toISOString(),
     completedAt: isTerminalRun(phase) ? new Date(nowMs).toISOString() : undefined,
     lastError: lastError === undefined ? undefined : bounded(lastError),
+    awaitedDeployment: facts.awaitedDeployment,
+    unprovenCanary: facts.unprovenCanary,
     conditions: nextConditions(
       previous?.conditions,
       [acceptedCondition(facts.spec, "run"), completeCondition(facts, { targets, released, succeeded, failed })],
@@ -181,14 +192,22 @@ export function runningReason(canaries: WaveCounts, others: WaveCounts): TaskRun
 
 type Counts = Readonly<Record<"targets" | "released" | "succeeded" | "failed", number>>;
 
-function completeCondition({ lastError, phase, reason, waitsFor }: RunStatusFacts, counts: Counts): ConditionInput {
+function completeCondition(facts: RunStatusFacts, counts: Counts): ConditionInput {
+  const { phase, reason } = facts;
   const status = phase === "Complete" ? "True" : phase === "Failed" ? "False" : "Unknown";
+  return { type: "Complete", status, reason, message: completeMessage(facts, counts) };
+}
+
+/** Sums up a run. Helm, Flux and Argo CD show only this message, so it must say why devices have not started. */
+function completeMessage({ awaitedDeployment, lastError, phase, waitsFor }: RunStatusFacts, counts: Counts): string {
   const { failed, released, succeeded, targets } = counts;
-  const message = phase === "Planning" ? waitsFor ?? "the run has no plan yet" : targets === 0
-    // Helm, Flux and Argo CD show only this message, so it must say why nothing has started.
-    ? lastError ?? "the run has no targets"
-    : `${succeeded} of ${targets} targets succeeded, ${failed} failed, ${targets - released} not released`;
-  return { type: "Complete", status, reason, message };
+  if (phase === "Planning") return waitsFor ?? "the run has no plan yet";
+  if (targets === 0) return lastError ?? "the run has no targets";
+  if (awaitedDeployment !== undefined) {
+    const { device, name } = awaitedDeployment;
+    return `deployment ${name} ${phase === "Running" ? "has yet to" : "did not"} recover on the canary ${device}`;
+  }
+  return `${succeeded} of ${targets} targets succeeded, ${failed} failed, ${targets - released} not released`;
 }
 
 export function runDeadlineMs({ metadata, spec }: Pick<TaskRun, "metadata" | "spec">): number {

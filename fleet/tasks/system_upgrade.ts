@@ -9,6 +9,7 @@ import { SYSTEM_INTENT_MAX_AGE_S } from "../../contracts/core/limits.ts";
 import { isReboot } from "../../contracts/updater/reboot.ts";
 import {
   APT_FULL_UPGRADE_V1,
+  hasOnlySkippedSources,
   isPartialUpgrade,
   SYSTEM_UPGRADE_SCHEMA,
   type SystemUpgradeAttempt,
@@ -58,6 +59,17 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
     const isUpgraded = status.phase === "succeeded" && !isReboot(status);
     if (isUpgraded && isBackOnline(status)) return { kind: "succeeded", ...ended };
     return { kind: "accepted", isRebooting: status.phase === "rebooting" };
+  },
+
+  effects(status) {
+    const { firstHeartbeat, summary, transitions } = status;
+    return {
+      bootId: firstHeartbeat?.bootId,
+      hasChangedPackages: [...transitions, status].some(({ phase }) => phase === "upgrading" || phase === "rebooting"),
+      hasOnlySkippedSources: hasOnlySkippedSources(status),
+      lacksSources: summary?.withoutSources === true,
+      keptPackages: summary?.kept?.count ?? 0,
+    };
   },
 };
 

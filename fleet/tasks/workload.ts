@@ -41,6 +41,20 @@ export type TaskResult =
     readonly isPartial?: true;
   };
 
+/** What an attempt has done to its device so far, whatever its result. */
+export interface TaskEffects {
+  /** The boot in which the device finished. */
+  readonly bootId?: string | undefined;
+  /** Whether packages have begun to change, or the device has begun to boot into changed ones. */
+  readonly hasChangedPackages?: boolean;
+  /** Whether the attempt has failed for no other reason than that it skipped apt sources. */
+  readonly hasOnlySkippedSources?: boolean;
+  /** Whether the device has no apt source at all. */
+  readonly lacksSources?: boolean;
+  /** How many packages apt kept back, not counting phased updates. */
+  readonly keptPackages?: number;
+}
+
 /** How previews, descriptions and advice speak of a workload. */
 interface WorkloadWords {
   readonly summary: string;
@@ -73,6 +87,7 @@ export interface TaskWorkload<Status = unknown> {
   /** A device's intent. It depends on nothing else, so that every operator writes a document with the same digest. */
   attempt(manifest: TaskPlanManifest, deviceId: string, bootId?: string): unknown;
   judge(status: Status, key: AttemptKey, isLate: boolean): TaskResult;
+  effects(status: Status): TaskEffects;
 }
 
 /**
@@ -81,11 +96,27 @@ export interface TaskWorkload<Status = unknown> {
  * @param lateFromMs A result that the broker received at or after this time is late
  */
 export function readResult(workload: TaskWorkload, entry: BusEntry, key: AttemptKey, lateFromMs: number): TaskResult {
+  return readAttempt(workload, entry, key, lateFromMs).result;
+}
+
+/** An attempt, as its device last reported it. */
+export interface ReportedAttempt {
+  readonly result: TaskResult;
+  readonly effects: TaskEffects;
+}
+
+/** Like {@link readResult}, but also says what the attempt has done to its device. */
+export function readAttempt(
+  workload: TaskWorkload,
+  entry: BusEntry,
+  key: AttemptKey,
+  lateFromMs: number,
+): ReportedAttempt {
   try {
     const status = decodeBytes(workload.status, entry.value, documentMaxBytes(workload.statusBucket));
-    return workload.judge(status, key, entry.receivedAtMs >= lateFromMs);
+    return { result: workload.judge(status, key, entry.receivedAtMs >= lateFromMs), effects: workload.effects(status) };
   } catch (error) {
     if (!isFleetError(error, "E_DECODE")) throw error;
-    return { kind: "ignored", problem: bounded(error.message, DOCUMENT_PROBLEM_MAX_CHARS) };
+    return { result: { kind: "ignored", problem: bounded(error.message, DOCUMENT_PROBLEM_MAX_CHARS) }, effects: {} };
   }
 }

@@ -85,7 +85,12 @@ export const KIND_RULES: { readonly [K in ResourceKind]: KindRules<SpecOf[K]> } 
   TaskSchedule: {
     name: resourceName,
     spec: taskScheduleSpec,
-    commandFields: (stored) => defined({ suspend: stored?.suspend, runRequestedAt: stored?.runRequestedAt }),
+    commandFields: (stored) =>
+      defined({
+        suspend: stored?.suspend,
+        runRequestedAt: stored?.runRequestedAt,
+        acknowledgedTask: stored?.acknowledgedTask,
+      }),
     specProblems: ({ schedule }, path) => scheduleProblems(schedule, `${path}.schedule`),
   },
 };

@@ -2,6 +2,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import type { TaskPlan } from "../../fleet/ports/fleet_access.ts";
 import { loadPlan } from "../../fleet/tasks/plan.ts";
 import type { InformerOptions } from "../../lib/informer.ts";
+import type { DeploymentCache } from "../cache/deployment_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import type { WatchedTime } from "../runtime/broker_time.ts";
 import type { IntentCache, RunCache } from "./caches.ts";
@@ -13,6 +14,8 @@ export interface TaskContext
     InformerOptions,
     Pick<OperatorContext, "store" | "bucket" | "durations" | "fleet" | "groups" | "statusWriteIntervalMs"> {
   readonly runs: RunCache;
+  /** Without it, no canary has a deployment. */
+  readonly deployments?: Pick<DeploymentCache, "held" | "reports">;
   readonly upgradeTimes?: Pick<UpgradeTimes, "take">;
   readonly intents: IntentCache;
   /** The broker's clock. */

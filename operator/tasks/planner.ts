@@ -28,6 +28,7 @@ import { missingCanaries, type RunTargets } from "../../fleet/tasks/targets.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
+import { takeBaseline } from "./canary_checks.ts";
 import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
 import { gatherTargets, hasReportedCapabilities } from "./placement.ts";
 
@@ -41,7 +42,7 @@ type Planned =
   | { readonly kind: "waiting"; readonly devices: readonly string[] }
   | { readonly kind: "later"; readonly afterMs: RequeueMs };
 
-type PlannerContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket" | "time" | "log">;
+type PlannerContext = Pick<TaskContext, "deployments" | "fleet" | "groups" | "store" | "bucket" | "time" | "log">;
 
 /** Reasons for leaving a device out that waiting would not change. */
 const SETTLED_REASONS: ReadonlySet<string> = new Set<LeftOutReason>([
@@ -140,10 +141,12 @@ async function freeze(
   const { bucket, log, time } = context;
   const { creationTimestamp, name, uid: runId } = run.metadata;
   const nonce = crypto.randomUUID();
+  const baseline = takeBaseline(context, canaries);
   const { chunks, manifest } = planDocuments({
     run,
     nonce,
     targets: { canaries, others, incapable: leftOut.length },
+    baseline,
     // Never before the run's creation, even if clocks disagree: an attempt may not span more than a week.
     createdAtMs: Math.max(time.nowMs(), Date.parse(creationTimestamp)),
     expiresAtMs: runDeadlineMs(run),
@@ -156,7 +159,7 @@ async function freeze(
   if (written.ok) {
     const counts = { targets: manifest.targets, canaries: manifest.canaries, leftOut: leftOut.length };
     log.info("plan frozen", { run: name, uid: runId, ...counts });
-    return { kind: "frozen", plan: { manifest, canaries, others } };
+    return { kind: "frozen", plan: { manifest, canaries, others, ...baseline.length > 0 && { baseline } } };
   }
   const plan = await readPlan(context, runId);
   if (plan !== null) return { kind: "frozen", plan };

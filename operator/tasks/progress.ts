@@ -10,8 +10,10 @@ import { Timeline } from "../../fleet/rollout/timeline.ts";
 import type { Wave, WaveCounts } from "../../fleet/tasks/run_state.ts";
 import {
   attemptKey,
+  readAttempt,
   readResult,
   splitAttemptKey,
+  type TaskEffects,
   type TaskResult,
   type TaskWorkload,
 } from "../../fleet/tasks/workload.ts";
@@ -27,7 +29,7 @@ interface RunResultsOptions {
   readonly workload: TaskWorkload;
   readonly lateFromMs: number;
   /** May be called again with the same result. Deleting a status retracts nothing. */
-  readonly onResult: (deviceId: string, result: ValidResult, receivedAtMs: number) => void;
+  readonly onResult: (deviceId: string, result: ValidResult, receivedAtMs: number, effects: TaskEffects) => void;
 }
 
 /** The statuses of one run's devices, judged by its workload. */
@@ -86,10 +88,10 @@ export class RunResults {
     const { lateFromMs, onResult, workload } = this.#options;
     const attempt = splitAttemptKey(entry.key);
     if (entry.deleted || attempt === null) return;
-    const result = readResult(workload, entry, attempt, lateFromMs);
+    const { effects, result } = readAttempt(workload, entry, attempt, lateFromMs);
     // A device publishes its result again if a restore has lost it, perhaps weeks later.
     this.#context.upgradeTimes?.take(workload, attempt.deviceId, result, Math.min(entry.receivedAtMs, lateFromMs));
-    if (result.kind !== "ignored") return onResult(attempt.deviceId, result, entry.receivedAtMs);
+    if (result.kind !== "ignored") return onResult(attempt.deviceId, result, entry.receivedAtMs, effects);
     const fields = { bucket: workload.statusBucket, key: entry.key, problem: result.problem };
     this.#context.log.state(`malformed ${fields.bucket}/${entry.key}`, "a document cannot be read", fields, "warn");
   }

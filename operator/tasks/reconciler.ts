@@ -29,6 +29,7 @@ import { soonest } from "../../lib/async.ts";
 import { StatusWriter } from "../controller/status_write.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
+import { CANARY_POLL_MS, CanaryChecks } from "./canary_checks.ts";
 import type { RequeueMs, TaskContext } from "./context.ts";
 import { EndedRuns, WITHDRAW_BATCH } from "./ended_runs.ts";
 import { type ReleasedRun, releaseWave, removeIntent } from "./intents.ts";
@@ -42,6 +43,7 @@ const DEADLINE_SETTLE_MS = 2_000;
 interface ActiveRun extends ReleasedRun {
   readonly expiresAtMs: number;
   readonly results: RunResults;
+  readonly checks: CanaryChecks;
   /** Devices that have finished and may still have an intent. */
   readonly finished: Set<string>;
   /** Devices that were put on hold or retired, and may have an intent that they have not accepted. */
@@ -156,11 +158,13 @@ export class RunReconciler {
     const finished = new Set<string>();
     const barred = new Set(this.#context.intents.of(runId).keys().filter((id) => this.#isBarred(id)));
     const expiresAtMs = Date.parse(manifest.expiresAt);
+    const checks = new CanaryChecks(this.#context, plan);
     const results = new RunResults(this.#context, {
       runId,
       workload: workloadOf(run.spec),
       lateFromMs: expiresAtMs,
-      onResult: (deviceId, result, receivedAtMs) => {
+      onResult: (deviceId, result, receivedAtMs, effects) => {
+        checks.take(deviceId, result, receivedAtMs, effects);
         const hadEnded = progress.hasEnded(deviceId);
         progress.take(deviceId, result, receivedAtMs);
         if (!progress.hasEnded(deviceId)) return;
@@ -169,7 +173,7 @@ export class RunReconciler {
       },
     });
     results.watch();
-    this.#active.set(runId, { plan, expiresAtMs, progress, results, finished, barred, checkedWave: null });
+    this.#active.set(runId, { plan, expiresAtMs, progress, results, checks, finished, barred, checkedWave: null });
     return null;
   }
 
@@ -182,7 +186,7 @@ export class RunReconciler {
 
   async #advance(run: TaskRun, active: ActiveRun): Promise<RequeueMs> {
     const { time } = this.#context;
-    const { expiresAtMs, progress, results } = active;
+    const { checks, expiresAtMs, progress, results } = active;
     // An unread result would look like a device that has not finished.
     if (!results.hasSynced) return null;
     const runId = run.metadata.uid;
@@ -190,7 +194,12 @@ export class RunReconciler {
       await this.#removeFinishedIntents(runId, active),
       await this.#withdrawBarred(runId, active),
     );
-    const decide = () => decideRun({ nowMs: time.nowMs(), expiresAtMs, ...progress.counts });
+    const decide = () => {
+      const nowMs = time.nowMs();
+      if (progress.counts.others.released > 0) checks.end();
+      checks.check(nowMs);
+      return decideRun({ nowMs, expiresAtMs, recoverByMs: checks.awaited?.untilMs, ...progress.counts });
+    };
     let decision = decide();
     if (decision.kind === "fail" && isTimeout(decision.reason)) {
       const waitMs = expiresAtMs + DEADLINE_SETTLE_MS - time.nowMs();
@@ -199,19 +208,36 @@ export class RunReconciler {
       await results.list();
       decision = decide();
     }
+    const againMs = soonest(removeMs, checks.isWatching ? CANARY_POLL_MS : null);
     switch (decision.kind) {
       case "complete":
         return await this.#end(run, { phase: "Complete", reason: "AllSucceeded" });
-      case "fail": {
-        const { reason } = decision;
-        const lastError = joined([this.#offlineText(reason, progress), failureText(reason, progress)], "; ");
-        return await this.#end(run, { phase: "Failed", reason, lastError });
-      }
+      case "fail":
+        return await this.#end(run, this.#failure(run, active, decision.reason));
       case "release":
-        return soonest(await this.#release(run, active, decision.wave), removeMs);
+        return soonest(await this.#release(run, active, decision.wave), againMs);
       case "wait":
-        return soonest(await this.#reportRunning(run, active), Math.max(0, decision.untilMs - time.nowMs()), removeMs);
+        return soonest(await this.#reportRunning(run, active), Math.max(0, decision.untilMs - time.nowMs()), againMs);
     }
+  }
+
+  /** The status with which a run fails. */
+  #failure(run: TaskRun, { checks, expiresAtMs, progress }: ActiveRun, reason: TaskRunReason): StatusChange {
+    const nowMs = this.#context.time.nowMs();
+    // If one canary ends the run early, the canaries that still have time have not failed. At the deadline, none has time.
+    const byMs = nowMs >= expiresAtMs ? Infinity : nowMs;
+    const failure = { phase: "Failed", reason, unprovenCanary: checks.unprovenCanary(byMs) } as const;
+    const { awaited } = checks;
+    if (awaited === undefined || awaited.untilMs > byMs) {
+      return {
+        ...failure,
+        lastError: joined([this.#offlineText(reason, progress), failureText(reason, progress)], "; "),
+      };
+    }
+    const { deployment: name, device, problem } = awaited;
+    const { noun } = workloadOf(run.spec).words;
+    const lastError = `${device}: deployment ${name} did not recover from the ${noun}: ${problem}`;
+    return { ...failure, lastError, awaitedDeployment: { name, device } };
   }
 
   async #release(run: TaskRun, active: ActiveRun, wave: Wave): Promise<RequeueMs> {
@@ -287,11 +313,19 @@ export class RunReconciler {
   /** Writes the counts if they changed, subject to the throttle. */
   async #reportRunning(
     run: TaskRun,
-    { progress }: ActiveRun,
+    { checks, progress }: ActiveRun,
     lastError = progress.tally.lastError,
   ): Promise<RequeueMs> {
     const { canaries, others } = progress.counts;
-    const next = this.#status(run, { phase: "Running", reason: runningReason(canaries, others), lastError });
+    const { awaited } = checks;
+    const next = this.#status(run, {
+      phase: "Running",
+      reason: awaited === undefined ? runningReason(canaries, others) : "CanariesReleased",
+      lastError,
+      awaitedDeployment: awaited && { name: awaited.deployment, device: awaited.device },
+      // Someone who sees the canary break may delete the run before it fails, and its schedule must stop then too.
+      unprovenCanary: checks.unprovenCanary(Infinity),
+    });
     return await this.#writer.write(run, next);
   }
 

@@ -240,6 +240,34 @@ spec:
                   description: Latest error, with the device's id if it concerns one. Text, up to 1024 characters.
                   type: string
                   maxLength: 1024
+                awaitedDeployment:
+                  description: A deployment that was healthy on a canary before the run, and has not been healthy since the canary
+                    finished.
+                  type: object
+                  required:
+                    - name
+                    - device
+                  properties:
+                    name:
+                      description: The name of the deployment. A resource name (lower-case letters, digits, inner hyphens and dots), up to 253
+                        characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 253
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$
+                    device:
+                      description: The canary. A device id (lower-case letters, digits and inner hyphens), up to 63 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                unprovenCanary:
+                  description: A canary whose packages began to change, and which has not shown that it works. It stops the run's
+                    schedule. A device id (lower-case letters, digits and inner hyphens), up to 63 characters.
+                  type: string
+                  minLength: 1
+                  maxLength: 63
+                  pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
                 conditions:
                   description: What the operator has observed, one entry per type. Up to 16 items.
                   type: array

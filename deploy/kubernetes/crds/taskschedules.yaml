@@ -252,6 +252,14 @@ spec:
                   maxLength: 35
                   pattern: ^([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2})(?:\.[0-9]{1,9})?(?:Z|[+-](?:[01][0-9]|2[0-3]):[0-5][0-9])$
                   format: date-time
+                acknowledgedTask:
+                  description: Set it to status.stoppedBy.task to resume a schedule that a canary has stopped, as 'fleetctl schedule
+                    resume' does. A resource name (lower-case letters, digits, inner hyphens and dots), up to 253
+                    characters.
+                  type: string
+                  minLength: 1
+                  maxLength: 253
+                  pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$
             status:
               description: The observed state. Only the operator writes it.
               type: object
@@ -283,7 +291,7 @@ spec:
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                   format: date-time
                 nextTick:
-                  description: The next tick. Absent if the schedule is suspended or not accepted. A UTC time such as
+                  description: The next tick. Absent if the schedule is suspended, stopped or not accepted. A UTC time such as
                     2026-01-31T12:00:00.000Z.
                   type: string
                   minLength: 1
@@ -371,6 +379,13 @@ spec:
                       maxLength: 24
                       pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                       format: date-time
+                    unprovenCanary:
+                      description: As in the status of the TaskRun. A device id (lower-case letters, digits and inner hyphens), up to 63
+                        characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
                 lastSkipped:
                   description: The latest tick or request that got no run.
                   type: object
@@ -400,6 +415,35 @@ spec:
                       description: The reason in words. Text, up to 1024 characters.
                       type: string
                       maxLength: 1024
+                stoppedBy:
+                  description: The run that has stopped the schedule. Every tick is skipped meanwhile.
+                  type: object
+                  required:
+                    - task
+                    - canary
+                    - at
+                  properties:
+                    task:
+                      description: The name of the TaskRun. Copy it to spec.acknowledgedTask to resume the schedule. A resource name
+                        (lower-case letters, digits, inner hyphens and dots), up to 253 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 253
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*$
+                    canary:
+                      description: The canary that failed or stayed away after its packages began to change. A device id (lower-case letters,
+                        digits and inner hyphens), up to 63 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                    at:
+                      description: When the TaskRun ended. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
                 conditions:
                   description: What the operator has observed, one entry per type. Up to 16 items.
                   type: array

@@ -6,12 +6,13 @@
 import type { Command } from "commander";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
 import { isTerminalRun } from "../../../contracts/tasks/task_run.ts";
-import type { TaskSchedule } from "../../../contracts/tasks/task_schedule.ts";
+import type { TaskSchedule, TaskScheduleSpec } from "../../../contracts/tasks/task_schedule.ts";
 import { age } from "../../../fleet/display/format.ts";
 import type { FleetAccess } from "../../../fleet/ports/fleet_access.ts";
 import { placementWarnings } from "../../../fleet/resources/kind.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
 import {
+  activeStop,
   openRunName,
   openRunRequest,
   RUN_REQUEST_LATE_MAX_MS,
@@ -69,7 +70,7 @@ export function addSchedule(root: Command, runner: CommandRunner): void {
       .description(
         suspend
           ? "skip all scheduled runs; an active run continues"
-          : "end a suspension, from the next scheduled run on",
+          : "end a suspension or a stop after a failed canary, from the next scheduled run on",
       )
       .argument("<names...>", "schedule names")
       .addHelpText("after", EXAMPLES)
@@ -88,8 +89,7 @@ async function suspendCommand(
   const [verb, done, already] = suspend ? ["suspend", "suspended", "already"] : ["resume", "resumed", "not"];
   let exitCode: ExitCode = EXIT.ok;
   for (const name of new Set(names)) {
-    const fields = ({ spec }: TaskSchedule) => (spec.suspend ?? false) === suspend ? null : { suspend };
-    const result = await changeFields(verb, fleet.store, KIND, name, fields);
+    const result = await changeFields(verb, fleet.store, KIND, name, suspend ? suspendingFields : resumingFields);
     if (result === null) {
       exitCode = await notFound(KIND, name, context);
       continue;
@@ -101,6 +101,16 @@ async function suspendCommand(
     if (!suspend && next !== undefined) await note(terminal, `its next tick is ${tickText(next)} UTC`);
   }
   return exitCode;
+}
+
+function suspendingFields({ spec }: TaskSchedule): Partial<TaskScheduleSpec> | null {
+  return spec.suspend ? null : { suspend: true };
+}
+
+function resumingFields(schedule: TaskSchedule): Partial<TaskScheduleSpec> | null {
+  const fields = schedule.spec.suspend ? { suspend: false } : null;
+  const stop = activeStop(schedule);
+  return stop === undefined ? fields : { ...fields, acknowledgedTask: stop.task };
 }
 
 /** Leaves creating the run to the operator, which alone can rule out a simultaneous tick. */
@@ -118,6 +128,11 @@ async function runNowCommand(
   const preview = previewRun(schedule.spec.template, devices, fleet.nowMs());
   await warnOfGroupSource(context);
   await warnOfOldOperator({ runs: [schedule.spec.template] }, context);
+  const stop = activeStop(schedule);
+  if (stop !== undefined) {
+    const risk = "this run may install the same packages on every device, and does not resume the schedule";
+    await note(terminal, `warning: a canary of task ${stop.task} has stopped the schedule; ${risk}`);
+  }
   if (!dryRun) await confirmTasks([{ task: `${name}-*`, ...preview }], options, terminal);
   const task = dryRun ? null : await requestRun(schedule, fleet);
   const resource = qualifiedName(KIND, name);

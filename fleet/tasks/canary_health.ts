@@ -1,0 +1,71 @@
+/**
+ * Decides whether a canary's deployments have survived a task. An agent can be READY although no container starts, so a
+ * canary's own result does not show that the task is safe for the other devices.
+ *
+ * @module
+ */
+import type { EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
+import { isUnhealthy } from "../deployments/health.ts";
+import type { Report } from "../deployments/reports.ts";
+
+/** How long a canary's deployments get to become healthy, unless a container has a longer start period, in ms. */
+const RECOVERY_MS = 15 * 60_000;
+/** How long an agent gets to replace a report that does not show whether its containers have come back, in ms. */
+const REPORT_WAIT_MS = 2 * 60_000;
+/**
+ * How long a report of `ready` must stand, in ms. A container without a health check is ready as soon as it has started,
+ * and its agent notices only some seconds later if the container has crashed at once.
+ */
+const READY_FOR_MS = 10_000;
+
+/** One deployment on one canary. */
+export interface CanaryDeployment {
+  readonly entry: EntryContent | undefined;
+  /** `boot` is the hashed ID of the boot in which the agent wrote the report. Older agents name no boot. */
+  readonly report: Report & { readonly boot?: number } | undefined;
+}
+
+/** A canary that has finished its task. */
+export interface FinishedCanary {
+  /** When the broker received its result. */
+  readonly resultAtMs: number;
+  /** The hashed ID of the boot in which it finished. */
+  readonly boot: number | undefined;
+  /** Undefined while it is online. */
+  readonly silentSinceMs: number | undefined;
+}
+
+/** Whether the latest report shows containers in service, and nothing wrong with them. */
+export function isServing({ entry, report }: CanaryDeployment): boolean {
+  if (report === undefined || isUnhealthy(entry, report)) return false;
+  if (report.phase === "ready" || report.phase === "failed") return true;
+  // While a change is under way, the previous containers serve, if there were any.
+  return (entry?.ranWell.length ?? 0) > 0;
+}
+
+/** Whether a deployment is known to be healthy after the task. A report from before the task is no evidence. */
+export function hasRecovered(deployment: CanaryDeployment, canary: FinishedCanary, nowMs: number): boolean {
+  const { report } = deployment;
+  if (report === undefined || !isServing(deployment) || isStarting(report)) return false;
+  if (report.boot !== undefined) {
+    const isAfterTask = report.boot === canary.boot || report.receivedAtMs > canary.resultAtMs;
+    if (!isAfterTask) return false;
+    if (report.phase === "ready") return nowMs - report.receivedAtMs >= READY_FOR_MS;
+  }
+  // The agent is an older one, or its report is about a change and mentions the previous containers only if they fail.
+  const onlineUntilMs = canary.silentSinceMs ?? nowMs;
+  return onlineUntilMs - canary.resultAtMs >= REPORT_WAIT_MS;
+}
+
+/** Whether containers are still starting. A download or a wait for a change window leaves the previous ones running. */
+function isStarting({ phase, reason }: Report): boolean {
+  const isUnderWay = phase === "pending" || phase === "progressing";
+  return isUnderWay && reason !== "Pulling" && reason !== "WaitingForWindow";
+}
+
+/** How long a deployment may take to recover, in ms. */
+export function recoveryLimitMs({ entry }: CanaryDeployment): number {
+  const containers = entry?.document.podmanV0.containers ?? [];
+  const startPeriodsMs = containers.map(({ healthCheck }) => (healthCheck?.startPeriodSeconds ?? 0) * 1_000);
+  return Math.max(RECOVERY_MS, ...startPeriodsMs);
+}

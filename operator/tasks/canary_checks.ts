@@ -1,0 +1,172 @@
+/**
+ * Follows the canaries of a run, and compares their deployments with the plan's baseline. The baseline, the results and
+ * the reports are all stored, so an operator that restarts continues the same check. The rules are in
+ * `fleet/tasks/canary_health.ts`.
+ *
+ * @module
+ */
+import type { DeploymentBaseline } from "../../contracts/tasks/task_run.ts";
+import { isSilent } from "../../fleet/devices/health.ts";
+import { bootNumber } from "../../fleet/devices/shared_id.ts";
+import type { TaskPlan } from "../../fleet/ports/fleet_access.ts";
+import {
+  type CanaryDeployment,
+  type FinishedCanary,
+  hasRecovered,
+  isServing,
+  recoveryLimitMs,
+} from "../../fleet/tasks/canary_health.ts";
+import type { TaskEffects, TaskResult } from "../../fleet/tasks/workload.ts";
+import type { TaskContext } from "./context.ts";
+
+/** How often a run that waits for its canaries' deployments checks their cached reports, in ms. */
+export const CANARY_POLL_MS = 1_000;
+
+type Context = Pick<TaskContext, "deployments" | "fleet">;
+
+/** Lists the deployments that are healthy on these canaries now. */
+export function takeBaseline({ deployments }: Context, canaries: readonly string[]): DeploymentBaseline[] {
+  const byId = new Map<string, DeploymentBaseline>();
+  for (const deviceId of canaries) {
+    for (const [deploymentId, report] of deployments?.reports(deviceId) ?? []) {
+      const deployment = deploymentOn(deployments, deviceId, deploymentId);
+      if (report.name === undefined || deployment === undefined || !isServing(deployment)) continue;
+      const baseline = byId.get(deploymentId) ?? { deploymentId, name: report.name, canaries: [] };
+      baseline.canaries.push(deviceId);
+      byId.set(deploymentId, baseline);
+    }
+  }
+  return [...byId.values()];
+}
+
+/** Finds a deployment's entry and report in the cache. Undefined if the deployment no longer targets the device. */
+function deploymentOn(cache: Context["deployments"], deviceId: string, uid: string): CanaryDeployment | undefined {
+  if (cache === undefined) return undefined;
+  const { entries, generation } = cache.held(deviceId);
+  // After a restore, a device has neither entries nor a generation until the operator has written them again.
+  if (generation !== null && !entries.has(uid)) return undefined;
+  return { entry: entries.get(uid)?.content, report: cache.reports(deviceId).get(uid) };
+}
+
+/** A deployment that was healthy on a canary before the task, and is not known to be healthy after it. */
+export interface AwaitedDeployment {
+  readonly device: string;
+  readonly deployment: string;
+  /** When the run fails if the deployment has not recovered. */
+  readonly untilMs: number;
+  /** What the canary reports about the deployment. */
+  readonly problem: string;
+}
+
+interface Canary {
+  readonly baseline: DeploymentBaseline[];
+  state: "working" | "failed" | "finished";
+  effects?: TaskEffects;
+  resultAtMs: number;
+  /** When all of its deployments were last seen healthy after the task; 0 if never. */
+  healthyAtMs: number;
+}
+
+export class CanaryChecks {
+  readonly #context: Context;
+  readonly #canaries = new Map<string, Canary>();
+  /** The deployment with the earliest limit on each canary, as of the last check. */
+  readonly #awaited = new Map<string, AwaitedDeployment>();
+  /** The canaries that have finished since the last check. */
+  readonly #unchecked = new Map<string, Canary>();
+  #allCheckedAtMs = -Infinity;
+
+  constructor(context: Context, { baseline = [], canaries }: TaskPlan) {
+    this.#context = context;
+    for (const id of canaries) {
+      this.#canaries.set(id, { baseline: [], state: "working", resultAtMs: 0, healthyAtMs: 0 });
+    }
+    for (const deployment of baseline) {
+      for (const id of deployment.canaries) this.#canaries.get(id)?.baseline.push(deployment);
+    }
+  }
+
+  /** Notes what a device has reported, if it is a canary. A canary with a late result was still working at the deadline. */
+  take(deviceId: string, result: TaskResult, receivedAtMs: number, effects: TaskEffects): void {
+    const canary = this.#canaries.get(deviceId);
+    if (canary?.state !== "working") return;
+    canary.effects = effects;
+    if (result.kind === "ignored" || result.kind === "accepted" || result.isLate) return;
+    canary.state = result.kind === "succeeded" || result.isPartial ? "finished" : "failed";
+    canary.resultAtMs = receivedAtMs;
+    this.#unchecked.set(deviceId, canary);
+  }
+
+  /** Checks the deployments of the canaries that have finished. A burst of results checks each canary only once. */
+  check(nowMs: number): void {
+    const areAllDue = Math.abs(nowMs - this.#allCheckedAtMs) >= CANARY_POLL_MS;
+    if (areAllDue) this.#allCheckedAtMs = nowMs;
+    for (const [deviceId, canary] of areAllDue ? this.#canaries : this.#unchecked) {
+      if (canary.state !== "finished") continue;
+      this.#awaited.delete(deviceId);
+      const awaited = earliest(this.#awaitedOn(deviceId, canary, nowMs));
+      if (awaited === undefined) canary.healthyAtMs = nowMs;
+      else this.#awaited.set(deviceId, awaited);
+    }
+    this.#unchecked.clear();
+  }
+
+  /** Ends the checks, once the other devices have started and the canaries can no longer stop the run. */
+  end(): void {
+    this.#canaries.clear();
+    this.#unchecked.clear();
+    this.#awaited.clear();
+  }
+
+  /** Whether a canary with deployments has finished. Their reports do not enqueue the run, so it has to poll. */
+  get isWatching(): boolean {
+    return this.#canaries.values().some(({ baseline, state }) => state === "finished" && baseline.length > 0);
+  }
+
+  /** The awaited deployment whose time runs out first. */
+  get awaited(): AwaitedDeployment | undefined {
+    return earliest(this.#awaited.values());
+  }
+
+  /**
+   * Finds a canary whose packages have begun to change, and which has not shown that it works with them.
+   *
+   * @param byMs Counts a canary that may still succeed only if its time is up by then. `Infinity` counts them all
+   */
+  unprovenCanary(byMs: number): string | undefined {
+    for (const [deviceId, { effects, state }] of this.#canaries) {
+      if (!effects?.hasChangedPackages) continue;
+      if (state === "failed" && !effects.hasOnlySkippedSources) return deviceId;
+      const untilMs = state === "working" ? Infinity : this.#awaited.get(deviceId)?.untilMs;
+      if (untilMs !== undefined && untilMs <= byMs) return deviceId;
+    }
+    return undefined;
+  }
+
+  *#awaitedOn(device: string, canary: Canary, nowMs: number): Generator<AwaitedDeployment> {
+    const finished = this.#factsOf(device, canary);
+    // A canary that has recovered may restart a container hours later, while the run waits for a slower canary.
+    const sinceMs = Math.max(canary.resultAtMs, canary.healthyAtMs);
+    for (const { deploymentId, name } of canary.baseline) {
+      const found = deploymentOn(this.#context.deployments, device, deploymentId);
+      if (found === undefined || hasRecovered(found, finished, nowMs)) continue;
+      const problem = found.report?.error ?? found.report?.reason ?? "no report confirms that it runs";
+      yield { device, deployment: name, untilMs: sinceMs + recoveryLimitMs(found), problem };
+    }
+  }
+
+  #factsOf(deviceId: string, { effects, resultAtMs }: Canary): FinishedCanary {
+    const status = this.#context.fleet.device(deviceId)?.device?.status;
+    return {
+      resultAtMs,
+      boot: effects?.bootId === undefined ? undefined : bootNumber(effects.bootId),
+      silentSinceMs: status && isSilent(status) ? Date.parse(status.livenessSince) : undefined,
+    };
+  }
+}
+
+function earliest(deployments: Iterable<AwaitedDeployment>): AwaitedDeployment | undefined {
+  let first: AwaitedDeployment | undefined;
+  for (const one of deployments) if (first === undefined || one.untilMs < first.untilMs) first = one;
+  return first;
+}
