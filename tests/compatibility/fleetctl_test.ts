@@ -133,6 +133,14 @@ restart device-1 web/app
 task run night --group edge --reboot
 token extend 3fa85f64 --expires 7d --uses 5
 token revoke 3fa85f64 --dry-run --yes
+deployment list --no-headers --output wide --selector a=b --show-labels --watch
+device list --no-headers --output wide --selector a=b --show-labels --watch
+release list --no-headers --output wide --selector a=b --show-labels --watch
+schedule list --no-headers --output wide --selector a=b --show-labels --watch
+task list --no-headers --output wide --selector a=b --show-labels --watch
+device list --agent-version 1.4.0 --containers --group edge --image app --search till --unpatched-for 30d
+logs device-1 web/app --until 1h
+restart device-1 web/app --recreate
 `.trim().split("\n");
 
 Deno.test("every command and option of the earlier fleetctl is accepted", async () => {

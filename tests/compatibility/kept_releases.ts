@@ -16,7 +16,10 @@ export const THIRD_RELEASE = "437d2d72cc14fbfc2c370e78359e0688deff3a70";
 /** The first with entries of schema 5, stable versions, reboot tasks and change windows. */
 export const FOURTH_RELEASE = "e81a09f43153b90888276cc91ed54d6284258a8f";
 
-export const LATER_RELEASES: readonly string[] = [SECOND_RELEASE, THIRD_RELEASE, FOURTH_RELEASE];
+/** The last whose reports say only in their error text that a device has rolled back. */
+export const FIFTH_RELEASE = "28fc447c462006194e3aba424657c26a87469035";
+
+export const LATER_RELEASES: readonly string[] = [SECOND_RELEASE, THIRD_RELEASE, FOURTH_RELEASE, FIFTH_RELEASE];
 
 /**
  * The releases that differ most from today's. A test that takes many seconds runs only with these, and
