@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { existsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { REPOSITORY_ROOT } from "../../build/bundle.ts";
@@ -92,7 +93,8 @@ export async function buildRelease(commit: string): Promise<EarlierRelease> {
   return { name: nameOf(commit), source: join(folder, "source"), version, programs: Object.fromEntries(programs) };
 }
 
-/** One of the release's own modules. */
-export function importFrom({ source }: EarlierRelease, path: string) {
-  return import(pathToFileURL(join(source, path)).href);
+/** Imports one of the release's own modules. For a module that has moved between releases, pass each of its paths. */
+export function importFrom({ source }: EarlierRelease, path: string, ...otherPaths: string[]) {
+  const found = otherPaths.find((other) => existsSync(join(source, other))) ?? path;
+  return import(pathToFileURL(join(source, found)).href);
 }

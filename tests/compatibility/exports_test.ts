@@ -129,7 +129,7 @@ let checked: Promise<void> | undefined;
 testWithRelease("code written against the earlier mod.ts type-checks with today's", () => checked ??= checkTypes());
 
 testWithRelease("no document that the earlier release accepted has become too large", async (release) => {
-  const earlier: Record<string, unknown> = await importFrom(release, "contracts/limits.ts");
+  const earlier: Record<string, unknown> = await importFrom(release, "contracts/limits.ts", "contracts/core/limits.ts");
   // The deprecated exports are frozen, so what counts is the value that the programs use.
   const limits: Record<string, unknown> = { ...today, ...Object.fromEntries(await productNumbers()) };
   const lowered = Object.entries(earlier).filter(([name, value]) =>

@@ -59,7 +59,7 @@ function* narrowed(earlier: Schema, today: Schema | undefined, path: string): It
 }
 
 testWithRelease("no setting is removed, newly required or more restricted", async (release) => {
-  const earlierSchemas = await importFrom(release, "contracts/schema.ts");
+  const earlierSchemas = await importFrom(release, "contracts/schema.ts", "contracts/core/schema.ts");
   for (
     const [decoder, module, name] of [
       [agentConfig, "agent/config.ts", "agentConfig"],
