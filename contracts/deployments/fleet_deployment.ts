@@ -83,6 +83,8 @@ export type FleetDeploymentSpec = {
  */
 export const EXPIRED_START_BY = "1970-01-01T00:00:00.000Z";
 
+const servingWorkload = oneOf(["desired", "previous", "restored", "none"]);
+
 /** Decodes the status of a deployment: counts and one bounded error, never a list of devices. */
 export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
   targets: described("Devices that it is placed on.", integer(0)),
@@ -96,6 +98,13 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
   ),
   outageSince: described("Since when at least 3 targets, and over 10%, have been unhealthy.", optional(instant)),
   lastError: described("Latest error of any target, with the device's id.", optional(detail)),
+  lastFailure: described(
+    "Where that error happened.",
+    optional(object({
+      device: described("The device's id.", deviceId),
+      serving: described("Which workload serves there. It is 'restored' after a rollback.", optional(servingWorkload)),
+    })),
+  ),
   rollout: described("The rollout's progress, and what holds it.", optional(rolloutStatus)),
   workloadGeneration: described("The generation that brought this workload and revision.", optional(integer(1))),
   lastGoodGeneration: described(
@@ -129,6 +138,7 @@ export type FleetDeploymentStatus = {
   readonly unhealthy?: number;
   readonly outageSince?: string;
   readonly lastError?: string;
+  readonly lastFailure?: { readonly device: string; readonly serving?: "desired" | "previous" | "restored" | "none" };
   readonly rollout?: RolloutStatus;
   readonly workloadGeneration?: number;
   readonly lastGoodGeneration?: number;
@@ -371,6 +381,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
   reason: optional(reason),
   error: optional(detail),
   healthy: optional(flag),
+  serving: optional(servingWorkload),
   missed: optional(instant),
   download: optional(
     object({ version: shortText, state: oneOf(["pulling", "done", "failed"]), error: optional(detail) }),
@@ -422,6 +433,11 @@ export type DeploymentStatus = {
    * are the previous containers. Absent if nothing has failed, if the device has refused the entry, and from older agents.
    */
   readonly healthy?: boolean;
+  /**
+   * Which workload is in service after a failure: the `desired` one, the `previous` one if the change has not replaced it,
+   * the one that a rollback has `restored`, or `none` if that one does not start either. Absent from older agents.
+   */
+  readonly serving?: "desired" | "previous" | "restored" | "none";
   /** The entry's `startBy`, if the device was too late for it and has kept its containers. */
   readonly missed?: string;
   /** How far the device is with the images in the entry's `next`. */

@@ -97,6 +97,7 @@ pure("FleetDeployment validates every field", () => {
     waiting: 1,
     unhealthy: 1,
     outageSince: at,
+    lastFailure: { device: "device-1", serving: "restored" },
     rollout,
     window: {
       waiting: 1,
@@ -151,6 +152,7 @@ pure("a deployment status validates every field", () => {
     ...windowed,
     values: "0123456789ab",
     healthy: false,
+    serving: "restored",
     limitedBy: "registry.example",
     containers,
   };

@@ -7,7 +7,7 @@
  */
 import type { EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
 import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
-import { isRolledBack } from "./rolled_back.ts";
+import { serviceOf } from "./rolled_back.ts";
 import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { isBroken, type Report } from "./reports.ts";
 
@@ -19,14 +19,16 @@ export function isUnhealthy(
   entry: Pick<EntryContent, "ranWell" | "wasUnhealthy"> | undefined,
   report: Report | undefined,
 ): boolean {
-  if (report?.healthy !== undefined) return !report.healthy;
-  if (report === undefined || report.phase === "ready") return false;
-  if (report.phase !== "failed") return entry?.wasUnhealthy === true;
-  // The agent is older than `healthy`, or has refused the entry without looking at its containers.
-  if (report.reason === "RolledBack") return report.error?.includes("previous workload, where") ?? false;
-  if (isBroken(report)) return !isRolledBack(report.error);
+  if (report === undefined) return false;
+  const { healthy, serving } = serviceOf(report);
+  if (healthy !== undefined) return !healthy;
+  if (report.phase === "ready") return false;
+  // From here on, the report does not tell how the containers in service are. The device is in the middle of a change, has
+  // refused its entry, or has an older agent.
+  if (entry?.wasUnhealthy) return true;
+  if (report.phase !== "failed" || serving === "restored") return false;
   // A failed download or a refusal leaves the previous containers running, if there were any.
-  return !entry?.ranWell.length;
+  return isBroken(report) || !entry?.ranWell.length;
 }
 
 export function areManyUnhealthy(unhealthy: number, targets: number): boolean {

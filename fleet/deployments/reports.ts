@@ -8,7 +8,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { DeviceEntry, EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
 import type { DeploymentPhase, DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { DeploymentOnDevice } from "../ports/fleet_access.ts";
-import { isRolledBack } from "./rolled_back.ts";
+import { isRolledBack, serviceOf } from "./rolled_back.ts";
 import type { Outcome } from "../rollout/tally.ts";
 import { SOON_AFTER_MS } from "../rollout/target.ts";
 
@@ -17,7 +17,7 @@ export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
 export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
 
 /** A device's report on a deployment. */
-export interface Report extends Pick<DeploymentStatus, "download" | "healthy" | "missed"> {
+export interface Report extends Pick<DeploymentStatus, "download" | "healthy" | "missed" | "serving"> {
   /** Absent if the device cannot read its entry. */
   readonly generation?: number;
   /** Absent if the agent or its entry is older than these fields. */
@@ -41,7 +41,7 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
   const spell = Math.max(0, Date.parse(since));
   const failedForMs = phase === "failed" ? Math.max(0, Date.parse(status.updatedAt) - spell) : undefined;
   const times = { spell, failedForMs, receivedAtMs };
-  const own = { healthy: status.healthy, download, missed, ...times };
+  const own = { ...serviceOf(status), download, missed, ...times };
   return defined({ generation, version, specRevision, values, phase, reason, error, ...own });
 }
 
@@ -83,8 +83,8 @@ export function entryState(entry: Sent | undefined, report: Report | undefined):
 export function deploymentOutcome(entry: Sent | undefined, report: Report | undefined): Outcome | undefined {
   const state = entryState(entry, report);
   if (report === undefined || state === "pending") return undefined;
-  const { error, reason, receivedAtMs: atMs } = report;
-  return { kind: state === "ready" ? "succeeded" : state, atMs, reason, error };
+  const { error, reason, receivedAtMs: atMs, serving } = report;
+  return { kind: state === "ready" ? "succeeded" : state, atMs, reason, error, serving };
 }
 
 /** Failures that say more about the device, the network or the registry than about the workload. */
@@ -115,7 +115,7 @@ export function valuesMayFix(report: Report | undefined): boolean {
 
 /** Whether they have started, and are down or unhealthy now. A device that has rolled back serves again. */
 export function hasCrashed(report: Report | undefined): boolean {
-  return report?.phase === "failed" && !isRolledBack(report.error) &&
+  return report?.phase === "failed" && !isRolledBack(report) &&
     ["ContainerRestarts", "ContainerUnhealthy", "ContainerFailed"].includes(report.reason ?? "");
 }
 

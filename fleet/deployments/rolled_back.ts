@@ -2,24 +2,52 @@
  * Tells from a device's report whether the device has gone back to its previous containers.
  *
  * An agent does so in two ways. If new containers keep crashing after they were accepted, it reports `RolledBack`. If
- * they fail as soon as they start, it reports the reason of that failure, and only its error mentions the rollback.
+ * they fail as soon as they start, it reports the reason of that failure. Either way, `serving` is `restored`.
  *
  * @module
  */
 import type { DeploymentStatus, FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 
-/** Whether the error of a failed deployment says that the new containers are gone, and the previous ones are back. */
-export function isRolledBack(error = ""): boolean {
-  return error.includes("rolled back to the previous") && !error.includes("also failed to start");
+/** The fields of a report that say what runs after a failure. */
+export type Failure = {
+  readonly [Field in "error" | "healthy" | "reason" | "serving"]?: DeploymentStatus[Field] | undefined;
+};
+
+/**
+ * Which workload serves on a device, and whether it is healthy, as far as a report tells.
+ *
+ * Older agents say so only in their error, and no other function may search that text.
+ */
+export function serviceOf({ error = "", healthy, reason, serving }: Failure): Pick<Failure, "healthy" | "serving"> {
+  if (serving !== undefined) return { serving, healthy };
+  // A rollback that fails is itself rolled back, so this error also contains the phrase of a successful rollback.
+  if (error.includes("cannot roll back")) return { serving: "desired", healthy };
+  if (error.includes("also failed to start")) return { serving: "none", healthy: false };
+  if (error.includes("previous workload, where")) return { serving: "restored", healthy: healthy ?? false };
+  const isRestored = reason === "RolledBack" || error.includes("rolled back to the previous");
+  return { serving: isRestored ? "restored" : undefined, healthy };
 }
 
-/** Whether the previous containers are back, and run well. Only the error says so if the agent is older than `healthy`. */
-export function isUpAfterRollback({ error = "", healthy }: Pick<DeploymentStatus, "error" | "healthy">): boolean {
-  return isRolledBack(error) && (healthy ?? !error.includes("previous workload, where"));
+/** Whether the new containers are gone, and the previous ones are back. */
+export function isRolledBack(failure: Failure | undefined): boolean {
+  return failure !== undefined && serviceOf(failure).serving === "restored";
+}
+
+/** Whether the previous containers are back, and run well. */
+export function isUpAfterRollback(failure: Failure): boolean {
+  const { healthy = true, serving } = serviceOf(failure);
+  return serving === "restored" && healthy;
+}
+
+/** The latest failure in a deployment's status, and its device. Older operators store only `DEVICE: ERROR`. */
+export function lastFailureOf(
+  status: FleetDeploymentStatus | undefined,
+): Failure & { readonly device: string | undefined } {
+  return status?.lastFailure ?? { device: status?.lastError?.split(":")[0], error: status?.lastError };
 }
 
 /** What to say first if a change has failed, and the devices on which it did are up again. */
 export function upText(status: FleetDeploymentStatus | undefined): string | undefined {
-  if (!status?.failed || status.unhealthy || !isUpAfterRollback({ error: status.lastError ?? "" })) return undefined;
+  if (!status?.failed || status.unhealthy || !isUpAfterRollback(lastFailureOf(status))) return undefined;
   return status.ready === 0 ? "up on the previous version" : "up, on the previous version where the change failed";
 }

@@ -114,8 +114,11 @@ export const RESTARTS_COLUMN: Column<Row> = numberColumn("RESTARTS", (row) => {
 }, "busy");
 
 /** Whether the old container runs in place of a new one that has not started, or has been rolled back. */
-function isOldRunning({ nextImage, startedAt }: DeploymentStatus["containers"][number], error?: string): boolean {
-  return startedAt !== undefined && (nextImage !== undefined || isRolledBack(error));
+function isOldRunning(
+  { nextImage, startedAt }: DeploymentStatus["containers"][number],
+  report: DeploymentStatus,
+): boolean {
+  return startedAt !== undefined && (nextImage !== undefined || isRolledBack(report));
 }
 
 /** How many containers run or have completed, of how many. */
@@ -123,7 +126,7 @@ function countCell(row: Row): CellValue {
   if (!row.deployments?.length) return undefined;
   const containers = reportedContainers(row);
   const well = containers.filter(({ state }) => state === "running" || state === "completed");
-  const old = row.deployments.flatMap(({ containers, error }) => containers.filter((one) => isOldRunning(one, error)));
+  const old = row.deployments.flatMap((report) => report.containers.filter((one) => isOldRunning(one, report)));
   const text = `${new Set([...well, ...old]).size}/${containers.length}`;
   if (deploymentFailures(row).length > 0) return toned(text, isUpOnPrevious(row) ? "busy" : "bad");
   if (row.status?.liveness !== "Online") return toned(text, "faint");

@@ -6,6 +6,7 @@
 import type { DeploymentReason } from "../../contracts/deployments/fleet_deployment.ts";
 import type { HostLogName } from "../../contracts/containers/logs.ts";
 import { shell, type ShellCommand } from "../../lib/shell_command.ts";
+import { type Failure, serviceOf } from "../deployments/rolled_back.ts";
 
 /** After any other failure, the program has not run and so has printed nothing. */
 const REASONS_WITH_OUTPUT: readonly string[] = [
@@ -23,13 +24,16 @@ export function hostLogCommand(device: string, log: HostLogName): ShellCommand {
 export function logsCommand(
   device: string,
   deployment: string,
-  { error = "", reason = "" }: { readonly error?: string | undefined; readonly reason?: string | undefined },
+  failure: Failure,
 ): ShellCommand | undefined {
+  const { error = "", reason = "" } = failure;
   // An agent starts the error with the container's name.
   const [, container] = /^([a-z0-9-]+): /.exec(error) ?? [];
   if (container === undefined || !REASONS_WITH_OUTPUT.includes(reason)) return undefined;
   const path = `${deployment}/${container}`;
-  return error.includes("rolled back to the previous")
+  const { serving } = serviceOf(failure);
+  // A rollback has removed the container that failed.
+  return serving === "restored" || serving === "none"
     ? shell`fleetctl logs ${device} ${path} --previous`
     : shell`fleetctl logs ${device} ${path}`;
 }

@@ -12,7 +12,7 @@ import type { Advice } from "../display/blocks.ts";
 import { joined, withCause, withDetail } from "../display/format.ts";
 import { type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
 import { hostLogCommand, logsCommand } from "./logs_command.ts";
-import { isUpAfterRollback } from "../deployments/rolled_back.ts";
+import { isUpAfterRollback, lastFailureOf } from "../deployments/rolled_back.ts";
 import { setSecretCommand } from "../secrets/advice.ts";
 import { memberOf, namedBy } from "../secrets/device_values.ts";
 import { type DeviceDetails, isReportOutdated } from "./sections.ts";
@@ -100,9 +100,8 @@ export function workloadAdvice({ deployments, device }: DeviceDetails): Advice[]
  * it looks at one device: the device that holds the rollout, or else the last device that failed.
  */
 export async function causeAdvice({ metadata, spec, status }: FleetDeployment, fleet: FleetAccess): Promise<Advice[]> {
-  const deviceId = status?.rollout?.hold?.device ?? status?.lastError?.split(":")[0];
-  // The id is parsed from the last error, which is free text. Reading a device under an invalid id would fail the whole
-  // description.
+  const deviceId = status?.rollout?.hold?.device ?? lastFailureOf(status).device;
+  // An older operator stores the id only within free text, and reading an invalid id would fail the whole description.
   if (!status?.failed || !accepts(deviceIdFormat, deviceId)) return [];
   const { uid } = resourceIdentity(metadata);
   const found = (await fleet.deployments({ deviceId })).found.find(({ deploymentId }) => deploymentId === uid);

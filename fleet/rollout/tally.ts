@@ -9,6 +9,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import { type Device, DEVICE_ID_LABEL } from "../../contracts/membership/device_resource.ts";
+import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { bounded } from "../../contracts/core/formats.ts";
 import type { FailureReason, ProgressPoint } from "../../contracts/history/history_records.ts";
 import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/core/limits.ts";
@@ -29,6 +30,8 @@ export interface Outcome {
   readonly atMs: number;
   readonly reason?: string | undefined;
   readonly error?: string | undefined;
+  /** For a deployment that has failed: which workload serves on the device. */
+  readonly serving?: DeploymentStatus["serving"];
 }
 
 /** Where one device stands. */
@@ -88,15 +91,27 @@ export class Tally<Count extends string = never> {
     return this.#counts;
   }
 
+  /** The latest failure that has an error, and its device. */
+  get lastFailure(): (Outcome & { readonly device: string }) | undefined {
+    let latest: (Outcome & { readonly device: string }) | undefined;
+    for (const [device, outcome] of this.failedDevices()) {
+      const { atMs, error } = outcome;
+      // The id breaks ties, so that every operator names the same device.
+      const isLater = latest === undefined || atMs > latest.atMs || (atMs === latest.atMs && device > latest.device);
+      if (isLater && error !== undefined) latest = { ...outcome, device };
+    }
+    return latest;
+  }
+
   /** The latest failure and its device, in one line. */
   get lastError(): string | undefined {
-    let latest = { id: "", atMs: -Infinity, error: "" };
-    for (const [id, { atMs, error }] of this.failedDevices()) {
-      // The id breaks ties, so that every operator names the same device.
-      const isLater = atMs > latest.atMs || (atMs === latest.atMs && id > latest.id);
-      if (isLater && error !== undefined) latest = { id, atMs, error };
-    }
-    return latest.id === "" ? undefined : bounded(`${latest.id}: ${latest.error}`);
+    const { lastFailure } = this;
+    return lastFailure && bounded(`${lastFailure.device}: ${lastFailure.error}`);
+  }
+
+  /** The outcome on a device that {@link reasons} gives as the example of a reason. */
+  exampleOf({ deviceId = "", reason }: FailureReason): Outcome | undefined {
+    return this.#failures.get(reason)?.get(deviceId);
   }
 
   *failedDevices(): Generator<[deviceId: string, outcome: Outcome]> {

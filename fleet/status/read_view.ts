@@ -205,8 +205,8 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
     if (entry === undefined) continue;
     const [device, last] = [view.devices.get(deviceId), foundReport({ status })];
     if (last !== undefined && device?.status?.liveness === "Online" && isUnhealthy(entry, last)) {
-      const { error, reason, receivedAtMs: atMs } = last;
-      tally.unhealthy.add(deviceId, { outcome: { kind: "failed", atMs, reason, error } });
+      const { error, reason, receivedAtMs: atMs, serving } = last;
+      tally.unhealthy.add(deviceId, { outcome: { kind: "failed", atMs, reason, error, serving } });
     }
     if (entry.identity !== identity) {
       // The device is waiting for its wave. Its report is about another workload, and says nothing about this workload.

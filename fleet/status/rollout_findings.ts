@@ -174,14 +174,14 @@ function unhealthyFinding(
 
 function causeLines(name: string, tally: Tally | undefined, fallback: string | undefined): string[] {
   const [logs] = (tally?.reasons() ?? [])
-    .flatMap(({ deviceId = "DEVICE", ...failure }) => logsCommand(deviceId, name, failure) ?? []);
+    .flatMap((reason) => logsCommand(reason.deviceId ?? "DEVICE", name, tally?.exampleOf(reason) ?? {}) ?? []);
   return [...failureLines(tally, fallback), ...logs === undefined ? [] : [`See what it printed: ${logs}`]];
 }
 
 /** How many of the failed devices are online, and have gone back to their previous containers. */
 function restoredDevices(tally: Tally | undefined, { devices }: FleetView): number {
   return [...tally?.failedDevices() ?? []]
-    .filter(([id, { error }]) => isRolledBack(error) && devices.get(id)?.status?.liveness === "Online").length;
+    .filter(([id, outcome]) => isRolledBack(outcome) && devices.get(id)?.status?.liveness === "Online").length;
 }
 
 /** The deployments whose findings and curves need what their devices report. */

@@ -31,6 +31,7 @@ export function nextDeploymentStatus(
 ): FleetDeploymentStatus {
   const { counts: { targets, ready, failed, pending, waiting }, generation, nowMs } = facts;
   const { unhealthy = 0 } = facts;
+  const last = facts.tally?.lastFailure;
   return defined({
     targets,
     ready,
@@ -41,6 +42,7 @@ export function nextDeploymentStatus(
     unhealthy: unhealthy + failed > 0 ? unhealthy : undefined,
     outageSince: nextOutageSince(previous, { unhealthy, targets, nowMs }),
     lastError: facts.tally?.lastError,
+    lastFailure: last && defined({ device: last.device, serving: last.serving }),
     secretProblems: facts.secretProblems,
     window: facts.window,
     ...facts.given,

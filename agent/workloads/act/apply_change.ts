@@ -134,7 +134,12 @@ async function switchWorkload(
       : {
         kind: "rolled-back",
         key,
-        failure: { ...problem, error: bounded(`rolled back to the previous container: ${problem.error}`) },
+        // Older operators recognize a rollback by this phrase.
+        failure: {
+          ...problem,
+          serving: "restored",
+          error: bounded(`rolled back to the previous container: ${problem.error}`),
+        },
       };
   }
   if (outcome.kind === "done") {

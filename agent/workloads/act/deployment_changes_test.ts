@@ -54,7 +54,7 @@ storyTest(
     assertEquals(view(world)?.healthy, undefined);
     desire(world, [...NEW, app("extra", "missing")]);
     await until(world, "ImageUnavailable");
-    assertEquals(view(world)?.healthy, true);
+    assertEquals([view(world)?.healthy, view(world)?.serving], [true, "previous"]);
     await crash(world, "1", 2);
     assertEquals([view(world)?.reason, view(world)?.healthy], ["ImageUnavailable", false]);
     await world.until("they have recovered", () => view(world)?.healthy === true, 600_000);
@@ -78,7 +78,7 @@ storyTest("the agent restores all containers if one fails, and starts a fix at o
   await until(world, "StartFailed");
   assertEquals(runs(world), OLD_RUNS);
   assertStringIncludes(view(world)?.error ?? "", "store: rolled back");
-  assertEquals(view(world)?.healthy, true);
+  assertEquals([view(world)?.healthy, view(world)?.serving], [true, "restored"]);
   desire(world, NEW.filter(({ name }) => name !== "store"));
   await until(world, "ready", 10_000);
 });

@@ -87,7 +87,8 @@ export class SlotAttempts {
   /** Restores the rollbacks that the previous agent process saved. */
   restore(rollbacks: readonly KeptRollback[], nowMs: number): void {
     for (const { error, generation, place: key, reason, tries, wish: target } of rollbacks) {
-      const rollback = { generation, problem: { reason, error }, tries, notBeforeMs: nextTryMs(tries, nowMs) };
+      const problem: Problem = { reason, error, serving: "restored" };
+      const rollback = { generation, problem, tries, notBeforeMs: nextTryMs(tries, nowMs) };
       this.#slots.set(key, { ...noAttempts(target), rollback });
     }
   }

@@ -73,6 +73,7 @@ storyTest("a crashing workload stays if the previous one no longer starts", asyn
   await crash(world, "6");
   assertEquals([runs(world), view(world)?.reason], [NEW_RUNS, "ContainerRestarts"]);
   assertStringIncludes(view(world)?.error ?? "", "cannot roll back");
+  assertEquals(view(world)?.serving, "desired");
   await until(world, "ready", 2 * WATCH_MS);
 });
 

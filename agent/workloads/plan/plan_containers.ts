@@ -34,6 +34,8 @@ export interface Problem {
   readonly error: string;
   /** Set if the disk is full: how much more space is needed at least, or 0 if that is unknown. */
   readonly missingBytes?: number;
+  /** Set if the failure has undone a switch: `restored`, or `none` if the previous container does not start either. */
+  readonly serving?: "restored" | "none";
 }
 
 interface DeploymentPlan {

@@ -2,6 +2,8 @@
  * Shows changes and rollbacks in the status of each deployment: the containers of a change take the place of those that
  * they replace. Pure.
  *
+ * Older operators search the errors for the phrases about rollbacks, so that wording must stay.
+ *
  * @module
  */
 import { bounded } from "../../../contracts/core/formats.ts";
@@ -38,8 +40,14 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     // A trial has stopped the previous containers, and the agent does not look at those of a refused entry.
     const isKnown = desired.entries.has(id) && !facts.trials.has(id) && !leftAlone.has(id);
     const inService = plan.slots.filter(({ owner }) => owner.deploymentId === id);
-    return isKnown ? withHealth(amended, inService, serving) : amended;
+    return isKnown ? withHealth(withServing(amended, change), inService, serving) : amended;
   });
+}
+
+/** Adds which workload serves to a failed view, unless a rollback has said so already. */
+function withServing(view: DeploymentView, change: ChangePlan | undefined): DeploymentView {
+  if (view.phase !== "failed") return view;
+  return { serving: change === undefined ? "desired" : "previous", ...view };
 }
 
 /** The device's own rollback of the desired workload. That of an earlier one must not count against a newer change. */
@@ -82,7 +90,8 @@ function slotFactsDuring(
 function failureOfBoth({ isBlocked }: ChangePlan, ofNew: Problem | null, ofOld: Problem | null): Problem | null {
   if (ofNew === null) return isBlocked ? ofOld : null;
   if (ofOld?.reason !== "StartFailed") return ofNew;
-  return { ...ofNew, error: bounded(`${ofNew.error}; the previous container also failed to start: ${ofOld.error}`) };
+  const error = bounded(`${ofNew.error}; the previous container also failed to start: ${ofOld.error}`);
+  return { ...ofNew, error, serving: "none" };
 }
 
 /**
@@ -99,9 +108,10 @@ function rolledBackView(
   if (goingBack === undefined) {
     const since = view.error === undefined ? "" : `, where ${view.error}`;
     const error = bounded(`${cause}; rolled back to the previous workload${since}`);
-    return { ...view, phase: "failed", reason: "RolledBack", error };
+    return { ...view, phase: "failed", reason: "RolledBack", error, serving: "restored" };
   }
   const [failure] = goingBack.slots.flatMap((slot) => facts.failureOf(slot) ?? []);
   const next = failure === undefined ? "rolling back to the previous workload" : `cannot roll back: ${failure.error}`;
-  return { ...view, phase: "failed", reason: "ContainerRestarts", error: bounded(`${cause}; ${next}`) };
+  const error = bounded(`${cause}; ${next}`);
+  return { ...view, phase: "failed", reason: "ContainerRestarts", error, serving: "desired" };
 }

@@ -24,7 +24,8 @@ import type { ContainerPlan, Problem } from "../plan/plan_containers.ts";
 import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "../plan/plan_slots.ts";
 
 /** A deployment status without the device ID and timestamps. */
-export interface DeploymentView extends Pick<DeploymentStatus, "download" | "healthy" | "limitedBy" | "missed"> {
+export interface DeploymentView
+  extends Pick<DeploymentStatus, "download" | "healthy" | "limitedBy" | "missed" | "serving"> {
   readonly deploymentId: string;
   readonly name?: string;
   readonly generation?: number;
@@ -53,7 +54,7 @@ export interface SlotFacts {
   predecessorOf?(slot: SlotPlan): SlotPlan | undefined;
 }
 
-interface SlotView {
+interface SlotView extends Pick<Problem, "serving"> {
   readonly state: ContainerState;
   readonly reason?: DeploymentReason;
   readonly error?: string;
@@ -124,7 +125,7 @@ function removal(slots: readonly SlotPlan[], facts: SlotFacts): Omit<DeploymentV
 function summarize(
   slots: readonly SlotPlan[],
   facts: SlotFacts,
-): Pick<DeploymentView, "phase" | "reason" | "error" | "containers"> {
+): Pick<DeploymentView, "phase" | "reason" | "error" | "serving" | "containers"> {
   const seen = slots.map((slot) => ({ slot, view: slotView(slot, facts) }));
   const containers = seen.filter(({ slot }) => slot.wanted !== undefined)
     .map(({ slot, view: { reason, state } }) =>
@@ -139,8 +140,9 @@ function summarize(
     );
   const bad = seen.find(({ view }) => view.error !== undefined);
   if (bad !== undefined) {
-    const { error = "", reason = "ContainerFailed" } = bad.view;
-    return { phase: "failed", reason, error: bounded(`${bad.slot.owner.container}: ${error}`), containers };
+    const { error = "", reason = "ContainerFailed", serving } = bad.view;
+    const failure = defined({ reason, error: bounded(`${bad.slot.owner.container}: ${error}`), serving });
+    return { phase: "failed", ...failure, containers };
   }
   if (seen.every(({ slot, view }) => isRight(view) && slot.steps.length === 0)) return { phase: "ready", containers };
   const isStarting = seen.some(({ view }) => view.reason === "ContainerStarting");

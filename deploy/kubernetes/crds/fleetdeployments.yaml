@@ -1071,6 +1071,26 @@ spec:
                   description: Latest error of any target, with the device's id. Text, up to 1024 characters.
                   type: string
                   maxLength: 1024
+                lastFailure:
+                  description: Where that error happened.
+                  type: object
+                  required:
+                    - device
+                  properties:
+                    device:
+                      description: The device's id. A device id (lower-case letters, digits and inner hyphens), up to 63 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                    serving:
+                      description: Which workload serves there. It is 'restored' after a rollback.
+                      type: string
+                      enum:
+                        - desired
+                        - previous
+                        - restored
+                        - none
                 rollout:
                   description: The rollout's progress, and what holds it.
                   type: object

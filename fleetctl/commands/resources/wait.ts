@@ -18,7 +18,7 @@ import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { isStaged } from "../../../fleet/kinds/staged.ts";
 import { releaseProgress } from "../../../fleet/releases/kind.ts";
 import type { ResourceOf } from "../../../fleet/ports/resource_store.ts";
-import { isRolledBack } from "../../../fleet/deployments/rolled_back.ts";
+import { isRolledBack, lastFailureOf } from "../../../fleet/deployments/rolled_back.ts";
 import { type ResourceEvent, watchResources } from "../../../fleet/stores/store_source.ts";
 import { onAbort } from "../../../lib/async.ts";
 import {
@@ -245,13 +245,13 @@ function failuresOf(resource: Resource | undefined): string | undefined {
  */
 async function hasRolledBack(resource: Resource | undefined, fleet: FleetAccess): Promise<boolean> {
   if (resource?.kind !== "FleetDeployment" || deploymentState(resource) !== "Degraded") return false;
-  const { failed, lastError, pending } = resource.status ?? {};
+  const { failed, pending } = resource.status ?? {};
   // The status has only one device's error. It spares reading all the reports while devices are retrying.
-  if (pending !== 0 || !isRolledBack(lastError)) return false;
+  if (pending !== 0 || !isRolledBack(lastFailureOf(resource.status))) return false;
   const { found } = await fleet.deployments({ deploymentId: resourceIdentity(resource.metadata).uid });
   const unready = targetsOfDeployment(resource, found, new Map()).filter(({ state }) => state !== "ready");
   return unready.length === failed &&
-    unready.every(({ state, status }) => state === "failed" && isRolledBack(reportedValue(status)?.error));
+    unready.every(({ state, status }) => state === "failed" && isRolledBack(reportedValue(status)));
 }
 
 async function printAdvice<K extends ResourceKind>(

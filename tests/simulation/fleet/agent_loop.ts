@@ -294,5 +294,12 @@ function asOldAgentReads(entry: HeldEntry): HeldEntry {
 
 function asOldAgentReports(view: DeploymentView): DeploymentView {
   const containers = view.containers.map(({ name, state }) => ({ name, state }));
-  return defined({ ...view, healthy: undefined, version: undefined, revision: undefined, containers });
+  return defined({
+    ...view,
+    healthy: undefined,
+    serving: undefined,
+    version: undefined,
+    revision: undefined,
+    containers,
+  });
 }
