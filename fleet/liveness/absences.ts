@@ -14,8 +14,11 @@ const LONG_ABSENCE_MS = 30 * 60_000;
 const DAY_MS = 86_400_000;
 /** How many days an absence stays relevant. A shop that has closed for three weeks still knows its weekends. */
 const MEMORY_DAYS = 35;
-/** Opening hours repeat daily or weekly. Each habit is judged by its latest few absences. */
-const HABITS = [{ periodDays: 1, latest: 3 }, { periodDays: 7, latest: 2 }];
+/**
+ * Opening hours repeat daily or weekly. Each habit is judged by its latest few absences. A daily habit must show within a
+ * week, or two outages in a month would excuse a third.
+ */
+const HABITS = [{ periodDays: 1, latest: 3, withinDays: 7 }, { periodDays: 7, latest: 2, withinDays: MEMORY_DAYS }];
 /** The fewest absences that make a habit. A single absence may have been an outage or a holiday. */
 const HABIT_ABSENCES_MIN = 2;
 /** How far a device may stray from its usual hours, in ms: half an hour for the staff, and an hour for summer time. */
@@ -35,8 +38,8 @@ type Absence = NonNullable<DeviceStatus["absences"]>[number];
 export function usuallyBackByMs(status: DeviceStatus | undefined): number | undefined {
   if (status?.absences === undefined || status.liveness === "Online") return undefined;
   const returns = [...returnsByDaysAgo(status)];
-  const usualReturnsMs = HABITS.flatMap(({ latest, periodDays }) => {
-    const matching = returns.filter(([daysAgo]) => daysAgo % periodDays === 0).slice(-latest);
+  const usualReturnsMs = HABITS.flatMap(({ latest, periodDays, withinDays }) => {
+    const matching = returns.filter(([daysAgo]) => daysAgo % periodDays === 0 && daysAgo <= withinDays).slice(-latest);
     return matching.length < HABIT_ABSENCES_MIN ? [] : Math.min(...matching.map(([, atMs]) => atMs));
   });
   return usualReturnsMs.length === 0 ? undefined : Math.max(...usualReturnsMs) + USUAL_HOURS_SLACK_MS;
@@ -53,8 +56,7 @@ function returnsByDaysAgo(status: DeviceStatus): Map<number, number> {
     const agoMs = offSinceMs - Date.parse(from);
     const daysAgo = Math.round(agoMs / DAY_MS);
     const isSameHour = Math.abs(agoMs - daysAgo * DAY_MS) <= USUAL_HOURS_SLACK_MS;
-    if (!isSameHour || daysAgo < 1 || daysAgo > MEMORY_DAYS) continue;
-    returns.set(daysAgo, Date.parse(until) + daysAgo * DAY_MS);
+    if (isSameHour && daysAgo >= 1) returns.set(daysAgo, Date.parse(until) + daysAgo * DAY_MS);
   }
   return returns;
 }

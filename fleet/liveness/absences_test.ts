@@ -54,12 +54,14 @@ Deno.test("a status lists a limited number of absences, and short ones push out 
   assertEquals([later?.earlierAbsences, later?.shortAbsences], [undefined, undefined]);
 });
 
-Deno.test("a device is off as usual only after two absences at about that hour in five weeks", () => {
+Deno.test("a device is off as usual only after two recent absences at about that hour", () => {
   const twice = [...off(0, 11), ...off(1, 11)];
   assertEquals(usuallyBackByMs(after(...twice)), undefined);
   assertEquals([1, 7].map((day) => excusedHours(off(0, 11), day)), [undefined, undefined]);
   assertEquals([18.4, 18.5, 21.5, 21.6].map((hour) => excusedHours(twice, 2, hour)), [undefined, 11, 11, undefined]);
-  assertEquals([34, 35, 36].map((day) => excusedHours(twice, day)), [11, 11, undefined]);
+  const weekly = [...off(0, 11), ...off(7, 11)];
+  assertEquals([28, 35, 42].map((day) => excusedHours(weekly, day)), [11, 11, undefined]);
+  assertEquals([6, 7, 8].map((day) => excusedHours(twice, day)), [11, 11, undefined]);
 });
 
 Deno.test("a device is excused for the shortest of its last three absences at that hour", () => {
