@@ -123,6 +123,8 @@ export class Operator {
       otherFacts: (id) => ({
         entryAtMs: deployments.unansweredAtMs(id),
         systemUpgradedAtMs: upgradeTimes.of(id),
+        keptPackages: upgradeTimes.keptPackagesOf(id),
+        systemChangedAtMs: upgradeTimes.changeOf(id),
         rebootOrderedAtMs: upgradeTimes.rebootOf(id),
       }),
       joins: options.joins,

@@ -179,6 +179,8 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
     })),
   ),
   systemUpgradedAt: described("When a system upgrade last succeeded on it.", optional(instant)),
+  keptPackages: described("How many packages that upgrade kept back, besides phased updates.", optional(integer(1))),
+  systemChangedAt: described("When a system upgrade last changed its packages, even if it failed.", optional(instant)),
   rebootOrderedAt: described("When it last accepted the order of a reboot task.", optional(instant)),
   updaterVersion: described("The version of the updater.", optional(version)),
   packageProblem: described("Why the installed updater package has not taken over.", optional(detail)),
@@ -261,6 +263,8 @@ export type DeviceStatus = {
   readonly inventory?: Inventory;
   readonly joined?: { readonly tokenId: string; readonly at: string };
   readonly systemUpgradedAt?: string;
+  readonly keptPackages?: number;
+  readonly systemChangedAt?: string;
   readonly rebootOrderedAt?: string;
   readonly updaterVersion?: string;
   readonly packageProblem?: string;

@@ -49,6 +49,8 @@ pure("a device's spec and status validate every field", () => {
     absences: [{ from: "2026-11-29T20:00:00.000Z", until: "2026-11-30T07:00:00.000Z" }],
     heartbeatIntervalMs: 900_000,
     systemUpgradedAt: time,
+    keptPackages: 100_000,
+    systemChangedAt: time,
     rebootOrderedAt: time,
     sharedIdSince: time,
     fullDisks: ["/var"],

@@ -70,6 +70,9 @@ export interface DeviceFacts {
   readonly entryAtMs?: number | undefined;
   /** When a system upgrade succeeded on it, if this operator has seen that. */
   readonly systemUpgradedAtMs?: number | undefined;
+  /** By the upgrade of that time. */
+  readonly keptPackages?: number | undefined;
+  readonly systemChangedAtMs?: number | undefined;
   /** When it accepted the order of a reboot task, if this operator has seen that. */
   readonly rebootOrderedAtMs?: number | undefined;
   /** From the record of its key, if that has been read. */
@@ -165,6 +168,8 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     vitals,
     joined: facts.joined,
     systemUpgradedAtMs: facts.systemUpgradedAtMs,
+    keptPackages: facts.keptPackages,
+    systemChangedAtMs: facts.systemChangedAtMs,
     rebootOrderedAtMs: facts.rebootOrderedAtMs,
     liveness,
     upgrade,

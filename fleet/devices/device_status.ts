@@ -56,6 +56,9 @@ export interface DeviceStatusFacts {
   readonly vitals?: VitalsStatus;
   readonly joined?: DeviceStatus["joined"];
   readonly systemUpgradedAtMs?: number | undefined;
+  /** By the upgrade of that time. */
+  readonly keptPackages?: number | undefined;
+  readonly systemChangedAtMs?: number | undefined;
   readonly rebootOrderedAtMs?: number | undefined;
   readonly liveness: LivenessJudgement;
   readonly upgrade: UpgradeReport | null;
@@ -80,6 +83,8 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     inventory: installed?.inventory,
     joined: facts.joined ?? previous?.joined,
     systemUpgradedAt: latest(previous?.systemUpgradedAt, facts.systemUpgradedAtMs),
+    keptPackages: nextKeptPackages(previous, facts),
+    systemChangedAt: latest(previous?.systemChangedAt, facts.systemChangedAtMs),
     rebootOrderedAt: latest(previous?.rebootOrderedAt, facts.rebootOrderedAtMs),
     updaterVersion: reported?.updaterVersion,
     packageProblem: reported?.packageProblem,
@@ -118,6 +123,13 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
 /** Keeps the stored text if it names this time. Every plan asks, and formatting a date costs far more than parsing one. */
 function instantOr(stored: string | undefined, atMs: number): string {
   return stored !== undefined && Date.parse(stored) === atMs ? stored : new Date(atMs).toISOString();
+}
+
+/** The count of the latest successful upgrade. The operator may have seen none, or only an earlier one than the stored. */
+function nextKeptPackages(previous: DeviceStatus | undefined, facts: DeviceStatusFacts): number | undefined {
+  const { keptPackages, systemUpgradedAtMs: seenMs } = facts;
+  const isStoredLater = seenMs === undefined || Date.parse(previous?.systemUpgradedAt ?? "") > seenMs;
+  return isStoredLater ? previous?.keptPackages : keptPackages;
 }
 
 function latest(stored: string | undefined, seenMs: number | undefined): string | undefined {

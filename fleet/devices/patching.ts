@@ -1,5 +1,6 @@
 /**
- * How long ago a task last upgraded a device's operating system. One that found nothing to do counts.
+ * How long ago a task last upgraded a device's operating system. One that found nothing to do counts, unless the
+ * device has no apt source.
  *
  * @module
  */
@@ -24,6 +25,8 @@ export function patchedColumn(nowMs: number): Column<Device> {
     cell: (device) => {
       const at = device.status?.systemUpgradedAt;
       if (at === undefined) return toned("never", "faint");
+      const kept = device.status?.keptPackages;
+      if (kept !== undefined) return toned(`${ageOf(at, nowMs)}, ${kept} kept`, "busy");
       const isOverdue = isUnpatchedSince(device, nowMs - OVERDUE_AFTER_DAYS * 86_400_000);
       return toned(ageOf(at, nowMs), isOverdue ? "busy" : undefined);
     },

@@ -1,6 +1,7 @@
 /**
- * What a device installed shortly before it fell silent or began to crash: its agent, its workloads, and their secrets
- * and labels. It goes by the device's last reports, so it also finds a change that has been replaced or undone since.
+ * What a device installed shortly before it fell silent or began to crash: a system upgrade, its agent, its workloads,
+ * and their secrets and labels. It goes by the device's last reports, so it also finds a change that has been replaced or
+ * undone since.
  *
  * @module
  */
@@ -15,6 +16,11 @@ import { valueChangeText } from "../secrets/catalog.ts";
 import { usuallyBackByMs } from "../liveness/absences.ts";
 import { isSilent } from "./health.ts";
 import { workloadTitle } from "../display/images.ts";
+
+/** The subject of a system upgrade, which belongs to no release or deployment. */
+export const SYSTEM_SUBJECT = "system";
+/** How long before its result a system upgrade may cause trouble, while it installs and reboots, in ms. */
+const SYSTEM_UPGRADE_SPAN_MS = 15 * 60_000;
 
 export interface RecentChange {
   /** As in a finding: `deployment/web`. */
@@ -73,15 +79,15 @@ export async function readRecentChanges(
   const backByMs = usuallyBackByMs(status);
   if (status === undefined || nowMs < (backByMs ?? 0)) return [];
   const troubleAtMs = isSilent(status) ? Date.parse(status.livenessSince) : crashedAtMs;
-  const agent = agentChange(status);
+  const ofHost = [agentChange(status), systemChange(status, troubleAtMs)].filter((change) => change !== undefined);
   const switches = deployments.map((onDevice) => ({ onDevice, atMs: switchedAtMs(onDevice, status) ?? -Infinity }));
-  const timesMs = [agent?.atMs ?? 0, ...switches.map(({ atMs }) => Math.max(0, atMs))];
-  const lastMs = Math.max(...timesMs);
+  const timesMs = [...ofHost, ...switches].map(({ atMs }) => Math.max(0, atMs));
+  const lastMs = Math.max(0, ...timesMs);
   // A change from before the last hour is recent too, if the device has been offline for most of the time since.
   const recentMs = timesMs.filter((atMs) => isSoonAfter(atMs, troubleAtMs, device));
   const soonMs = Math.min(troubleAtMs - SOON_AFTER_MS - extraSilenceMs(status), ...recentMs);
   const fromMs = backByMs === undefined ? soonMs : Math.min(soonMs, lastMs - SOON_AFTER_MS);
-  const installed = agent === undefined || agent.atMs < fromMs ? [] : [agent];
+  const installed = ofHost.filter(({ atMs }) => atMs >= fromMs);
   for (const { atMs, onDevice } of switches.filter(({ atMs }) => atMs >= fromMs)) {
     const name = reportedValue(onDevice.status)?.name;
     if (name === undefined) continue;
@@ -91,6 +97,13 @@ export async function readRecentChanges(
   return installed.filter(({ atMs }) => isSilent(status) || atMs <= troubleAtMs)
     .map((change) => ({ ...change, beforeMs: Math.max(0, troubleAtMs - change.atMs) }))
     .sort((a, b) => b.atMs - a.atMs);
+}
+
+function systemChange({ systemChangedAt }: DeviceStatus, troubleAtMs: number): Installed | undefined {
+  if (systemChangedAt === undefined) return undefined;
+  const resultAtMs = Date.parse(systemChangedAt);
+  if (resultAtMs - SYSTEM_UPGRADE_SPAN_MS > troubleAtMs) return undefined;
+  return { subject: SYSTEM_SUBJECT, title: "a system upgrade", atMs: Math.min(resultAtMs, troubleAtMs) };
 }
 
 function agentChange(status: DeviceStatus): Installed | undefined {

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
-import type { RecentChange } from "../devices/recent_changes.ts";
+import { type RecentChange, SYSTEM_SUBJECT } from "../devices/recent_changes.ts";
 import { age, counted } from "../display/format.ts";
 import { versionOf } from "../history/content.ts";
 import type { FleetView } from "./fleet_view.ts";
@@ -70,6 +70,7 @@ function changesFor({ changesBeforeHolds, recentChanges }: FleetView, subject: s
 }
 
 function isReplaced({ subject, version }: RecentChange, { deployments, releases }: FleetView): boolean {
+  if (subject === SYSTEM_SUBJECT) return false;
   const [kind, name = ""] = subject.split("/");
   const resource = (kind === "release" ? releases : deployments).get(name);
   return resource === undefined || (version !== undefined && version !== versionOf(resource.spec));

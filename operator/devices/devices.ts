@@ -55,7 +55,12 @@ export interface DevicesContext extends OperatorContext {
   readonly onPlacement: (id: string) => void;
   /** A device's liveness, architecture or support for workloads has changed, or its first heartbeat has come. */
   readonly onPresence?: (id: string) => void;
-  readonly otherFacts?: (id: string) => Pick<DeviceFacts, "entryAtMs" | "systemUpgradedAtMs" | "rebootOrderedAtMs">;
+  readonly otherFacts?: (
+    id: string,
+  ) => Pick<
+    DeviceFacts,
+    "entryAtMs" | "systemUpgradedAtMs" | "keptPackages" | "systemChangedAtMs" | "rebootOrderedAtMs"
+  >;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
   /** Throws if a device has no groups only because their source has lost them. */

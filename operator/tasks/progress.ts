@@ -90,7 +90,8 @@ export class RunResults {
     if (entry.deleted || attempt === null) return;
     const { effects, result } = readAttempt(workload, entry, attempt, lateFromMs);
     // A device publishes its result again if a restore has lost it, perhaps weeks later.
-    this.#context.upgradeTimes?.take(workload, attempt.deviceId, result, Math.min(entry.receivedAtMs, lateFromMs));
+    const atMs = Math.min(entry.receivedAtMs, lateFromMs);
+    this.#context.upgradeTimes?.take(workload, attempt.deviceId, { effects, result }, atMs);
     if (result.kind !== "ignored") return onResult(attempt.deviceId, result, entry.receivedAtMs, effects);
     const fields = { bucket: workload.statusBucket, key: entry.key, problem: result.problem };
     this.#context.log.state(`malformed ${fields.bucket}/${entry.key}`, "a document cannot be read", fields, "warn");

@@ -1,13 +1,14 @@
 /**
- * When a system upgrade last succeeded on each device, and when a reboot task last took it down. The device controller
- * copies both into the device's status, where they outlive the results.
+ * When a system upgrade last succeeded on each device and how many packages it kept back, when one last changed the
+ * device's packages, and when a reboot task last took the device down. The device controller copies these into
+ * the device's status, where they outlive the results.
  *
  * @module
  */
 import { errorText } from "../../contracts/core/errors.ts";
 import { reboot } from "../../fleet/tasks/reboot.ts";
 import { systemUpgrade } from "../../fleet/tasks/system_upgrade.ts";
-import { readResult, splitAttemptKey, type TaskResult, type TaskWorkload } from "../../fleet/tasks/workload.ts";
+import { readAttempt, type ReportedAttempt, splitAttemptKey, type TaskWorkload } from "../../fleet/tasks/workload.ts";
 import type { OperatorContext } from "../controller/context.ts";
 
 type Context = Pick<OperatorContext, "bucket" | "fleet" | "log">;
@@ -16,6 +17,8 @@ export class UpgradeTimes {
   readonly #context: Context;
   readonly #onChange: (deviceId: string) => void;
   readonly #atMs = new Map<string, number>();
+  readonly #keptPackages = new Map<string, number>();
+  readonly #changeAtMs = new Map<string, number>();
   readonly #rebootAtMs = new Map<string, number>();
 
   constructor(context: Context, onChange: (deviceId: string) => void) {
@@ -28,12 +31,27 @@ export class UpgradeTimes {
     return this.#atMs.get(deviceId);
   }
 
+  keptPackagesOf(deviceId: string): number | undefined {
+    return this.#keptPackages.get(deviceId);
+  }
+
+  changeOf(deviceId: string): number | undefined {
+    return this.#changeAtMs.get(deviceId);
+  }
+
   rebootOf(deviceId: string): number | undefined {
     return this.#rebootAtMs.get(deviceId);
   }
 
-  take(workload: TaskWorkload, deviceId: string, { kind }: TaskResult, atMs: number): void {
-    if (workload === systemUpgrade && kind === "succeeded") this.#note(this.#atMs, deviceId, atMs);
+  take(workload: TaskWorkload, deviceId: string, { effects, result: { kind } }: ReportedAttempt, atMs: number): void {
+    const isPatched = workload === systemUpgrade && kind === "succeeded" && !effects.lacksSources;
+    if (isPatched && atMs > (this.of(deviceId) ?? 0)) {
+      if (effects.keptPackages) this.#keptPackages.set(deviceId, effects.keptPackages);
+      else this.#keptPackages.delete(deviceId);
+      this.#note(this.#atMs, deviceId, atMs);
+    }
+    const hasEnded = kind === "succeeded" || kind === "failed";
+    if (hasEnded && effects.hasChangedPackages) this.#note(this.#changeAtMs, deviceId, atMs);
     if (workload === reboot && kind === "accepted") this.#note(this.#rebootAtMs, deviceId, atMs);
   }
 
@@ -51,7 +69,7 @@ export class UpgradeTimes {
       await (await bucket(systemUpgrade.statusBucket)).snapshot("*.*", (entry) => {
         const key = splitAttemptKey(entry.key);
         if (key === null || entry.deleted) return;
-        this.take(systemUpgrade, key.deviceId, readResult(systemUpgrade, entry, key, Infinity), entry.receivedAtMs);
+        this.take(systemUpgrade, key.deviceId, readAttempt(systemUpgrade, entry, key, Infinity), entry.receivedAtMs);
       });
     } catch (error) {
       log.warn("cannot read the results of earlier system upgrades", { error: errorText(error) });

@@ -277,6 +277,20 @@ spec:
                   maxLength: 24
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                   format: date-time
+                keptPackages:
+                  description: How many packages that upgrade kept back, besides phased updates. At least 1.
+                  type: integer
+                  format: int64
+                  minimum: 1
+                  maximum: 9007199254740991
+                systemChangedAt:
+                  description: When a system upgrade last changed its packages, even if it failed. A UTC time such as
+                    2026-01-31T12:00:00.000Z.
+                  type: string
+                  minLength: 1
+                  maxLength: 24
+                  pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                  format: date-time
                 rebootOrderedAt:
                   description: When it last accepted the order of a reboot task. A UTC time such as 2026-01-31T12:00:00.000Z.
                   type: string
