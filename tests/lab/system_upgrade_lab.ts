@@ -18,6 +18,7 @@ import {
 } from "../../contracts/updater/system_upgrade.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { AptRepository, type LabPackage } from "./apt_repository.ts";
+import type { Device } from "./device.ts";
 import { DEVICE_ID, type LabFleet } from "./lab_fleet.ts";
 
 /** Bounds under which a scenario need not wait for the product's. */
@@ -40,6 +41,20 @@ export function packagePair(one: LabPackage, other: Partial<LabPackage> = {}): [
   return [{ ...one, depends: `${name}-base (= ${version})` }, { name: `${name}-base`, version, ...other }];
 }
 
+/** Makes the repository a device's only source, and installs these packages from it. */
+export async function installFrom(
+  repository: AptRepository,
+  device: Device,
+  packages: readonly LabPackage[],
+): Promise<void> {
+  await device.sh("rm -rf /etc/apt/sources.list /etc/apt/sources.list.d/*; mkdir -p /etc/apt/keyrings");
+  await device.write(repository.keyPath, await repository.key());
+  await device.write("/etc/apt/sources.list", repository.sourcesLine);
+  await repository.add(...packages);
+  const names = packages.map(({ name }) => name).join(" ");
+  await device.sh(`export DEBIAN_FRONTEND=noninteractive; apt-get update -q && apt-get install -qy ${names}`);
+}
+
 /** A device that gets its packages from one repository. */
 export class AptLab implements AsyncDisposable {
   readonly lab: LabFleet;
@@ -59,13 +74,7 @@ export class AptLab implements AsyncDisposable {
   static async start(lab: LabFleet, ...packages: readonly LabPackage[]): Promise<AptLab> {
     await using undo = new AsyncDisposableStack();
     const apt = undo.use(new AptLab(lab, await AptRepository.start(lab.kind.hostAddress)));
-    const { device } = lab;
-    await device.sh("rm -rf /etc/apt/sources.list /etc/apt/sources.list.d/*; mkdir -p /etc/apt/keyrings");
-    await device.write(apt.repository.keyPath, await apt.repository.key());
-    await device.write("/etc/apt/sources.list", apt.repository.sourcesLine);
-    await apt.repository.add(...packages);
-    const names = packages.map(({ name }) => name).join(" ");
-    await device.sh(`export DEBIAN_FRONTEND=noninteractive; apt-get update -q && apt-get install -qy ${names}`);
+    await installFrom(apt.repository, lab.device, packages);
     const { lookIntervalMs, patience } = lab.kind;
     await waitUntil(
       "the capability",

@@ -7,18 +7,15 @@
 import { assert, assertEquals, assertMatch, assertNotEquals, assertStringIncludes } from "@std/assert";
 import { fileURLToPath } from "node:url";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
-import { findNatsServer } from "../../../testing/servers/nats/find_nats_server.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { LabDevice } from "../lab_device.ts";
-import { DOWNLOADS, startDownloads } from "../lab_downloads.ts";
+import type { LabDevice } from "../lab_device.ts";
+import { DOWNLOADS } from "../lab_downloads.ts";
 import type { LabFleet } from "../lab_fleet.ts";
-import { FIRST_ADDRESS as SERVER } from "../lab_network.ts";
 import { askPodman } from "../lab_podman.ts";
-import { buildRelease } from "../lab_release.ts";
+import { installSite } from "../lab_site.ts";
 import { shows, type } from "../root_shell.ts";
 import type { Scenario } from "../scenario.ts";
 
-const SERVER_NAME = "nats.test";
 const HOST_NAME = "till-7";
 /** Not the server's, so that the window must follow the device's own clock. It has no daylight saving time. */
 const TIME_ZONE = "Asia/Tokyo";
@@ -33,33 +30,8 @@ interface Site {
 }
 
 async function install(lab: LabFleet, stack: AsyncDisposableStack): Promise<Site> {
-  const { device: { system }, fleet: { directory } } = lab;
-  const downloads = await startDownloads(lab, stack, "2.0.0");
-  await lab.device.cut();
-  await buildRelease(`${directory}/release`);
-  await Deno.writeTextFile(`${directory}/downloads.pem`, downloads.caCert);
-  await Deno.writeTextFile(`${directory}/hosts`, `${SERVER} ${SERVER_NAME}\n${DOWNLOADS.address} ${DOWNLOADS.name}\n`);
-  const dns = { "/etc/hosts": `${directory}/hosts` };
-  const natsServer = await Deno.realPath(await findNatsServer());
-  const binds = { ...dns, "/root/release": `${directory}/release`, "/usr/local/bin/nats-server": natsServer };
-  const firewall = [downloads.route];
-
-  const server = stack.use(await LabDevice.create({ system, binds, firewall }));
-  await server.boot();
-  await server.exec(["systemctl", "is-system-running", "--wait"]);
-  await type(server, `~/release/install.sh --control-plane --host ${SERVER_NAME}`);
-  await type(server, "export FLEETCTL_CONFIG=/etc/harmony-control/admins/admin/fleetctl.json");
-  await type(server, "fleetctl token create --group edge");
-  await Deno.writeTextFile(`${directory}/join.json`, await type(server, "cat join.json"));
-
-  const neighbour = { of: server, address: "192.0.2.11" };
-  const till = stack.use(await LabDevice.create({ system, binds: dns, firewall, neighbour }));
-  await till.withRootMounted(`
-    ${directory}/release/install.sh --root $root --join ${directory}/join.json --podman
-    install -D -m 644 ${directory}/downloads.pem $root/etc/containers/certs.d/${DOWNLOADS.name}/ca.crt
-    echo ${HOST_NAME} >$root/etc/hostname
-    ln -sf ../usr/share/zoneinfo/${TIME_ZONE} $root/etc/localtime`);
-  await till.boot();
+  const { addDevice, server } = await installSite(lab, stack);
+  const till = await addDevice(HOST_NAME, "192.0.2.11", TIME_ZONE);
   return { server, till };
 }
 
