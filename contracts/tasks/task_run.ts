@@ -10,6 +10,7 @@ import {
   type Decoded,
   decodeError,
   type Decoder,
+  flag,
   integer,
   list,
   object,
@@ -162,6 +163,7 @@ export const taskRunStatus: Decoder<TaskRunStatus> = object({
     "A canary whose packages began to change, and which has not shown that it works. It stops the run's schedule.",
     optional(deviceId),
   ),
+  refusedCopy: described("Whether the run was not started because it is a copy of an earlier run.", optional(flag)),
   conditions: optional(conditions),
   observedGeneration,
 });
@@ -181,6 +183,7 @@ export type TaskRunStatus = {
   readonly lastError?: string;
   readonly awaitedDeployment?: { readonly name: string; readonly device: string };
   readonly unprovenCanary?: string;
+  readonly refusedCopy?: boolean;
   readonly conditions?: Condition[];
   readonly observedGeneration?: number;
 };

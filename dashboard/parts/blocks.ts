@@ -7,7 +7,7 @@
 import { DEVICE_PROBLEMS } from "../../fleet/devices/health.ts";
 import { type Advice, type Block, type CellValue, type Column, shownColumns } from "../../fleet/display/blocks.ts";
 import { ageOf } from "../../fleet/display/format.ts";
-import { stepText } from "../../fleet/display/suggestions.ts";
+import type { Step, SuggestedAction } from "../../fleet/display/suggestions.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
 import { type Action, actionPath, actionsFor, commandLine, RESTART, shellText } from "../model/actions.ts";
@@ -128,18 +128,14 @@ export function lines(texts: readonly string[]): Markup {
 }
 
 export function advicePanel(visit: Visit, advice: readonly Advice[], frame = panel): MarkupContent {
-  const step = (text: string) => {
-    const [, words = text, command] =
-      /^(.*?: )((?:fleetctl|fleet-updater|journalctl|podman|systemctl) .*)$/.exec(text) ?? [];
-    if (command === undefined) return h`<li>${withTimes(text)}</li>`;
-    return h`<li>${words}${link(logsPathIn(visit, text), h`<code>${command}</code>`)}</li>`;
+  const item = (step: Step) => {
+    if (typeof step === "string") return h`<li>${withTimes(step)}</li>`;
+    return h`<li>${step.words}: ${link(logsPathOf(visit, step.action), h`<code>${step.command}</code>`)}</li>`;
   };
   return advice.length > 0 &&
     frame(
       "What to do next",
-      advice.map(({ problem, steps }) =>
-        h`<h3>${withTimes(problem)}</h3><ol class="steps">${steps.map(stepText).map(step)}</ol>`
-      ),
+      advice.map(({ problem, steps }) => h`<h3>${withTimes(problem)}</h3><ol class="steps">${steps.map(item)}</ol>`),
     );
 }
 
@@ -230,6 +226,13 @@ function explanation(visit: Visit, finding: Finding): Markup {
   return h`<div class="why">${why.map((line) => h`<p>${link(logsPathIn(visit, line), grouped(line))}</p>`)}</div>
     <p><b>If nobody acts:</b> ${grouped(next)}</p>
     ${answers.some(Boolean) && h`<p class="controls">${answers}</p>`}`;
+}
+
+/** The page that shows the log that an action reads. A read-only dashboard has no such page. */
+function logsPathOf({ canAct }: Visit, action: SuggestedAction | undefined): string | undefined {
+  if (!canAct || action?.log === undefined || action.name === undefined) return undefined;
+  const { container, host, previous } = action.log;
+  return logsPath(action.name, { container, host, previous: previous ? "on" : undefined });
 }
 
 const LOGS_COMMAND =

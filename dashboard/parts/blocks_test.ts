@@ -1,17 +1,24 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { hostLogCommand, logsCommand } from "../../fleet/devices/logs_command.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { LiveFleet } from "../model/live_fleet.ts";
 import { Visit } from "../model/visit.ts";
+import { commandStep, logsAction } from "../../fleet/display/suggestions.ts";
 import { advicePanel, findingCard } from "./blocks.ts";
 
 Deno.test("advice to read a log links to that log, except on a read-only dashboard", async () => {
   const live = new LiveFleet((await MemoryFleet.open()).access, silentLogger);
-  const failure = { reason: "ContainerFailed", error: "app: rolled back to the previous container" };
-  const commands = [logsCommand("till-7", "web", failure), hostLogCommand("till-7", "updater"), "fleetctl logs DEVICE"];
-  const advice = [{ code: "Failed", problem: "It failed", steps: commands.map((command) => `read it: ${command}`) }];
+  const commands = [
+    logsAction("till-7", { container: "web/app", previous: true }),
+    logsAction("till-7", { host: "updater" }),
+    logsAction(undefined),
+  ];
+  const advice = [{
+    code: "Failed",
+    problem: "It failed",
+    steps: commands.map((command) => commandStep("read it", command)),
+  }];
   const links = (canAct: boolean) =>
     String(advicePanel(new Visit(live, new URL("http://localhost/"), canAct), advice)).match(/(?<=href=")[^"]+/g);
   assertEquals(links(true), [

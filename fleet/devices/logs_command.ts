@@ -1,12 +1,12 @@
 /**
- * The `fleetctl logs` commands that advice suggests.
+ * Chooses the `fleetctl logs` command that explains why a deployment has failed on a device.
  *
  * @module
  */
 import type { DeploymentReason } from "../../contracts/deployments/fleet_deployment.ts";
-import type { HostLogName } from "../../contracts/containers/logs.ts";
-import { shell, type ShellCommand } from "../../lib/shell_command.ts";
+import type { ShellCommand } from "../../lib/shell_command.ts";
 import { type Failure, serviceOf } from "../deployments/rolled_back.ts";
+import { logsAction, type SuggestedAction } from "../display/suggestions.ts";
 
 /** After any other failure, the program has not run and so has printed nothing. */
 const REASONS_WITH_OUTPUT: readonly string[] = [
@@ -16,24 +16,22 @@ const REASONS_WITH_OUTPUT: readonly string[] = [
   "RolledBack",
 ] satisfies DeploymentReason[];
 
-export function hostLogCommand(device: string, log: HostLogName): ShellCommand {
-  return shell`fleetctl logs ${device} --host ${log}`;
+export function logsCommand(device: string, deployment: string, failure: Failure): ShellCommand | undefined {
+  return failureLogsAction(device, deployment, failure)?.command;
 }
 
-/** Undefined if no container's output would explain the failure. */
-export function logsCommand(
-  device: string,
+/** The action that reads the output of a failed container. Undefined if no output would explain the failure. */
+export function failureLogsAction(
+  device: string | undefined,
   deployment: string,
   failure: Failure,
-): ShellCommand | undefined {
+): SuggestedAction | undefined {
   const { error = "", reason = "" } = failure;
   // An agent starts the error with the container's name.
   const [, container] = /^([a-z0-9-]+): /.exec(error) ?? [];
   if (container === undefined || !REASONS_WITH_OUTPUT.includes(reason)) return undefined;
-  const path = `${deployment}/${container}`;
   const { serving } = serviceOf(failure);
   // A rollback has removed the container that failed.
-  return serving === "restored" || serving === "none"
-    ? shell`fleetctl logs ${device} ${path} --previous`
-    : shell`fleetctl logs ${device} ${path}`;
+  const previous = serving === "restored" || serving === "none";
+  return logsAction(device, { container: `${deployment}/${container}`, previous });
 }

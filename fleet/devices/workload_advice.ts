@@ -10,22 +10,23 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice } from "../display/blocks.ts";
 import { joined, withCause, withDetail } from "../display/format.ts";
+import { commandStep, logsAction, type Step } from "../display/suggestions.ts";
 import { type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
-import { hostLogCommand, logsCommand } from "./logs_command.ts";
+import { failureLogsAction } from "./logs_command.ts";
 import { isUpAfterRollback, lastFailureOf } from "../deployments/rolled_back.ts";
 import { setSecretCommand } from "../secrets/advice.ts";
 import { memberOf, namedBy } from "../secrets/device_values.ts";
 import { type DeviceDetails, isReportOutdated } from "./sections.ts";
 
 interface WorkloadHelp {
-  readonly steps: readonly string[];
+  readonly steps: readonly Step[];
   readonly retries?: true;
   /** Whether the agent's log says more about the cause. */
   readonly isInAgentLog?: true;
 }
 
 const INSPECT_CONTAINERS: WorkloadHelp = {
-  steps: ["on the device, as the agent's user: podman ps --all; podman logs NAME"],
+  steps: [commandStep("on the device, as the agent's user", shell`podman ps --all; podman logs NAME`)],
   retries: true,
 };
 
@@ -53,23 +54,25 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
     retries: true,
   },
   LabelMissing: { steps: ["give the device that label, or the variable a default"] },
-  UnknownWorkload: { steps: ["upgrade its agent: fleetctl apply -f RELEASE.yaml"] },
-  InvalidWorkload: { steps: ["find the error in the manifest: fleetctl apply --dry-run -f DEPLOYMENT.yaml"] },
+  UnknownWorkload: { steps: [commandStep("upgrade its agent", shell`fleetctl apply -f RELEASE.yaml`)] },
+  InvalidWorkload: {
+    steps: [commandStep("find the error in the manifest", shell`fleetctl apply --dry-run -f DEPLOYMENT.yaml`)],
+  },
   // A job that has failed is not run again.
   ContainerFailed: { steps: INSPECT_CONTAINERS.steps },
   RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
   SecretMissing: { steps: missingSecretSteps([], []), retries: true },
 };
 
-function stepsOn(device: string, { isInAgentLog, steps }: WorkloadHelp): readonly string[] {
-  return isInAgentLog ? [...steps, `read the agent's log: ${hostLogCommand(device, "agent")}`] : steps;
+function stepsOn(device: string, { isInAgentLog, steps }: WorkloadHelp): readonly Step[] {
+  return isInAgentLog ? [...steps, commandStep("read the agent's log", logsAction(device, { host: "agent" }))] : steps;
 }
 
-function missingSecretSteps(names: readonly string[], groups: readonly string[]): string[] {
+function missingSecretSteps(names: readonly string[], groups: readonly string[]): Step[] {
   return [
-    "see whether it is set under another name or for another group: fleetctl secret list",
-    `deliver it: ${setSecretCommand(names, groups)}`,
-    "or on the device, as the agent's user: podman secret create NAME FILE",
+    commandStep("see whether it is set under another name or for another group", shell`fleetctl secret list`),
+    commandStep("deliver it", setSecretCommand(names, groups)),
+    commandStep("or on the device, as the agent's user", shell`podman secret create NAME FILE`),
   ];
 }
 
@@ -85,12 +88,16 @@ export function workloadAdvice({ deployments, device }: DeviceDetails): Advice[]
     const problem = device.status?.liveness === "Online" && isUpAfterRollback(status.value)
       ? `${name} is up on the previous version, and the new one has failed`
       : `The device cannot run ${withDetail(name, joined(failed))}${retries ? " and keeps retrying" : ""}`;
-    const compare = `see whether other devices fail too: ${shell`fleetctl describe deployment ${name}`}`;
-    const logs = logsCommand(deviceId, name, status.value);
+    const compare = commandStep("see whether other devices fail too", shell`fleetctl describe deployment ${name}`);
+    const logs = failureLogsAction(deviceId, name, status.value);
     return {
       code: "DeploymentFailed",
       problem: withCause(problem, error ?? reason),
-      steps: [...logs ? [`see what it printed: ${logs}`] : [], ...desired.kind === "absent" ? [] : [compare], ...steps],
+      steps: [
+        ...logs ? [commandStep("see what it printed", logs)] : [],
+        ...desired.kind === "absent" ? [] : [compare],
+        ...steps,
+      ],
     };
   });
 }

@@ -25,7 +25,7 @@ import {
   toned,
 } from "../display/blocks.ts";
 import { ageOf, instantWithAge, joined } from "../display/format.ts";
-import { type Step, stepText } from "../display/suggestions.ts";
+import { commandStep, type Step, type SuggestedAction } from "../display/suggestions.ts";
 import type { FleetAccess, ReceivedStatus } from "../ports/fleet_access.ts";
 
 export type Labels = Readonly<Record<string, string>>;
@@ -174,9 +174,12 @@ export const NOT_ACCEPTED_ADVICE: Advice = {
 
 export const BREAK_TIE_STEP = "raise spec.priority of the release that should win, or narrow a targetSelector";
 
-export function checkPlacementStep({ targetSelector }: PlacementRule): string {
+export function checkPlacementStep({ targetSelector }: PlacementRule): Step {
   const labels = { option: "-l", values: labelPairs(targetSelector.matchLabels) } as const;
-  return `compare allowedGroups and targetSelector with the devices: ${shell`fleetctl get devices ${labels}`}`;
+  return commandStep(
+    "compare allowedGroups and targetSelector with the devices",
+    shell`fleetctl get devices ${labels}`,
+  );
 }
 
 export function labelPairs(labels: Labels = {}): string[] {
@@ -191,13 +194,15 @@ export function phaseTone(phase: AgentUpgradeStatus["phase"] | SystemUpgradeStat
   return phase === "failed" || phase === "rollback-failed" || phase === "rolling-back" ? "bad" : "busy";
 }
 
-/** Several problems of one rollout often have the same remedy. Only the first of them offers it. */
+/** The actions that help with several problems of one rollout. */
+const SHARED_REMEDIES: readonly SuggestedAction["verb"][] = ["describe", "retry", "undo"];
+
+/** The advice for one rollout, in which only the first problem that needs a shared remedy offers that remedy. */
 export function withoutRepeats(advice: readonly Advice[]): Advice[] {
   const offered = new Set<string>();
   const isNew = (step: Step) => {
-    const verb = /: fleetctl (?:(?:release|deployment) (?=retry|undo)|(?=describe device))(\w+)/.exec(stepText(step))
-      ?.[1];
-    if (verb === undefined) return true;
+    const verb = typeof step === "string" ? undefined : step.action?.verb;
+    if (verb === undefined || !SHARED_REMEDIES.includes(verb)) return true;
     if (offered.has(verb)) return false;
     offered.add(verb);
     return true;

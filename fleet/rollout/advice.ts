@@ -6,6 +6,15 @@
 import type { HoldReason, RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Advice, Field } from "../display/blocks.ts";
+import {
+  commandStep,
+  describeAction,
+  devicesAction,
+  logsAction,
+  rolloutAction,
+  type RolloutVerb,
+  type Step,
+} from "../display/suggestions.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { hasSucceeded } from "./conditions.ts";
 import type { RolloutSettings } from "./change.ts";
@@ -58,30 +67,32 @@ export function holdAdvice(
 ): Advice[] {
   const hold = rollout?.hold;
   if (hold === undefined) return [];
-  const command = (verb: string) => shell`fleetctl ${noun} ${verb} ${name}`;
-  const look = `find the cause: ${shell`fleetctl describe device ${hold.device ?? "NAME"}`}`;
-  const errors = `see the errors: ${command("devices")}`;
-  const undo = canUndo ? `apply a fix, or go back: ${command("undo")}` : "apply a fix";
-  const retry = `if the cause was elsewhere, fix that and try again: ${command("retry")}`;
+  const action = (verb: RolloutVerb) => rolloutAction(noun, verb, name);
+  const look = commandStep("find the cause", describeAction("device", hold.device));
+  const errors = commandStep("see the errors", devicesAction(noun, name));
+  const orUndo = (words: string) => canUndo ? commandStep(`${words}, or go back`, action("undo")) : words;
+  const undo = orUndo("apply a fix");
+  const retry = commandStep("if the cause was elsewhere, fix that and try again", action("retry"));
   const byItself = `and the ${noun} continues by itself`;
-  const steps: Readonly<Record<string, string[]>> = {
+  const steps: Readonly<Record<string, Step[]>> = {
     CanaryFailed: [look, undo, retry],
     CanaryRestarted: [
-      noun === "release"
-        ? `see why the agent ended: ${shell`fleetctl logs ${hold.device ?? "NAME"} --host agent`}`
-        : look,
+      noun === "release" ? commandStep("see why the agent ended", logsAction(hold.device, { host: "agent" })) : look,
       undo,
       retry,
     ],
     CanaryIncapable: [look, `fix it, ${byItself}`],
     CanaryWithdrawn: [
       `restore the device's groups and labels or end its hold, ${byItself}`,
-      `if it is gone for good, choose the canaries again: ${command("retry")}`,
+      commandStep("if it is gone for good, choose the canaries again", action("retry")),
     ],
     CanaryDeferred: [look, `fix it, ${byItself}`],
-    CanarySilent: [look, `check its power and network; if they are fine, ${undo}`],
+    CanarySilent: [look, orUndo("check its power and network; if they are fine, apply a fix")],
     NoCanaryOnline: [
-      "bring a canary online, end its hold, or label another device: fleetctl get devices -l canary=true",
+      commandStep(
+        "bring a canary online, end its hold, or label another device",
+        shell`fleetctl get devices -l canary=true`,
+      ),
     ],
     DevicesSilent: [
       look,
@@ -92,9 +103,9 @@ export function holdAdvice(
     BrakeApplied: [errors, undo],
     WaveFailed: [errors, undo, retry],
     WaveStuck: [look, `bring the wave's devices back online, or fix what delays them, ${byItself}`, undo],
-  } satisfies Record<HoldReason, string[]>;
+  } satisfies Record<HoldReason, Step[]>;
   // If nobody waits, to proceed helps only with a hold that keeps the change from counting as a success.
-  const accept = `or accept the risk and ${isAnyWaiting ? "continue" : "end the hold"}: ${command("proceed")}`;
+  const accept = commandStep(`or accept the risk and ${isAnyWaiting ? "continue" : "end the hold"}`, action("proceed"));
   const proceed = isAnyWaiting || holdRule(hold)?.outlastsTargets ? [accept] : [];
   if (hasSucceeded(rollout)) {
     const problem = `The ${noun} has succeeded, but is held for devices that join: ${hold.message}`;
@@ -107,7 +118,7 @@ export function holdAdvice(
 export function pausedAdvice(noun: StagedNoun, name: string): Advice {
   const attempts = noun === "release" ? "upgrades" : "changes";
   const problem = `The ${noun} is paused: running ${attempts} finish, but no new ones start`;
-  return { code: "Paused", problem, steps: [`resume it: ${shell`fleetctl ${noun} resume ${name}`}`] };
+  return { code: "Paused", problem, steps: [commandStep("resume it", rolloutAction(noun, "resume", name))] };
 }
 
 type Revised = { readonly revision?: number };

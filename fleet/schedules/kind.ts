@@ -8,6 +8,7 @@ import { KIND_RULES } from "../../lib/manifest/kind_rules.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { type Advice, type CellValue, type Field, section, toned } from "../display/blocks.ts";
 import { age, instantWithAge, joined, withDetail } from "../display/format.ts";
+import { commandStep, type Step } from "../display/suggestions.ts";
 import type { FleetAccess } from "../ports/fleet_access.ts";
 import {
   ageColumn,
@@ -148,7 +149,7 @@ export function stopText({ canary, task }: { readonly canary: string; readonly t
 /** Most urgent first. */
 export function* scheduleAdvice(schedule: TaskSchedule, nowMs: number): Iterable<Advice> {
   const { metadata, spec, status } = schedule;
-  const advice = (code: string, problem: string, ...steps: string[]) => ({ code, problem, steps });
+  const advice = (code: string, problem: string, ...steps: Step[]) => ({ code, problem, steps });
   const { problem } = readTicks(spec.schedule);
   const { lastRun, lastSkipped, nextTick, observedGeneration } = status ?? {};
   if (problem !== undefined) yield advice("InvalidSchedule", problem.message, "correct it and apply it again");
@@ -173,22 +174,22 @@ export function* scheduleAdvice(schedule: TaskSchedule, nowMs: number): Iterable
     yield advice(
       "ScheduleStopped",
       `${stopText(stop)}, so the schedule skips every tick`,
-      `find the cause: ${shell`fleetctl describe device ${stop.canary}`}`,
+      commandStep("find the cause", shell`fleetctl describe device ${stop.canary}`),
       CORRECT_PACKAGE_STEP,
-      `resume the schedule: ${shell`fleetctl schedule resume ${metadata.name}`}`,
+      commandStep("resume the schedule", shell`fleetctl schedule resume ${metadata.name}`),
     );
   } else if (lastRun?.phase === "Failed") {
     yield advice(
       "LastRunFailed",
       "The last run failed",
-      `find the cause: ${shell`fleetctl describe task ${lastRun.name}`}`,
+      commandStep("find the cause", shell`fleetctl describe task ${lastRun.name}`),
     );
   }
   if (spec.suspend) {
     yield advice(
       "Suspended",
       "The schedule skips every tick",
-      `resume it: ${shell`fleetctl schedule resume ${metadata.name}`}`,
+      commandStep("resume it", shell`fleetctl schedule resume ${metadata.name}`),
     );
   } else if (lastSkipped && lastSkipped.reason !== "Suspended" && lastSkipped.dueAt > (lastRun?.dueAt ?? "")) {
     yield advice(
@@ -197,7 +198,7 @@ export function* scheduleAdvice(schedule: TaskSchedule, nowMs: number): Iterable
       lastSkipped.reason === "RunActive"
         ? "if this keeps happening, make template.deadlineSeconds shorter than the time between ticks"
         : "check the fleet-operator log for an outage at that time",
-      `wait for the next tick, or catch up: ${shell`fleetctl schedule run-now ${metadata.name}`}`,
+      commandStep("wait for the next tick, or catch up", shell`fleetctl schedule run-now ${metadata.name}`),
     );
   }
 }

@@ -19,7 +19,8 @@ import {
   toned,
 } from "../display/blocks.ts";
 import { age, counted, instantWithAge, someNames, withDetail } from "../display/format.ts";
-import type { FleetAccess } from "../ports/fleet_access.ts";
+import { commandStep, type Step } from "../display/suggestions.ts";
+import type { FleetAccess, LeftOutDevice } from "../ports/fleet_access.ts";
 import {
   ageColumn,
   checkPlacementStep,
@@ -125,6 +126,7 @@ async function describe(task: TaskRun, nowMs: number, fleet: FleetAccess): Promi
     ["failed", status.failed, "bad"],
     ["left-out", status.incapable, "busy"],
   ];
+  const leftOut = status?.reason === "CanaryIncapable" ? (await fleet.task(metadata.uid)).leftOut : null;
   return {
     data: { task },
     blocks: [
@@ -132,7 +134,8 @@ async function describe(task: TaskRun, nowMs: number, fleet: FleetAccess): Promi
       countsSection(shell`fleetctl task devices ${metadata.name}`, counts),
       conditionsSection(status?.conditions, nowMs),
     ],
-    advice: await oldOperatorAdvice(task, fleet) ?? [...await canaryAdvice(task, nowMs, fleet), ...taskAdvice(task)],
+    advice: await oldOperatorAdvice(task, fleet) ??
+      [...await canaryAdvice(task, nowMs, fleet), ...taskAdvice(task, leftOut ?? [])],
   };
 }
 
@@ -163,12 +166,17 @@ async function canaryAdvice({ metadata, status }: TaskRun, nowMs: number, fleet:
 export const CORRECT_PACKAGE_STEP =
   "if a package is at fault, correct or withdraw it at its source: repairing the canary protects no other device";
 
-/** A failed task never resumes, so most advice ends with starting a new one. */
-export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
+/**
+ * What to do about a task that is blocked or has failed. A failed task never resumes, so most advice ends with starting a
+ * new one.
+ *
+ * @param leftOut The devices that the task left out. They decide which steps help after `CanaryIncapable`
+ */
+export function taskAdvice({ metadata, spec, status }: TaskRun, leftOut: readonly LeftOutDevice[] = []): Advice[] {
   if (status === undefined) return [NO_STATUS_ADVICE];
   const { reason } = status;
   if (reason === undefined) return [];
-  const advise = (problem: string, steps: string[]) => [{ code: reason, problem, steps }];
+  const advise = (problem: string, steps: Step[]) => [{ code: reason, problem, steps }];
   const list = (phase: string) => shell`fleetctl task devices ${metadata.name} --phase ${phase}`;
   const { capability, incapable, words } = workloadOf(spec);
   const isReboot = spec.rebootV1 !== undefined;
@@ -176,7 +184,10 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
   const retrySteps = (retry: string) => {
     if (status.unprovenCanary === undefined) return [retry];
     const isScheduled = metadata.labels?.[SCHEDULE_UID_LABEL] !== undefined;
-    return [CORRECT_PACKAGE_STEP, isScheduled ? "resume the task's schedule: fleetctl schedule resume NAME" : retry];
+    return [
+      CORRECT_PACKAGE_STEP,
+      isScheduled ? commandStep("resume the task's schedule", shell`fleetctl schedule resume NAME`) : retry,
+    ];
   };
   switch (reason) {
     case "WaitingForGroups":
@@ -193,16 +204,15 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
       }
       return advise(`When the task was planned, no matching device supported ${job}s (${capability})`, [
         checkPlacementStep(spec),
-        `see which devices were left out, and why: ${list("left-out")}`,
+        commandStep("see which devices were left out, and why", list("left-out")),
         words.incapable,
       ]);
     case "CanaryIncapable": {
-      // The last error names each canary that was left out, with its reason.
-      const isAmongReasons = (leftOut: LeftOutReason) => status.lastError?.includes(`(${leftOut})`);
+      const isAmongReasons = (cause: LeftOutReason) => leftOut.some((one) => one.isCanary && one.reason === cause);
       return advise(`The task had to leave out a device labeled canary=true, so no device was ${words.done}`, [
-        `see why: ${list("left-out")} -l canary=true`,
+        commandStep("see why", shell`fleetctl task devices ${metadata.name} --phase left-out -l canary=true`),
         ...isAmongReasons("OnHold")
-          ? ["wait for the canary's hold to end, or end it: fleetctl device unhold NAME"]
+          ? [commandStep("wait for the canary's hold to end, or end it", shell`fleetctl device unhold NAME`)]
           : [],
         ...isAmongReasons(incapable) ? [words.incapable] : [],
         "start a new task once the canary can take part, or after moving its label to another device",
@@ -223,7 +233,7 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
         return advise(
           `Deployment ${name} did not recover on a canary, so the remaining devices were not ${words.done}`,
           [
-            `find the cause: ${shell`fleetctl describe device ${device}`}`,
+            commandStep("find the cause", shell`fleetctl describe device ${device}`),
             ...retrySteps("fix it, then start a new task"),
           ],
         );
@@ -233,18 +243,18 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
           isReboot ? "" : "; finished upgrades are not undone"
         }`,
         [
-          `find the cause: ${list("failed")}`,
+          commandStep("find the cause", list("failed")),
           ...retrySteps("fix it, then start a new task"),
         ],
       );
     case "CanaryTimedOut":
       return advise(`A canary missed the deadline, so the remaining devices were not ${words.done}`, [
-        `see whether it was slow or never answered: ${list("failed")}`,
+        commandStep("see whether it was slow or never answered", list("failed")),
         ...retrySteps("start a new task, with a longer --deadline if it was slow"),
       ]);
     case "DevicesFailed":
       return advise(`The ${words.noun} failed on ${counted(status.failed, "device")}`, [
-        `find the cause: ${list("failed")}`,
+        commandStep("find the cause", list("failed")),
         isReboot
           ? "fix it, then reboot those devices alone: a new task for all would reboot the others again"
           : "fix it, then start a new task; devices that are up to date will have nothing to do",
@@ -253,13 +263,13 @@ export function taskAdvice({ metadata, spec, status }: TaskRun): Advice[] {
       return advise("The task missed its deadline; devices that accepted it will finish and be counted as late", [
         status.targets === 0
           ? "it was never planned: check that fleet-operator is running"
-          : `see which devices were slow or never answered: ${list("failed")}`,
+          : commandStep("see which devices were slow or never answered", list("failed")),
         "start a new task",
       ]);
     case "PlanLost":
       if (isRefusedCopy(status)) {
         return advise(`The task is a copy of an earlier one, as from a backup, so no device was ${words.done}`, [
-          `delete it: ${shell`fleetctl delete task ${metadata.name}`}`,
+          commandStep("delete it", shell`fleetctl delete task ${metadata.name}`),
           `if the devices do need ${isReboot ? "a reboot" : "an upgrade"}, start a new task`,
         ]);
       }

@@ -21,10 +21,13 @@ const RESTORE_LABEL = "velero.io/restore-name";
 /** How long after a cluster's first device a run may still be part of its restore. */
 const REBUILD_MS = 3_600_000;
 
-/** Earlier releases cannot read a new reason, so a copy fails with `PlanLost` and an error that starts like this. */
+/** The start of a copy's error. Earlier releases recognise a copy by these words, so they must not change. */
 const REFUSAL = "not started: ";
 
-export function isRefusedCopy({ lastError, reason }: TaskRunStatus): boolean {
+/** Whether the operator refused to start a run because the run is a copy. */
+export function isRefusedCopy({ lastError, reason, refusedCopy }: TaskRunStatus): boolean {
+  if (refusedCopy !== undefined) return refusedCopy;
+  // An older operator says so only in the error.
   return reason === "PlanLost" && lastError?.startsWith(REFUSAL) === true;
 }
 

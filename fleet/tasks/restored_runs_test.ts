@@ -4,7 +4,7 @@ import { SCHEDULE_UID_LABEL, type TaskSchedule } from "../../contracts/tasks/tas
 import { endedStatus, runSpec, taskRun } from "../../testing/samples/task_samples.ts";
 import { openRunName, runName } from "../schedules/schedule_plan.ts";
 import { taskAdvice } from "./kind.ts";
-import { type RunOrigins, whyNotToStart } from "./restored_runs.ts";
+import { isRefusedCopy, type RunOrigins, whyNotToStart } from "./restored_runs.ts";
 
 const { apiVersion, metadata } = taskRun();
 const before = (ms: number) => new Date(Date.parse(metadata.creationTimestamp) - ms).toISOString();
@@ -24,6 +24,13 @@ Deno.test("a run that Velero restored does not start, and its advice says that i
   assertStringIncludes(lastError, "restored from a backup");
   const status: TaskRunStatus = { ...endedStatus(0), phase: "Failed", reason: "PlanLost", lastError };
   assertStringIncludes(taskAdvice({ ...taskRun(), status })[0]?.problem ?? "", "is a copy");
+});
+
+Deno.test("a refused copy is known by its status field, or by the error that an older operator stored", () => {
+  const lost: TaskRunStatus = { ...endedStatus(0), phase: "Failed", reason: "PlanLost", lastError: "any words" };
+  assertEquals(isRefusedCopy(lost), false);
+  assertEquals(isRefusedCopy({ ...lost, refusedCopy: true }), true);
+  assertEquals(isRefusedCopy({ ...lost, lastError: "not started: it is a copy" }), true);
 });
 
 Deno.test("a schedule's run starts only if the schedule has claimed it", async () => {

@@ -145,6 +145,7 @@ export interface RunStatusFacts {
   readonly lastError?: string | undefined;
   readonly awaitedDeployment?: TaskRunStatus["awaitedDeployment"];
   readonly unprovenCanary?: string | undefined;
+  readonly refusedCopy?: true;
 }
 
 export function nextRunStatus(previous: TaskRunStatus | undefined, facts: RunStatusFacts): TaskRunStatus {
@@ -169,6 +170,7 @@ export function nextRunStatus(previous: TaskRunStatus | undefined, facts: RunSta
     lastError: lastError === undefined ? undefined : bounded(lastError),
     awaitedDeployment: facts.awaitedDeployment,
     unprovenCanary: facts.unprovenCanary,
+    refusedCopy: facts.refusedCopy,
     conditions: nextConditions(
       previous?.conditions,
       [acceptedCondition(facts.spec, "run"), completeCondition(facts, { targets, released, succeeded, failed })],

@@ -38,6 +38,8 @@ export const UPDATER_LOOK_MS = 1_000;
 type Planned =
   | { readonly kind: "frozen"; readonly plan: TaskPlan }
   | { readonly kind: "failed"; readonly reason: TaskRunReason; readonly error: string; readonly incapable: number }
+  /** The run is a copy of an earlier one, and must not start. */
+  | { readonly kind: "copy"; readonly error: string }
   /** These devices match, but their updaters have not reported their capabilities yet. */
   | { readonly kind: "waiting"; readonly devices: readonly string[] }
   | { readonly kind: "later"; readonly afterMs: RequeueMs };
@@ -74,7 +76,7 @@ export class Planner {
     }
     if (run.status?.phase === "Running") return this.#lost(runId, "Cannot read the frozen plan: its manifest is gone");
     const refusal = await whyNotToStart(run, runOrigins(this.#context, run));
-    if (refusal !== undefined) return { kind: "failed", reason: "PlanLost", error: refusal, incapable: 0 };
+    if (refusal !== undefined) return { kind: "copy", error: refusal };
     return await this.#create(run);
   }
 

@@ -135,6 +135,14 @@ export class RunReconciler {
         await this.#reportPlanning(run, { reason: "WaitingForUpdaters", waitsFor });
         return UPDATER_LOOK_MS;
       }
+      case "copy":
+        // Earlier releases cannot read a new reason, so a copy fails with `PlanLost`.
+        return await this.#end(run, {
+          phase: "Failed",
+          reason: "PlanLost",
+          lastError: planned.error,
+          refusedCopy: true,
+        });
       case "failed": {
         const { error, incapable, reason } = planned;
         return await this.#end(run, { phase: "Failed", reason, lastError: error, incapable });

@@ -268,6 +268,9 @@ spec:
                   minLength: 1
                   maxLength: 63
                   pattern: ^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$
+                refusedCopy:
+                  description: Whether the run was not started because it is a copy of an earlier run.
+                  type: boolean
                 conditions:
                   description: What the operator has observed, one entry per type. Up to 16 items.
                   type: array

@@ -92,7 +92,8 @@ testOnNats("neither a schedule that is created again nor a copy of its run repea
     assertEquals([again.status?.lastRun, await world.store.list("TaskRun")], [undefined, []]);
 
     await world.store.create("TaskRun", { name, labels, spec: spec.template });
-    assertStringIncludes((await tasks.until(name, { phase: "Failed" })).status?.lastError ?? "", "never claimed it");
+    const copy = await tasks.until(name, { phase: "Failed", refusedCopy: true });
+    assertStringIncludes(copy.status?.lastError ?? "", "never claimed it");
     assertEquals(tasks.written.length, 1);
     await world.store.delete("TaskRun", name);
     await tasks.create(name);
