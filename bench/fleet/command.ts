@@ -12,6 +12,7 @@ import { describeMachine, loadPerProcessor } from "../measure/machine.ts";
 import { measureAged } from "./aged_fleet.ts";
 import { measureAgents, measureAgentsRestart } from "./agent_fleet.ts";
 import { measureApply } from "./apply.ts";
+import { measureClusterHeartbeats } from "./cluster_heartbeats.ts";
 import { measureHawkbit } from "./hawkbit.ts";
 import { measureJoins } from "./joins.ts";
 import { measureLogins } from "./logins.ts";
@@ -31,6 +32,7 @@ const SERIES = {
   scripted: measureScripted,
   watched: measureWatched,
   aged: measureAged,
+  cluster: measureClusterHeartbeats,
   logins: measureLogins,
   joins: measureJoins,
   apply: measureApply,
@@ -55,6 +57,7 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
   --scripted N,...   fleets of devices that only report: one release
   --watched N,...    the same devices: a release and a deployment, with status and the dashboard open
   --aged N,...       the same devices, one of them off: status and the operator's start, after ten years of heartbeats
+  --cluster N,...    the heartbeats of such fleets on three servers, in memory and on disk, for the time of --rest
   --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
   --joins N,...      fleets that join with one token at once, then log in by key and by token
   --apply N,...      fleetctl apply of up to 10000 Devices over a link of 50 ms: new, unchanged, all changed
