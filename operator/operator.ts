@@ -122,6 +122,7 @@ export class Operator {
       requireGroupsNotLost: (device) => requireGroupsNotLost(context.groups, deployments, device),
       otherFacts: (id) => ({
         entryAtMs: deployments.unansweredAtMs(id),
+        workloadHealth: deployments.healthOf(id),
         systemUpgradedAtMs: upgradeTimes.of(id),
         keptPackages: upgradeTimes.keptPackagesOf(id),
         systemChangedAtMs: upgradeTimes.changeOf(id),
@@ -138,6 +139,7 @@ export class Operator {
         ...context,
         heartbeatIntervalMs: bounds.heartbeatIntervalMs,
         onEntry,
+        onHealth: (id) => this.#devices.enqueue(id, "low"),
         hasSeenAll: () => this.#devices.hasSeenAll,
       },
       deployments,

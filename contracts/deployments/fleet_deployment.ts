@@ -96,7 +96,8 @@ export const fleetDeploymentStatus: Decoder<FleetDeploymentStatus> = object({
     "Online targets whose containers do not run or fail their checks, whichever workload they have.",
     optional(integer(0)),
   ),
-  outageSince: described("Since when at least 3 targets, and over 10%, have been unhealthy.", optional(instant)),
+  outageSince: described("Since when enough targets have been unhealthy to count as an outage.", optional(instant)),
+  hasRun: described("Whether any of its workloads has ever been stable.", optional(flag)),
   lastError: described("Latest error of any target, with the device's id.", optional(detail)),
   lastFailure: described(
     "Where that error happened.",
@@ -137,6 +138,7 @@ export type FleetDeploymentStatus = {
   readonly waiting?: number;
   readonly unhealthy?: number;
   readonly outageSince?: string;
+  readonly hasRun?: boolean;
   readonly lastError?: string;
   readonly lastFailure?: { readonly device: string; readonly serving?: "desired" | "previous" | "restored" | "none" };
   readonly rollout?: RolloutStatus;

@@ -76,7 +76,13 @@ pure("FleetDeployment validates every field", () => {
     options,
   );
   const at = deployment.metadata.creationTimestamp;
-  const hold = { id: "CanarySilent-1", reason: "CanarySilent", device: "device-1", message: "it is silent" };
+  const hold = {
+    id: "CanarySilent-1",
+    reason: "CanarySilent",
+    device: "device-1",
+    message: "it is silent",
+    urgentUntil: at,
+  };
   const waves = [{ cohort: "x86_64", number: 1, size: 10, started: 2, soaking: 1, succeeded: 1 }];
   const waitingFor = [{ reason: "OffAsUsual", devices: 1, names: ["d1"], until: at }];
   const progress = {
@@ -97,6 +103,7 @@ pure("FleetDeployment validates every field", () => {
     waiting: 1,
     unhealthy: 1,
     outageSince: at,
+    hasRun: true,
     lastFailure: { device: "device-1", serving: "restored" },
     rollout,
     window: {

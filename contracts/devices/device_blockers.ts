@@ -29,6 +29,11 @@ export function blockedMessage(blocked: string, cause: BlockedCause): string | u
   return blocked.split(CAUSE_SEPARATOR_REGEXP).find((entry) => entry.startsWith(prefix))?.slice(prefix.length);
 }
 
+/** Whether a ready agent's `blocked` list has an item for this cause. */
+export function isBlockedBy(blocked: string, cause: BlockedCause): boolean {
+  return blocked.split("; ").some((item) => item.startsWith(`${cause}: `));
+}
+
 /** The reasons of a heartbeat's `deferred`. */
 export const DEFER_REASONS = [
   "AgentNotReady",

@@ -203,6 +203,13 @@ export const deviceStatus: Decoder<DeviceStatus> = object({
     "The last times that it was offline for less than half an hour, newest last.",
     optional(list(absence, ABSENCES_MAX)),
   ),
+  applications: described(
+    "Present while the device is online and its applications do not run.",
+    optional(object({
+      reason: described("Installing, InstallOverdue, Unhealthy or PodmanUnreachable.", reason),
+      since: described("Since when the device has been installing, or down.", instant),
+    })),
+  ),
   heartbeatIntervalMs: described("The interval that its last heartbeat announced, if any.", optional(integer(1))),
   credentialsExpireAt: described("When the first of its credentials and certificates expires.", optional(instant)),
   fullDisks: described(
@@ -278,6 +285,7 @@ export type DeviceStatus = {
   readonly absences?: { readonly from: string; readonly until: string }[];
   readonly earlierAbsences?: { readonly from: string; readonly until: string }[];
   readonly shortAbsences?: { readonly from: string; readonly until: string }[];
+  readonly applications?: { readonly reason: string; readonly since: string };
   readonly heartbeatIntervalMs?: number;
   readonly credentialsExpireAt?: string;
   readonly fullDisks?: string[];

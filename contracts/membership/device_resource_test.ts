@@ -47,6 +47,7 @@ pure("a device's spec and status validate every field", () => {
     earlierAbsences: [{ from: "2026-11-28T20:00:00.000Z", until: "2026-11-29T07:00:00.000Z" }],
     shortAbsences: [{ from: "2026-11-29T12:00:00.000Z", until: "2026-11-29T12:05:00.000Z" }],
     absences: [{ from: "2026-11-29T20:00:00.000Z", until: "2026-11-30T07:00:00.000Z" }],
+    applications: { reason: "Unhealthy", since: "2026-06-01T12:00:00.000Z" },
     heartbeatIntervalMs: 900_000,
     systemUpgradedAt: time,
     keptPackages: 100_000,

@@ -26,7 +26,13 @@ pure("a release spec validates every field", () => {
 
 pure("a release status validates every field", () => {
   const at = release.metadata.creationTimestamp;
-  const hold = { id: "CanarySilent-1", reason: "CanarySilent", device: "device-1", message: "it is silent" };
+  const hold = {
+    id: "CanarySilent-1",
+    reason: "CanarySilent",
+    device: "device-1",
+    message: "it is silent",
+    urgentUntil: at,
+  };
   const waitingFor = [{ reason: "OffAsUsual", devices: 1, names: ["d1"], until: at }];
   const progress = { waitingFor, phase: "Waves", startedAt: at, openedAt: at, canaries: 2, canariesPassed: 1, hold };
   const waves = [{ cohort: "aarch64 script", number: 1, size: 10, started: 3, soaking: 1, succeeded: 2 }];

@@ -47,6 +47,7 @@ const rolloutHold = object({
   reason: described("The reason of the Held condition.", reason),
   device: described("The first device with this problem.", optional(deviceId)),
   message: described("What happened.", detail),
+  urgentUntil: described("From when the hold can wait. Absent while its devices are harmed.", optional(instant)),
 });
 /** Why a release or deployment is held. */
 export type RolloutHold = {
@@ -54,6 +55,7 @@ export type RolloutHold = {
   readonly reason: string;
   readonly device?: string;
   readonly message: string;
+  readonly urgentUntil?: string;
 };
 
 const shared = {

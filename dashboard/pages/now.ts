@@ -5,11 +5,12 @@
  * @module
  */
 import type { TaskHistoryRecord } from "../../contracts/tasks/task_run.ts";
+import { DEVICE_STATES } from "../../fleet/devices/device_state.ts";
 import { age } from "../../fleet/display/format.ts";
 import { reasonsText } from "../../fleet/rollout/rollout_history.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import type { SiteCounts } from "../../fleet/status/fleet_counts.ts";
-import { headline, IF_IT_HAD_DEVICES } from "../../fleet/status/report.ts";
+import { headline, IF_IT_HAD_DEVICES, statesText } from "../../fleet/status/report.ts";
 import type { FindingsReport, Visit } from "../model/visit.ts";
 import { findingCard, foldedFinding } from "../parts/blocks.ts";
 import { curveChart, isMoving, progressLine } from "../parts/curves.ts";
@@ -38,7 +39,7 @@ import { runMark } from "./runs.ts";
 const SHOWN_MAX = { findings: 30, unfolded: 3, lines: 30, curves: 12, siteTiles: 96, sites: 4, upcoming: 5, runs: 5 };
 
 export async function nowPage(visit: Visit): Promise<Page> {
-  const [report, ended, failed] = await Promise.all([visit.report(), visit.endedRuns(), visit.unhealthyDeployments()]);
+  const [report, ended] = await Promise.all([visit.report(), visit.endedRuns()]);
   const { urgent = [], later = [] } = Object.groupBy(report.findings, ({ urgent }) => urgent ? "urgent" : "later");
   const cards = (findings: Finding[], card = findingCard) => [
     findings.slice(0, SHOWN_MAX.findings).map((finding) => card(visit, finding)),
@@ -46,10 +47,9 @@ export async function nowPage(visit: Visit): Promise<Page> {
   ];
   const laterCard = report.findings.length > SHOWN_MAX.unfolded ? foldedFinding : findingCard;
   const title = titleOf(visit, report);
-  const off = report.offAsUsual === 0 ? "" : `, ${number(report.offAsUsual)} off at their usual hours`;
   const online = report.devices === 0
     ? `A device appears in the fleet when its agent first reports. ${IF_IT_HAD_DEVICES}.`
-    : `${number(report.liveness.Online)} of ${amount(report.devices, "device")} online${off}.`;
+    : `${number(report.liveness.Online)} of ${amount(report.devices, "device")} online${statesText(report, number)}.`;
   const lead = [
     later.length > 0 &&
     [
@@ -66,7 +66,7 @@ export async function nowPage(visit: Visit): Promise<Page> {
         ${panel("Under way", await underWay(visit, report))}
       </div>
       <div>${[
-    fleetPanel(visit, report, failed.size),
+    fleetPanel(visit, report),
     sitesPanel(report),
     nextPanel(visit, report),
     endedPanel(visit, ended),
@@ -112,26 +112,18 @@ async function underWay(visit: Visit, { at, underWay }: FindingsReport): Promise
   ];
 }
 
+const STATE_STYLES = { up: "good", down: "bad", silent: "busy", excused: "idle" } as const;
+
 type Share = readonly [text: string, style: string, count: number, query: Record<string, string>];
 
 function fleetPanel(
   { live: { states, view } }: Visit,
-  { devices, liveness, offAsUsual }: FindingsReport,
-  failing: number,
+  report: FindingsReport,
 ): MarkupContent {
   return view.devices.size > 0 && panel(
     "The fleet",
     shares(AGENT_STATES.map(([state, text, style]) => [`agent ${text}`, style, states.get(state) ?? 0, { state }])),
-    shares([
-      ["online", "good", liveness.Online, { liveness: "Online" }],
-      ["off as usual", "idle", offAsUsual, { liveness: "Off as usual" }],
-      ["silent", "busy", view.counts.silent - offAsUsual, { liveness: "Silent" }],
-      ["never seen", "idle", devices - liveness.Online - view.counts.silent, { liveness: "Never seen" }],
-    ]),
-    view.deployments.size > 0 && shares([
-      ["without unhealthy containers", "good", view.devices.size - failing, { containers: "fine" }],
-      ["with unhealthy containers", "bad", failing, { containers: "failed" }],
-    ]),
+    shares(DEVICE_STATES.map((health) => [health, STATE_STYLES[health], report.states[health], { health }])),
   );
 }
 
@@ -151,17 +143,19 @@ function shares(all: readonly Share[]): MarkupContent {
   return h`<svg class="bar" height="14" aria-hidden="true">${segments}</svg><ul class="shares">${items}</ul>`;
 }
 
-/** @param trouble The share of a site's devices that are silent or have failed */
+/** @param trouble The share of a site's devices that are down or silent, or whose agent upgrade has failed */
 function tileMark(trouble: number): [style: string, sign: string] {
   if (trouble > 0.5) return ["bad", "✕"];
   return trouble > 0.1 ? ["busy", "!"] : ["idle", ""];
 }
 
 function sitesPanel({ sites }: FindingsReport): MarkupContent {
-  const trouble = ({ devices, failed, offAsUsual, silent }: SiteCounts) =>
-    Math.max(failed, silent - offAsUsual) / devices;
-  const text = ({ devices, failed, offAsUsual, silent }: SiteCounts) =>
-    `${amount(devices, "device")}: ${number(silent - offAsUsual)} silent, ${amount(failed, "failed agent upgrade")}`;
+  const trouble = ({ devices, failed, states: { down, silent } }: SiteCounts) =>
+    Math.max(failed, down + silent) / devices;
+  const text = ({ devices, failed, states: { down, silent } }: SiteCounts) =>
+    `${amount(devices, "device")}: ${number(down)} down, ${number(silent)} silent, ${
+      amount(failed, "failed agent upgrade")
+    }`;
   const worstFirst = sites.toSorted((a, b) => trouble(b) - trouble(a));
   const tiles = worstFirst.slice(0, SHOWN_MAX.siteTiles).map((site) => {
     const [style, sign] = tileMark(trouble(site));

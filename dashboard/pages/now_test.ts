@@ -7,14 +7,24 @@ import { Visit } from "../model/visit.ts";
 import { h } from "../parts/markup.ts";
 import { nowPage } from "./now.ts";
 
-Deno.test("the front page says which of its counts are about agents", async () => {
+Deno.test("the front page says which of its counts are about agents, and marks a site that is down", async () => {
   const fleet = await MemoryFleet.open();
   await addDevices(fleet, "till", 3, target("UpToDate", 60), { site: "harbour" });
+  const applications = { reason: "Unhealthy", since: "2026-06-01T12:00:00.000Z" };
+  await addDevices(fleet, "kiosk", 2, { applications }, { site: "airport" });
   const live = new LiveFleet(fleet.access, silentLogger);
   for (const device of await fleet.store.list("Device")) live.view.putDevice(device.metadata.name, device);
   live.states.set("current", 3);
   const page = String(await h`${(await nowPage(new Visit(live, new URL("http://localhost/"), false))).body}`);
-  for (const text of ["agent up to date <b>3</b>", "3 devices: 0 silent, 0 failed agent upgrades", "Devices by site"]) {
+  for (
+    const text of [
+      "agent up to date <b>3</b>",
+      "down <b>2</b>",
+      'class="tile bad"',
+      "2 devices: 2 down, 0 silent, 0 failed agent upgrades",
+      "Devices by site",
+    ]
+  ) {
     assertStringIncludes(page, text);
   }
 });

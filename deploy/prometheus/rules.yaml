@@ -153,8 +153,19 @@ groups:
           command: "fleetctl status"
           runbook: docs/troubleshooting/status.md#sitesilent
 
+      - alert: HarmonyFleetSiteDown
+        expr: max by (job) (harmony_fleet_down_sites) > 0
+        keep_firing_for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "An application is down on most devices at {{ $value }} of the sites"
+          command: "fleetctl status"
+          runbook: docs/troubleshooting/status.md#sitedown
+
       - alert: HarmonyFleetReleaseDying
-        expr: max by (job, release, reason) (harmony_fleet_release_held{reason=~"DevicesSilent|DevicesRestarting"})
+        expr: |
+          max by (job, release, reason) (harmony_fleet_release_held{reason=~"DevicesSilent|DevicesRestarting"})
+          unless on (job, release) max by (job, release) (harmony_fleet_release_hold_urgent) == 0
         keep_firing_for: 5m
         labels: { severity: page }
         annotations:
@@ -174,7 +185,9 @@ groups:
           runbook: docs/troubleshooting/status.md#removalpending
 
       - alert: HarmonyFleetDeploymentDying
-        expr: max by (job, deployment, reason) (harmony_fleet_deployment_held{reason=~"DevicesSilent|DevicesRestarting"})
+        expr: |
+          max by (job, deployment, reason) (harmony_fleet_deployment_held{reason=~"DevicesSilent|DevicesRestarting"})
+          unless on (job, deployment) max by (job, deployment) (harmony_fleet_deployment_hold_urgent) == 0
         # Devices may yet go back to the previous workload by themselves.
         for: 5m
         keep_firing_for: 5m
@@ -221,6 +234,8 @@ groups:
         expr: |
           max by (job, deployment) (harmony_fleet_deployment_unhealthy_devices) >= 3
           > 0.1 * sum by (job, deployment) (max by (job, deployment, state) (harmony_fleet_deployment_devices))
+          or max by (job, deployment) (harmony_fleet_deployment_unhealthy_devices)
+          and max by (job, deployment) (harmony_fleet_deployment_outage) == 1
         for: 15m
         keep_firing_for: 5m
         labels: { severity: page }
@@ -260,7 +275,10 @@ groups:
           runbook: docs/troubleshooting/status.md#credentialsexpire
 
       - alert: HarmonyFleetReleaseHeld
-        expr: max by (job, release, reason) (harmony_fleet_release_held{reason!~"DevicesSilent|DevicesRestarting"})
+        expr: |
+          max by (job, release, reason) (harmony_fleet_release_held{reason!~"DevicesSilent|DevicesRestarting"})
+          or max by (job, release, reason) (harmony_fleet_release_held)
+          and on (job, release) max by (job, release) (harmony_fleet_release_hold_urgent) == 0
         for: 5m
         keep_firing_for: 5m
         labels: { severity: ticket }
@@ -270,7 +288,10 @@ groups:
           runbook: docs/troubleshooting/status.md#held-rollouts
 
       - alert: HarmonyFleetDeploymentHeld
-        expr: max by (job, deployment, reason) (harmony_fleet_deployment_held{reason!~"DevicesSilent|DevicesRestarting"})
+        expr: |
+          max by (job, deployment, reason) (harmony_fleet_deployment_held{reason!~"DevicesSilent|DevicesRestarting"})
+          or max by (job, deployment, reason) (harmony_fleet_deployment_held)
+          and on (job, deployment) max by (job, deployment) (harmony_fleet_deployment_hold_urgent) == 0
         for: 5m
         keep_firing_for: 5m
         labels: { severity: ticket }

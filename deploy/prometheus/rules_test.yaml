@@ -70,6 +70,35 @@ tests:
         eval_time: 0m
         exp_samples: [{ labels: '{job="one"}', value: 1 }]
 
+  - name: a site that is down pages at once, and a deployment that runs nowhere after 15 minutes
+    interval: 1m
+    input_series:
+      - { series: "harmony_fleet_down_sites", values: 1x15 }
+      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="out"}', values: 1x15 }
+      - { series: 'harmony_fleet_deployment_outage{deployment="out"}', values: 1x15 }
+      - { series: 'harmony_fleet_deployment_unhealthy_devices{deployment="few"}', values: 1x15 }
+      - { series: 'harmony_fleet_deployment_outage{deployment="few"}', values: 0x15 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~".*(SiteDown|DeploymentFailing)", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: [{ labels: '{alertname="HarmonyFleetSiteDown"}', value: 1 }]
+      - expr: count by (deployment) (ALERTS{alertname="HarmonyFleetDeploymentFailing", alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{ labels: '{deployment="out"}', value: 1 }]
+
+  - name: a hold for crashes pages only while the harm goes on
+    interval: 1m
+    input_series:
+      - { series: 'harmony_fleet_deployment_held{deployment="web",reason="DevicesRestarting"}', values: 1x20 }
+      - { series: 'harmony_fleet_deployment_hold_urgent{deployment="web"}', values: 1x9 0x10 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{deployment="web", alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{ labels: '{alertname="HarmonyFleetDeploymentDying"}', value: 1 }]
+      - expr: count by (alertname) (ALERTS{deployment="web", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{ labels: '{alertname="HarmonyFleetDeploymentHeld"}', value: 1 }]
+
   - name: unhealthy devices get an hour, and those that hold a release are left to its alert
     interval: 1m
     input_series:

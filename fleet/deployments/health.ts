@@ -6,17 +6,27 @@
  * @module
  */
 import type { EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
-import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { serviceOf } from "./rolled_back.ts";
-import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { isBroken, type Report } from "./reports.ts";
 
-/** Percentage of a deployment's targets above which unhealthy devices are an outage. */
-export const DEPLOYMENT_FAILING_PERCENT = 10;
+type Entry = Pick<EntryContent, "ranWell" | "wasUnhealthy">;
 
-/** By the device's last report. A device that is installing a change stays as it was before, so that a fix hides no outage. */
+/** The health of all of a device's deployments together. `Installing` means that none of them has run yet. */
+export type WorkloadHealth = "Healthy" | "Installing" | "Unhealthy";
+
+/** The reasons in a device's `status.applications` that hold for all of its deployments, whatever their reports say. */
+const DEVICE_FAULTS: Readonly<Record<string, string>> = {
+  PodmanUnreachable: "the agent cannot reach Podman",
+  InstallOverdue: "the device has been installing its first deployment for over an hour",
+};
+
+/**
+ * Whether a deployment is unhealthy by the device's last report. A device that is installing a change stays as it was
+ * before, so that a fix hides no outage.
+ */
 export function isUnhealthy(
-  entry: Pick<EntryContent, "ranWell" | "wasUnhealthy"> | undefined,
+  entry: Entry | undefined,
   report: Report | undefined,
 ): boolean {
   if (report === undefined) return false;
@@ -31,19 +41,32 @@ export function isUnhealthy(
   return isBroken(report) || !entry?.ranWell.length;
 }
 
-export function areManyUnhealthy(unhealthy: number, targets: number): boolean {
-  return unhealthy >= URGENT_DEVICES_MIN && 100 * unhealthy > DEPLOYMENT_FAILING_PERCENT * targets;
+/** What keeps every deployment of a device from running, if anything does. */
+export function deviceFault(
+  status: DeviceStatus | undefined,
+): { reason: string; error: string; atMs: number } | undefined {
+  const { reason = "", since = "" } = status?.applications ?? {};
+  const error = DEVICE_FAULTS[reason];
+  return error === undefined ? undefined : { reason, error, atMs: Date.parse(since) };
 }
 
-/** What {@link nextOutageSince} needs of a deployment's survey. */
-interface HealthFacts {
-  readonly unhealthy: number;
-  readonly targets: number;
-  readonly nowMs: number;
+/** Whether a deployment is down on a device, by its report or by a fault of the whole device. */
+export function isDownOn(
+  status: DeviceStatus | undefined,
+  entry: Entry | undefined,
+  report: Report | undefined,
+): boolean {
+  return isUnhealthy(entry, report) || (entry !== undefined && deviceFault(status) !== undefined);
 }
 
-/** The status's `outageSince`. */
-export function nextOutageSince(previous: FleetDeploymentStatus | undefined, facts: HealthFacts): string | undefined {
-  const { nowMs, targets, unhealthy } = facts;
-  return areManyUnhealthy(unhealthy, targets) ? previous?.outageSince ?? new Date(nowMs).toISOString() : undefined;
+/** Sums up the deployments of one device. Undefined if the device has none. */
+export function workloadHealth(
+  deployments: readonly (readonly [Entry | undefined, Report | undefined])[],
+): WorkloadHealth | undefined {
+  if (deployments.length === 0) return undefined;
+  if (deployments.some(([entry, report]) => isUnhealthy(entry, report))) return "Unhealthy";
+  const isNew = deployments.every(([entry, report]) =>
+    !entry?.ranWell.length && (report === undefined || report.isStarting)
+  );
+  return isNew ? "Installing" : "Healthy";
 }

@@ -1,5 +1,6 @@
 import { assertEquals } from "@std/assert";
-import { areManyUnhealthy, isUnhealthy, nextOutageSince } from "./health.ts";
+import { sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { isDownOn, isUnhealthy, workloadHealth } from "./health.ts";
 import type { Report } from "./reports.ts";
 
 const [FIRST, LATER] = [{ ranWell: [] }, { ranWell: ["earlier"] }];
@@ -34,21 +35,24 @@ Deno.test("an unhealthy device stays so while it tries a fix, until it is ready"
   assertEquals([during("pending"), during("progressing"), during("ready")], [true, true, false]);
 });
 
-Deno.test("an outage needs three devices and over a tenth of the targets", () => {
-  assertEquals([areManyUnhealthy(2, 2), areManyUnhealthy(3, 29), areManyUnhealthy(3, 30), areManyUnhealthy(3, 31)], [
-    false,
-    true,
-    false,
-    false,
-  ]);
+Deno.test("an older agent that rolls back a fix is as unhealthy as it was before the fix", () => {
+  const report = { ...failed("ContainerUnhealthy"), error: "app: rolled back to the previous container: unhealthy" };
+  assertEquals([isUnhealthy({ ...LATER, wasUnhealthy: true }, report), isUnhealthy(LATER, report)], [true, false]);
 });
 
-Deno.test("an outage keeps its start until the devices recover", () => {
-  const outageSince = "2026-06-01T12:00:00.000Z";
-  const facts = { unhealthy: 3, targets: 3, nowMs: Date.parse(outageSince) };
-  assertEquals(nextOutageSince(undefined, facts), outageSince);
-  const previous = { targets: 3, ready: 0, failed: 3, pending: 0, outageSince };
-  const later = { ...facts, nowMs: facts.nowMs + 60_000 };
-  assertEquals(nextOutageSince(previous, later), outageSince);
-  assertEquals(nextOutageSince(previous, { ...later, unhealthy: 0 }), undefined);
+Deno.test("a deployment that was ready is down while its device cannot reach Podman", () => {
+  const downFor = (reason: string) => {
+    const status = sampleDeviceStatus({ applications: { reason, since: "2026-06-01T12:00:00.000Z" } });
+    return isDownOn(status, LATER, { phase: "ready", receivedAtMs: 0 });
+  };
+  assertEquals([downFor("PodmanUnreachable"), downFor("Unhealthy")], [true, false]);
+});
+
+Deno.test("a device is installing only while none of its deployments has run or failed", () => {
+  const pulling = { phase: "progressing", isStarting: true, receivedAtMs: 0 } as const;
+  assertEquals(workloadHealth([]), undefined);
+  assertEquals(workloadHealth([[FIRST, undefined], [FIRST, pulling]]), "Installing");
+  assertEquals(workloadHealth([[LATER, pulling]]), "Healthy");
+  assertEquals(workloadHealth([[FIRST, { phase: "ready", receivedAtMs: 0 }], [FIRST, pulling]]), "Healthy");
+  assertEquals(workloadHealth([[FIRST, failed("ContainerFailed")], [FIRST, pulling]]), "Unhealthy");
 });

@@ -28,6 +28,8 @@ export interface Report extends Pick<DeploymentStatus, "download" | "healthy" | 
   readonly phase: DeploymentPhase;
   readonly reason?: string;
   readonly error?: string;
+  /** Set while the device is at work on its entry, and one of the containers does not serve yet. */
+  readonly isStarting?: true;
   /** When the device entered this phase, by its own clock. */
   readonly spell?: number;
   /** How long a failure had lasted when the device wrote this report. Each restart of a container brings a new report. */
@@ -41,8 +43,16 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
   const spell = Math.max(0, Date.parse(since));
   const failedForMs = phase === "failed" ? Math.max(0, Date.parse(status.updatedAt) - spell) : undefined;
   const times = { spell, failedForMs, receivedAtMs };
-  const own = { ...serviceOf(status), download, missed, ...times };
+  const own = { ...serviceOf(status), isStarting: isStarting(status) || undefined, download, missed, ...times };
   return defined({ generation, version, specRevision, values, phase, reason, error, ...own });
+}
+
+function isStarting({ containers, missed, phase }: DeploymentStatus): boolean {
+  if (phase === "ready" || phase === "failed" || missed !== undefined) return false;
+  // While a change is prepared, `state` describes the new container and `startedAt` the old one.
+  return containers.some(({ reason, startedAt, state }) =>
+    reason === "ContainerStarting" || (startedAt === undefined && state !== "running" && state !== "completed")
+  );
 }
 
 /** The same, from what `fleetctl` reads. */

@@ -30,7 +30,7 @@ import { sameJson } from "../resources/same_json.ts";
 import { secretProblemsOf } from "../secrets/device_values.ts";
 import { faultOf, isFailing, isSuspectUnstable, isUnstable, suspectOf } from "./blame.ts";
 import { reportedEntry } from "./entries.ts";
-import { isUnhealthy } from "./health.ts";
+import { isDownOn, isUnhealthy } from "./health.ts";
 import { areValuesHeld } from "./migration.ts";
 import {
   changedAtMs,
@@ -58,7 +58,7 @@ export interface DeploymentStanding {
   readonly isWaiting: boolean;
   /** How the present workload went there. */
   readonly outcome: Outcome | undefined;
-  /** By its last report, whichever workload that is about. */
+  /** Whether the deployment is down on the device, whichever workload the device has. */
   readonly isUnhealthy?: boolean;
   /** Where it stands in the rollout of the workload. Undefined for a device that is no target, but still has its entry. */
   readonly version?: Target | undefined;
@@ -98,7 +98,8 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
   const { entry, isOnHold, report, source, unknown } = view;
   const version = targetOf(deployment, view, versionProgress(deployment, view));
   const problems = source && secretProblemsOf(resource.spec.podmanV0, source, entry?.document);
-  const standing = { ...workloadStanding(resource, entry, report), version, problems };
+  const isDown = isDownOn(view.device.status, entry, report);
+  const standing = { ...workloadStanding(resource, entry, report), isUnhealthy: isDown, version, problems };
   if (entry === undefined || source === undefined) return standing;
 
   const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);

@@ -26,6 +26,8 @@ import { candidateOf } from "../releases/staged_release.ts";
 import type { Candidate, Gate } from "../rollout/gate.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { withAbsences } from "../liveness/absences.ts";
+import type { WorkloadHealth } from "../deployments/health.ts";
+import { installDeadlineMs, withApplications } from "./applications.ts";
 import { type Damage, recentDamage } from "./damage.ts";
 import {
   type DesiredReport,
@@ -68,6 +70,8 @@ export interface DeviceFacts {
   readonly upgrade: UpgradeStatusReport | null;
   /** When it was last sent an entry of its desired state that it has not answered. */
   readonly entryAtMs?: number | undefined;
+  /** The health of its deployments, if it has any. */
+  readonly workloadHealth?: WorkloadHealth | undefined;
   /** When a system upgrade succeeded on it, if this operator has seen that. */
   readonly systemUpgradedAtMs?: number | undefined;
   /** By the upgrade of that time. */
@@ -179,7 +183,8 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
     conditions: deviceConditions(facts, desired, { sharedIdSince, hold, damage, isReplaced: replacedAtMs !== null }),
   });
   const withPast = withAbsences(previous, withEarlierFailures(reported, previous, release));
-  const status = withMetered(withGoodBinaries(withPast, previous), facts);
+  const withHealth = withApplications(withPast, previous, facts.workloadHealth, nowMs);
+  const status = withMetered(withGoodBinaries(withHealth, previous), facts);
   const isNewDamage = damage !== undefined && conditionOf(device, "AgentDamaged") === undefined;
   return {
     status,
@@ -193,6 +198,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
       decision?.recheckAtMs ?? null,
       hold ? nowMs + holdWaitMs(hold, nowMs) : null,
       damage?.shownUntilMs ?? null,
+      installDeadlineMs(status),
     ),
     gate,
   };

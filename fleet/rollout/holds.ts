@@ -4,9 +4,16 @@
  * @module
  */
 import { defined } from "../../contracts/core/defined.ts";
-import { bounded } from "../../contracts/core/formats.ts";
+import { bounded, instantAt } from "../../contracts/core/formats.ts";
 import type { HoldReason, RolloutHold } from "../../contracts/rollouts/rollout_record.ts";
-import { isTrying, type Targets } from "./target.ts";
+import { isIntermittent } from "../liveness/intermittent.ts";
+import { isOffAsUsual, isTrying, type Target, type Targets } from "./target.ts";
+
+/**
+ * How long a hold stays urgent after its devices have recovered, in ms. An agent reports a crash for three minutes, so
+ * that makes half an hour since the last crash.
+ */
+const URGENT_AFTER_RECOVERY_MS = 27 * 60_000;
 
 export interface HoldRule {
   readonly source: "canaries" | "waves" | "analysis";
@@ -73,7 +80,23 @@ export function nextHold(
   const { devices, message, reason } = problem;
   const id = hold?.reason === reason ? hold.id : `${reason}-${Math.floor(nowMs).toString(36)}`;
   const device = devices.find((device) => device === hold?.device) ?? devices[0];
-  return defined({ id, reason, device, message: bounded(message) });
+  const urgentUntil = nextUrgentUntil(hold?.id === id ? hold : undefined, problem, targets, nowMs);
+  return defined({ id, reason, device, message: bounded(message), urgentUntil });
+}
+
+/** The time from which a hold for crashes or silence can wait. Undefined while any of its devices is still harmed. */
+function nextUrgentUntil(
+  hold: RolloutHold | undefined,
+  problem: Problem,
+  targets: Targets,
+  nowMs: number,
+): string | undefined {
+  if (!HOLD_RULES[problem.reason].isUrgent) return undefined;
+  const devices = problem.devices.flatMap((id) => targets.get(id) ?? []);
+  const isMissed = (target: Target) => !target.isOnline && !isIntermittent(target) && !isOffAsUsual(target, nowMs);
+  if (devices.some((target) => target.fault === "crash" || isMissed(target))) return undefined;
+  const isHarmless = problem.reason === "DevicesSilent" && devices.every(isIntermittent);
+  return hold?.urgentUntil ?? instantAt(isHarmless ? nowMs : nowMs + URGENT_AFTER_RECOVERY_MS);
 }
 
 /** A failed device that tries again, by itself or with a corrected secret, has not recovered yet. */

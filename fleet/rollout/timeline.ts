@@ -50,6 +50,11 @@ export class Timeline {
     return sum;
   }
 
+  /** How many events happened at this time or before. */
+  countUntil(untilMs: number): number {
+    return this.#size - this.countFrom(untilMs + 1);
+  }
+
   /** The most events within `windowMs` of each other, among those from `fromMs` to `toMs`. */
   largestBurst(windowMs: number, fromMs = -Infinity, toMs = Infinity): Burst | undefined {
     // Every scrape comes here. Packed into one number each, the entries sort natively and need no lookups.

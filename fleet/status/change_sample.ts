@@ -13,9 +13,9 @@ import { DeploymentPasts, readRecentChanges, type RecentChange } from "../device
 import type { DeploymentOnDevice, FleetAccess } from "../ports/fleet_access.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
-import { isSilentAt, urgentSilence } from "./fleet_findings.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { isTarget } from "./hold_findings.ts";
+import { isSilentAt } from "./outage_findings.ts";
 
 /** How many devices are read for one finding: a first wave. */
 const PER_FINDING_MAX = 10;
@@ -89,10 +89,10 @@ function* sample(view: FleetView, nowMs: number): Generator<string> {
     yield* crashing(resource, view).take(PER_FINDING_MAX);
     yield* silent(Date.parse(startedAt), heldAtMs(resource) ?? nowMs, (device) => isTarget(resource, device));
   }
-  const { burst, sites } = urgentSilence(view.counts, nowMs);
+  const { burst, silentSites } = view.counts.outages(nowMs);
   if (burst !== undefined) yield* silent(burst.firstMs, burst.lastMs);
   yield* silent(0, nowMs);
-  const latestFirst = sites.sort((a, b) => b.together.firstMs - a.together.firstMs);
+  const latestFirst = silentSites.toSorted((a, b) => b.together.firstMs - a.together.firstMs);
   for (const { site, together } of latestFirst.slice(0, SAMPLED_DEVICES_MAX / PER_FINDING_MAX)) {
     yield* silent(together.firstMs, together.lastMs, (device) => isSilentAt(device, site));
   }

@@ -6,7 +6,7 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
-import { usuallyBackByMs } from "../liveness/absences.ts";
+import { timedState } from "../devices/device_state.ts";
 import { isHeld, isSilent } from "../devices/health.ts";
 import { counted } from "../display/format.ts";
 import type { Standing, Tally } from "../rollout/tally.ts";
@@ -34,6 +34,8 @@ export const FINDING_CODES = [
   "DevicesForgotten",
   "DevicesSilent",
   "SiteSilent",
+  "SiteDown",
+  "DevicesDown",
   "BucketFull",
   "CredentialsExpire",
   "ReleaseHeld",
@@ -133,7 +135,7 @@ export function silenceStanding(device: Device): Standing {
   const { spec, status } = device;
   // A device on hold may have been switched off on purpose.
   if (status === undefined || spec.retired !== undefined || isHeld(device)) return {};
-  if (usuallyBackByMs(status) !== undefined) return {};
+  if (timedState(device).excuse !== undefined) return {};
   if (isSilent(status)) return { device, outcome: { kind: "failed", atMs: 0 } };
   return status.liveness === "Online" ? { device, outcome: { kind: "succeeded", atMs: 0 } } : {};
 }

@@ -3,19 +3,13 @@
  *
  * @module
  */
-import type { Device, DeviceStatus, Liveness } from "../../contracts/membership/device_resource.ts";
-import { USUAL_HOURS_SLACK_MS, usuallyBackByMs } from "../liveness/absences.ts";
-import { type DeviceProblemCode, deviceProblems, isHeld, isSilent, upgradingSinceMs } from "../devices/health.ts";
-import { extraSilenceMs } from "../liveness/liveness.ts";
+import type { Device, Liveness } from "../../contracts/membership/device_resource.ts";
+import { type DeviceProblemCode, deviceProblems, isHeld, upgradingSinceMs } from "../devices/health.ts";
 import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
-import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
-import { addCount, type Burst, Timeline } from "../rollout/timeline.ts";
+import { addCount, Timeline } from "../rollout/timeline.ts";
 import { SITE_LABEL } from "../rollout/target.ts";
-
-/** Time within which silences across the fleet count as one, in ms, so that everyday outages do not add up. */
-const FLEET_SILENT_WINDOW_MS = 3_600_000;
-/** Time within which most of a site's devices fall silent if the site has lost power or its network, in ms. */
-const SITE_SILENT_WINDOW_MS = 5 * 60_000;
+import { findOutages, type Outages } from "./outages.ts";
+import { type DevicesByState, StateCounts } from "./state_counts.ts";
 
 /** How long an online device may stay in one phase of an upgrade, in ms: several times the longest bound of one. */
 export const UPGRADE_STALLED_AFTER_MS = 3_600_000;
@@ -23,6 +17,8 @@ export const UPGRADE_STALLED_AFTER_MS = 3_600_000;
 export interface SiteCounts {
   readonly site: string;
   readonly devices: number;
+  readonly states: DevicesByState;
+  /** The devices that are offline, including the excused ones. */
   readonly silent: number;
   /** Those of the silent devices that are off at their usual hours. */
   readonly offAsUsual: number;
@@ -30,41 +26,12 @@ export interface SiteCounts {
   readonly failed: number;
 }
 
-/** A site where most devices fell silent together. */
-export interface SilentSite extends Omit<SiteCounts, "offAsUsual"> {
-  readonly together: Burst;
-  /** Whether most of them were switched off as usual, and have not come back. */
-  readonly isLate: boolean;
-}
-
-/**
- * From when a device's silence counts, which is in the future while it is off at its usual hours. The result does not
- * depend on the time, so it can be counted when the device changes.
- */
-export function silentFromMs(status: DeviceStatus | undefined): number | undefined {
-  if (status === undefined || !isSilent(status)) return undefined;
-  return usuallyBackByMs(status) ?? Date.parse(status.livenessSince);
-}
-
-interface Site {
-  devices: number;
-  failed: number;
-  readonly silences: Timeline;
-  readonly returns: Timeline;
-  /** The `extraSilenceMs` of each silent device. An outage shows on a metered device up to that much later. */
-  readonly extraSilences: Timeline;
-  /** Cached until one of its devices changes; null if they did not fall silent together. */
-  verdict?: SilentSite | null | undefined;
-}
-
 export class FleetCounts {
   readonly #liveness: Record<Liveness, number> = { Online: 0, Stale: 0, Lost: 0, Unknown: 0 };
-  readonly #sites = new Map<string, Site>();
-  readonly #mostlySilent = new Map<string, Site>();
-  /** By {@link silentFromMs}. */
-  readonly #silences = new Timeline();
-  /** When the silent devices that went off at their usual hours should be back. */
-  readonly #returns = new Timeline();
+  readonly states = new StateCounts();
+  readonly #sites = new Map<string, StateCounts>();
+  /** The devices on which their release has failed, by site. */
+  readonly #failedAtSite = new Map<string, number>();
   readonly #expiries = new Timeline();
   readonly #problems = new Map<DeviceProblemCode, number>();
   readonly #upgrades = new Timeline();
@@ -78,35 +45,12 @@ export class FleetCounts {
   }
 
   get devices(): number {
-    return Object.values(this.#liveness).reduce((sum, count) => sum + count);
+    return this.states.devices;
   }
 
   /** A device without a status is `Unknown`. */
   get byLiveness(): Readonly<Record<Liveness, number>> {
     return { ...this.#liveness };
-  }
-
-  /** See {@link isSilent}. */
-  get silent(): number {
-    return this.#silences.size;
-  }
-
-  /** How many of the silent devices are off at their usual hours. */
-  offAsUsual(nowMs: number): number {
-    return this.#returns.countFrom(nowMs + 1);
-  }
-
-  /** How many of the silent devices went off at their usual hours, and should be back by now. */
-  late(nowMs: number): number {
-    return this.#returns.size - this.offAsUsual(nowMs);
-  }
-
-  get longestSilentSinceMs(): number | undefined {
-    return this.#silences.firstMs;
-  }
-
-  get lastFellSilentMs(): number | undefined {
-    return this.#silences.lastMs;
   }
 
   get held(): number {
@@ -138,26 +82,18 @@ export class FleetCounts {
 
   /** Sorted by name. Devices without the label are in no site. */
   sites(nowMs: number): SiteCounts[] {
-    const countsOf = (name: string, site: Site) => ({
-      ...siteCounts(name, site),
-      offAsUsual: site.returns.countFrom(nowMs + 1),
-    });
-    return Array.from(this.#sites, ([name, site]) => countsOf(name, site)).sort(bySite);
+    return Array.from(this.#sites, ([site, counts]) => ({
+      site,
+      devices: counts.devices,
+      states: counts.byState(nowMs),
+      silent: counts.offline,
+      offAsUsual: counts.offAsUsual(nowMs),
+      failed: this.#failedAtSite.get(site) ?? 0,
+    })).sort(bySite);
   }
 
-  /** In no particular order. A site that is closed at its usual hours is not among them. */
-  silentSites(nowMs: number): SilentSite[] {
-    return Array.from(this.#mostlySilent, ([name, site]) => {
-      if (site.verdict !== undefined) return site.verdict;
-      const together = site.silences.largestBurst(SITE_SILENT_WINDOW_MS + (site.extraSilences.lastMs ?? 0));
-      if (together === undefined || !isMost(together.count, site)) return site.verdict = null;
-      return site.verdict = { together, isLate: 2 * site.returns.size > together.count, ...siteCounts(name, site) };
-    }).filter((site) => site !== null).filter(({ isLate, together }) => !isLate || together.lastMs <= nowMs);
-  }
-
-  /** The most devices that fell silent within {@link FLEET_SILENT_WINDOW_MS} during this period, and still are. */
-  largestSilence(fromMs: number, toMs: number): Burst | undefined {
-    return this.#silences.largestBurst(FLEET_SILENT_WINDOW_MS, fromMs, toMs);
+  outages(nowMs: number): Outages {
+    return findOutages(this.states, this.#sites, nowMs);
   }
 
   #count(device: Device, by: 1 | -1): void {
@@ -171,41 +107,20 @@ export class FleetCounts {
     if (status?.systemUpgradedAt !== undefined) this.#patches.add(Date.parse(status.systemUpgradedAt), by);
     const liveness = status?.liveness ?? "Unknown";
     const state = status && targetState(status);
-    const silentSinceMs = silentFromMs(status);
-    const backByMs = silentSinceMs === undefined ? undefined : usuallyBackByMs(status);
     this.#liveness[liveness] += by;
-    if (silentSinceMs !== undefined) this.#silences.add(silentSinceMs, by);
-    if (backByMs !== undefined) this.#returns.add(backByMs, by);
+    this.states.add(device, by);
     if (liveness === "Online" && status?.credentialsExpireAt !== undefined) {
       this.#expiries.add(Date.parse(status.credentialsExpireAt), by);
     }
 
     const name = metadata.labels?.[SITE_LABEL];
     if (name === undefined) return;
-    const site = this.#sites.get(name) ??
-      { devices: 0, failed: 0, silences: new Timeline(), returns: new Timeline(), extraSilences: new Timeline() };
-    site.verdict = undefined;
-    site.devices += by;
-    if (state !== undefined && FAILING_STATES.has(state)) site.failed += by;
-    if (silentSinceMs !== undefined) {
-      site.silences.add(silentSinceMs, by);
-      // The devices of a site are switched on one after another, so their returns are due at different times.
-      site.extraSilences.add(backByMs === undefined ? extraSilenceMs(status) : USUAL_HOURS_SLACK_MS, by);
-    }
-    if (backByMs !== undefined) site.returns.add(backByMs, by);
+    const site = this.#sites.get(name) ?? new StateCounts();
+    site.add(device, by);
+    if (state !== undefined && FAILING_STATES.has(state)) addCount(this.#failedAtSite, name, by);
     if (site.devices === 0) this.#sites.delete(name);
     else this.#sites.set(name, site);
-    if (isMost(site.silences.size, site)) this.#mostlySilent.set(name, site);
-    else this.#mostlySilent.delete(name);
   }
-}
-
-function isMost(count: number, { devices }: Site): boolean {
-  return count >= URGENT_DEVICES_MIN && count * 2 > devices;
-}
-
-function siteCounts(site: string, { devices, failed, silences }: Site): Omit<SiteCounts, "offAsUsual"> {
-  return { site, devices, silent: silences.size, failed };
 }
 
 export function bySite(a: Pick<SiteCounts, "site">, b: Pick<SiteCounts, "site">): number {

@@ -1,5 +1,5 @@
 /**
- * Findings about the fleet itself: its operator, its storage, its sites and its devices.
+ * Findings about the fleet itself: its operator, its storage, and the credentials and quarantines of its devices.
  *
  * @module
  */
@@ -7,33 +7,24 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
 import { LIVENESS_OVERDUE_MS } from "../liveness/liveness.ts";
-import { age, byteSize, counted, joined, NAMED_DEVICES_MAX, partialList, someNames } from "../display/format.ts";
+import { age, byteSize, counted, joined, someNames } from "../display/format.ts";
 import { isStopped } from "../rollout/advice.ts";
-import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
-import { changeLines } from "./change_lines.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS, NOTHING_STARTS } from "./control_plane_findings.ts";
-import { type Finding, instantOf, silenceLines } from "./finding.ts";
-import { bySite, silentFromMs } from "./fleet_counts.ts";
-import { SITE_LABEL } from "../rollout/target.ts";
+import { type Finding, instantOf } from "./finding.ts";
 import type { FleetView, OverdueWork } from "./fleet_view.ts";
 import { subjectOf } from "./resource_health.ts";
 import { RELEASE_FAILING_WINDOW_MS } from "./rollout_findings.ts";
-import { SILENCE_URGENT_FOR_MS } from "./task_findings.ts";
 
 /** How long work may wait for an operator before none is presumed to run, in ms: longer than any restart. */
 export const OPERATOR_DOWN_AFTER_MS = 10 * 60_000;
-/** How long devices must stay silent before it is urgent, in ms: longer than a reboot of theirs or their router's. */
-const SILENCE_URGENT_AFTER_MS = 10 * 60_000;
-/** Percentage of the fleet above which newly silent devices suggest a central cause. */
-export const FLEET_SILENT_PERCENT = 5;
 /** Quarantines within {@link RELEASE_FAILING_WINDOW_MS} that are urgent. It is low, because each one needs a visit. */
 export const QUARANTINED_URGENT_MIN = 2;
 /** Percentage of its size above which a bucket is urgent: sweeping has not helped, and writes will soon fail. */
 export const BUCKET_FULL_PERCENT = 90;
 
 export function fleetFindings(view: FleetView, nowMs: number): Finding[] {
-  return [operatorDown, silence, quarantined, credentials, fullBuckets]
+  return [operatorDown, quarantined, credentials, fullBuckets]
     .flatMap((find) => [...find(view, nowMs)]);
 }
 
@@ -72,132 +63,6 @@ function* operatorDown(view: FleetView, nowMs: number): Iterable<Finding> {
     next: NOTHING_STARTS,
     command: shell`systemctl status fleet-operator`,
   };
-}
-
-/** The silences that are old enough to be real and new enough to be urgent. */
-export function urgentSilence(counts: FleetView["counts"], nowMs: number) {
-  const [fromMs, toMs] = [nowMs - SILENCE_URGENT_FOR_MS, nowMs - SILENCE_URGENT_AFTER_MS];
-  const sites = counts.silentSites(nowMs);
-  const recent = sites.filter(({ together }) => together.firstMs >= fromMs && together.firstMs <= toMs);
-  const burst = counts.largestSilence(fromMs, toMs);
-  // One silent site is a local problem. Several silent sites, or silent devices across the fleet, point to the control
-  // plane.
-  const scattered = (burst?.count ?? 0) - recent.reduce((most, { silent }) => Math.max(most, silent), 0);
-  const isCentral = scattered >= URGENT_DEVICES_MIN && 100 * scattered > FLEET_SILENT_PERCENT * counts.devices;
-  // If no device is online, nothing is known about the fleet. So this finding needs no minimum of devices and does not
-  // expire. Devices on hold do not count, because they may have been switched off on purpose. While any device is off at
-  // its usual hours, the last silence lies in the future.
-  const isTotal = counts.byLiveness.Online === 0 && counts.held < counts.devices &&
-    (counts.lastFellSilentMs ?? Infinity) <= toMs;
-  return { sites, recent, burst, scattered, isCentral, isTotal };
-}
-
-/**
- * If most of the devices that fell silent together are overdue from a run's reboot, only the run's finding is urgent.
- */
-export function withoutEchoedSilence(findings: readonly Finding[], view: FleetView, nowMs: number): Finding[] {
-  const subjects = new Set(
-    findings.flatMap(({ code, subject, urgent }) => code === "RebootsOverdue" && urgent ? [subject] : []),
-  );
-  const notBack = view.runs.values().filter((run) => subjects.has(subjectOf(run)))
-    .reduce((sum, { metadata }) => sum + (view.runTallies.get(metadata.uid)?.notBack(nowMs).length ?? 0), 0);
-  const isEcho = notBack > 0 && 2 * notBack > (urgentSilence(view.counts, nowMs).burst?.count ?? 0);
-  return findings.map((finding) =>
-    isEcho && (finding.code === "DevicesSilent" || finding.code === "SiteSilent")
-      ? { ...finding, urgent: false }
-      : finding
-  );
-}
-
-function* silence(view: FleetView, nowMs: number): Iterable<Finding> {
-  const { counts } = view;
-  const { burst, isCentral, isTotal, recent, sites } = urgentSilence(counts, nowMs);
-  for (const list of [sites, recent]) list.sort(bySite);
-  const next = "Each device catches up by itself when it reconnects";
-  const common = { code: "DevicesSilent", subject: "fleet", next, command: shell`fleetctl get devices` } as const;
-  const late = counts.late(nowMs);
-  const lateLines = late === 0
-    ? []
-    : [`${counted(late, "device")} went off as usual, but did not come back at the usual hour`];
-  /** The changes that the devices installed before, if their silence counts from `fromMs` or later. */
-  const changesSince = (fromMs: number) => changeLines(view, ({ status }) => (silentFromMs(status) ?? NaN) >= fromMs);
-  if (isTotal && !isCentral && recent.length === 0) {
-    return yield {
-      ...common,
-      urgent: true,
-      what: "No device sends heartbeats",
-      why: [
-        ...lateLines,
-        ...changesSince(0),
-        "Check NATS, its certificate, DNS and the firewall, then the devices' power and network",
-      ],
-      since: instantOf(counts.lastFellSilentMs),
-    };
-  }
-  for (const entry of sites) {
-    const { devices, isLate, site, together } = entry;
-    const urgent = recent.includes(entry);
-    if (urgent && isCentral) continue;
-    const spread = `All stopped within ${age(together.lastMs - together.firstMs + 1_000)}`;
-    yield {
-      code: "SiteSilent",
-      urgent,
-      subject: `site/${site}`,
-      what: `${together.count} of ${devices} devices ${
-        isLate ? "are not back at their usual hour" : "fell silent together"
-      }`,
-      why: [
-        ...changeLines(view, (device) => isSilentAt(device, site)),
-        isLate
-          ? "They went off as usual, so check whether the site is open, then its power and network"
-          : `${spread}, so check the site's power and network`,
-      ],
-      since: instantOf(together.firstMs),
-      next,
-      command: shell`fleetctl get devices -l ${SITE_LABEL}=${site}`,
-    };
-  }
-  if (isCentral && burst !== undefined) {
-    const dark = recent.length === 0 ? [] : [`Silent sites: ${someNames(recent.map(({ site }) => site))}`];
-    yield {
-      ...common,
-      urgent: true,
-      what: `${burst.count} of ${counts.devices} devices fell silent within ${
-        age(burst.lastMs - burst.firstMs + 1_000)
-      }`,
-      why: [
-        ...lateLines,
-        ...changesSince(burst.firstMs),
-        "No single site explains it, so check NATS, its certificate, DNS and the firewall",
-        ...dark,
-        ...silenceLines(view.silence),
-      ],
-      since: instantOf(burst.firstMs),
-    };
-    return;
-  }
-  const offAsUsual = counts.offAsUsual(nowMs);
-  const silent = counts.silent - offAsUsual;
-  if (silent <= sites.reduce((sum, site) => sum + site.silent, 0)) return;
-  const names = offAsUsual === 0
-    ? view.affectedBy("DevicesSilent").first.map(({ name }) => name)
-    : view.silentBetween(0, nowMs).take(NAMED_DEVICES_MAX).map(({ metadata }) => metadata.name).toArray().sort();
-  yield {
-    ...common,
-    urgent: false,
-    what: `No heartbeat from ${silent} of ${counted(counts.devices, "device")}: ${partialList(names, silent)}`,
-    why: [
-      ...lateLines,
-      ...changesSince(0),
-      "A silent device is off, has no network, or cannot log in to NATS",
-      ...silenceLines(view.silence),
-    ],
-    since: instantOf(counts.longestSilentSinceMs),
-  };
-}
-
-export function isSilentAt({ metadata, status }: Device, site: string): boolean {
-  return metadata.labels?.[SITE_LABEL] === site && silentFromMs(status) !== undefined;
 }
 
 function namesOf(devices: readonly Device[]): string {

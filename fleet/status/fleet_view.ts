@@ -14,6 +14,7 @@ import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import type { BucketUsage } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "../ports/alarms.ts";
 import { type DeviceProblem, type DeviceProblemCode, deviceProblems, upgradingSinceMs } from "../devices/health.ts";
+import { timedState } from "../devices/device_state.ts";
 import type { RecentChange } from "../devices/recent_changes.ts";
 import { NAMED_DEVICES_MAX, withFirstName } from "../display/format.ts";
 import { ReleaseCounts } from "../releases/release_counts.ts";
@@ -21,7 +22,7 @@ import type { StagedKind } from "../ports/resource_store.ts";
 import { Tally } from "../rollout/tally.ts";
 import { Timeline } from "../rollout/timeline.ts";
 import { type Finding, silenceStanding } from "./finding.ts";
-import { FleetCounts, silentFromMs } from "./fleet_counts.ts";
+import { FleetCounts } from "./fleet_counts.ts";
 import type { RunTally } from "./run_tally.ts";
 
 /** Something that a running operator would have done by now. */
@@ -78,12 +79,14 @@ export class FleetView {
   readonly releaseCounts = new ReleaseCounts();
   /** What the silent devices have in common. */
   readonly silence = new Tally();
+  /** The devices that are down, as failures with the reason from their status. */
+  readonly down = new Tally();
   readonly #devices = new Map<string, Device>();
   readonly #affected = new Map<DeviceProblemCode, AffectedDevices>();
   readonly #upgradingSinceMs = new Map<string, number>();
   /** Online devices, by when their credentials expire. */
   readonly #expiring = new Map<number, Set<string>>();
-  /** Silent devices, by {@link silentFromMs}. */
+  /** Silent devices, by the time from which they count as silent. */
   readonly #silent = new Map<number, Set<string>>();
 
   get devices(): ReadonlyMap<string, Device> {
@@ -142,8 +145,10 @@ export class FleetView {
     if (status.liveness === "Online" && status.credentialsExpireAt !== undefined) {
       listBySecond(this.#expiring, Date.parse(status.credentialsExpireAt), name, by);
     }
-    const fromMs = silentFromMs(status);
-    if (fromMs !== undefined) listBySecond(this.#silent, fromMs, name, by);
+    const { fromMs, state } = timedState(device);
+    if (fromMs === undefined) return;
+    if (state === "silent") listBySecond(this.#silent, fromMs, name, by);
+    else this.down.add(name, { outcome: { kind: "failed", atMs: fromMs, reason: status.applications?.reason } }, by);
   }
 }
 

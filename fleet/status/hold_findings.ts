@@ -15,6 +15,7 @@ import { isHeld, isSilent } from "../devices/health.ts";
 import { counted, someNames } from "../display/format.ts";
 import { workloadTitle } from "../display/images.ts";
 import { targetCounts } from "../kinds/staged.ts";
+import { isIntermittent } from "../liveness/intermittent.ts";
 import { isPlacedOn } from "../resources/placement.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { dyingText, hasSucceeded, holdInForce } from "../rollout/conditions.ts";
@@ -26,7 +27,7 @@ import { namedBy } from "../secrets/device_values.ts";
 import { otherChangeLines } from "./change_lines.ts";
 import { areDownloadsFailing, type Finding, haveMostFailedWith, silenceLines, silenceStanding } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { SILENCE_URGENT_FOR_MS } from "./task_findings.ts";
+import { SILENCE_URGENT_FOR_MS } from "./outages.ts";
 
 const WORDS = {
   AgentRelease: { noun: "release", held: "ReleaseHeld", dying: "ReleaseDying" },
@@ -55,6 +56,13 @@ function succeededOn(resource: StagedResource): number {
 
 export function holdOn(resource: StagedResource): RolloutHold | undefined {
   return holdInForce(resource.status?.rollout, succeededOn(resource), resource.status?.targets ?? 0);
+}
+
+/** Whether a rollout is held for harm that goes on, or that has only just ended. */
+export function isHoldUrgent(resource: StagedResource, nowMs: number): boolean {
+  const hold = holdOn(resource);
+  if (!holdRule(hold)?.isUrgent || hasSucceeded(resource.status?.rollout)) return false;
+  return hold?.urgentUntil === undefined || nowMs < Date.parse(hold.urgentUntil);
 }
 
 /** What helps if most devices have failed for a reason that may lie outside the change. */
@@ -126,6 +134,7 @@ export function holdFinding(
   resource: StagedResource,
   view: FleetView,
   failures: readonly string[],
+  nowMs: number,
 ): Finding | undefined {
   const { metadata: { name }, status } = resource;
   const { dying, held, noun } = WORDS[resource.kind];
@@ -177,7 +186,20 @@ export function holdFinding(
       command: shell`fleetctl ${noun} devices ${name}`,
     };
   }
-  if (!holdRule(hold)?.isUrgent) {
+  const urgent = isHoldUrgent(resource, nowMs);
+  if (!urgent && hold.reason === "DevicesRestarting") {
+    const retry = shell`fleetctl ${noun} retry ${name}`;
+    return {
+      ...common,
+      code: held,
+      urgent,
+      what: `${title} is held: devices crashed after installing it, and have recovered since`,
+      why,
+      next: `No more devices get it. If the cause lay elsewhere, '${retry}' ends the hold${undo}`,
+      command: retry,
+    };
+  }
+  if (!urgent) {
     const cure = hold.reason === "NoCanaryOnline" ? "a canary is online and not on hold" : "the cause is gone";
     // The rollout has stopped by itself and has done little harm, so the finding is not urgent.
     return {
@@ -198,7 +220,7 @@ export function holdFinding(
     what: `${title} is held: devices ${areSilent ? "fall silent" : "keep restarting or failing"} after installing it`,
     why: why.toSpliced(1, 0, `One of them is ${hold.device}`, ...areSilent ? silentTargetLines(resource, view) : []),
     next: areSilent
-      ? `No more devices get it until the silent devices report again; if they were only switched off, run '${proceed}'`
+      ? `No more devices get it until the silent devices are back and stay online; if they were only switched off, run '${proceed}'`
       : "No more devices get it, but devices that have it keep it until you roll it back or apply a fix" + staysHeld,
     command: valueWayBack(resource)?.command ?? (undo === "" ? describe : shell`fleetctl ${noun} undo ${name}`),
   };
@@ -224,7 +246,10 @@ export function leftForDead(view: FleetView, nowMs: number, others: readonly Fin
     const { dying: code, noun } = WORDS[kind];
     const subject = `${noun}/${name}`;
     const dead = died.devices.filter((id) => isStillDead(view.devices.get(id), version, Date.parse(died.at)));
-    const urgent = dead.length >= URGENT_DEVICES_MIN;
+    // Intermittent devices may only be away, unless the change keeps crashing their agent.
+    const missed = dead.flatMap((id) => view.devices.get(id) ?? [])
+      .filter(({ metadata, status }) => !isIntermittent(metadata) || status?.restartingSince !== undefined);
+    const urgent = missed.length >= URGENT_DEVICES_MIN;
     const isReported = [...others, ...findings]
       .some((other) => other.code === code && other.subject === subject && (other.urgent || !urgent));
     if (dead.length === 0 || isReported) continue;

@@ -71,6 +71,16 @@ for (const reason of ["DevicesSilent", "DevicesRestarting"] as const) {
   });
 }
 
+Deno.test("a hold for crashes can wait once its devices have recovered for long enough, and names the retry", async () => {
+  const findingAt = async (urgentUntil: string) => {
+    const hold = { id: "1", reason: "DevicesRestarting", message: "the cause", urgentUntil };
+    const { codes, findings } = await reportOn({ ...READY, rollout: { ...heldRollout("DevicesRestarting"), hold } });
+    return [...codes, String(findings[0]?.command)];
+  };
+  assertEquals(await findingAt(ago(-1)), ["DeploymentDying!", "fleetctl describe deployment web"]);
+  assertEquals(await findingAt(ago(0)), ["DeploymentHeld", "fleetctl deployment retry web"]);
+});
+
 Deno.test("a held deployment is not urgent unless containers are down on many devices", async () => {
   const rollout = heldRollout("BrakeApplied");
   assertEquals((await reportOn({ ...FAILED, rollout }, "RolledBack")).codes, ["DeploymentHeld"]);
@@ -84,7 +94,10 @@ Deno.test("devices that are down stay urgent while they wait for a fix that has 
   assertEquals(codes, ["DeploymentFailing!", "DeploymentHeld"]);
   assertEquals(finding?.what, "It is unhealthy on 20 of 20 devices");
   assertEquals(finding?.command, "fleetctl deployment devices web --phase unhealthy");
-  assertEquals((await reportOn({ ...status, outageSince: ago(14 * MINUTE_MS) })).codes, ["DeploymentHeld"]);
+  assertEquals((await reportOn({ ...status, outageSince: ago(14 * MINUTE_MS) })).codes, [
+    "DeploymentFailing",
+    "DeploymentHeld",
+  ]);
   assertEquals((await reportOn({ ...status, observedGeneration: 0 })).codes.at(0), "DeploymentFailing!");
 });
 

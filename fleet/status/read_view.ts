@@ -9,7 +9,7 @@ import { workloadIdentity } from "../../contracts/deployments/deployment_rollout
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import { REBOOT_V1 } from "../../contracts/updater/reboot.ts";
-import { isUnhealthy } from "../deployments/health.ts";
+import { deviceFault, isUnhealthy } from "../deployments/health.ts";
 import { deploymentOutcome, foundReport } from "../deployments/reports.ts";
 import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
 import { overdueLiveness, staleAtMs } from "../liveness/liveness.ts";
@@ -60,7 +60,7 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
   let offlinePending: Map<string, number> | undefined;
   for (const { metadata, status } of talliedDeployments(view)) {
     const { uid } = resourceIdentity(metadata);
-    if (!status?.failed) {
+    if (!status?.failed && !status?.unhealthy) {
       offlinePending ??= await readOfflinePending(view, fleet);
       if (offlinePending.get(uid) === status?.pending) continue;
     }
@@ -116,7 +116,7 @@ export async function readPauses(view: FleetView, fleet: FleetAccess): Promise<u
 }
 
 export async function readDeadlyRollouts(view: FleetView, fleet: FleetAccess): Problem {
-  if (view.counts.silent + view.counts.withProblem("AgentsRestarting") === 0) return undefined;
+  if (view.counts.states.offline + view.counts.withProblem("AgentsRestarting") === 0) return undefined;
   const [releases, deployments] = [await fleet.rollouts(), await fleet.deploymentRollouts()];
   view.deadly = [
     ...releases.found.map((record) => ({ kind: "AgentRelease" as const, record })),
@@ -204,7 +204,9 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
   for (const { desired, deviceId, entry, status } of found) {
     if (entry === undefined) continue;
     const [device, last] = [view.devices.get(deviceId), foundReport({ status })];
-    if (last !== undefined && device?.status?.liveness === "Online" && isUnhealthy(entry, last)) {
+    const fault = deviceFault(device?.status);
+    if (fault !== undefined) tally.unhealthy.add(deviceId, { outcome: { kind: "failed", ...fault } });
+    else if (last !== undefined && device?.status?.liveness === "Online" && isUnhealthy(entry, last)) {
       const { error, reason, receivedAtMs: atMs, serving } = last;
       tally.unhealthy.add(deviceId, { outcome: { kind: "failed", atMs, reason, error, serving } });
     }

@@ -24,12 +24,14 @@ import { withControlPlane } from "./control_plane_findings.ts";
 import { deviceFindings } from "./device_findings.ts";
 import { type Finding, FINDING_CODES, instantOf } from "./finding.ts";
 import type { SiteCounts } from "./fleet_counts.ts";
-import { fleetFindings, withoutEchoedSilence } from "./fleet_findings.ts";
+import { fleetFindings } from "./fleet_findings.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { leftForDead } from "./hold_findings.ts";
+import { outageFindings } from "./outage_findings.ts";
 import { resourceFindings } from "./resource_health.ts";
 import { rolloutFindings } from "./rollout_findings.ts";
 import { soakingAheadMs } from "./soaks_ahead.ts";
+import type { DevicesByState } from "./state_counts.ts";
 import { taskFindings } from "./task_findings.ts";
 
 /** How far back finished devices set the pace from which an end is estimated, in ms: about one system upgrade. */
@@ -72,6 +74,7 @@ export interface StatusReport {
   /** Soonest first. */
   readonly upcoming: readonly Upcoming[];
   readonly devices: number;
+  readonly states: DevicesByState;
   readonly liveness: Readonly<Record<Liveness, number>>;
   /** The devices that are not online because they are off at their usual hours. No finding reports them. */
   readonly offAsUsual: number;
@@ -112,18 +115,19 @@ export function statusReport(view: FleetView, nowMs: number): StatusReport {
     underWay,
     upcoming: upcoming.sort((a, b) => Date.parse(a.at) - Date.parse(b.at) || bySubject(a, b)),
     devices: view.counts.devices,
+    states: view.counts.states.byState(nowMs),
     liveness: view.counts.byLiveness,
-    offAsUsual: view.counts.offAsUsual(nowMs),
+    offAsUsual: view.counts.states.offAsUsual(nowMs),
     sites: view.counts.sites(nowMs),
   };
 }
 
 function allFindings(view: FleetView, nowMs: number): Finding[] {
-  const findings = [fleetFindings, rolloutFindings, taskFindings].flatMap((find) => find(view, nowMs));
+  const findings = [outageFindings, fleetFindings, rolloutFindings, taskFindings].flatMap((find) => find(view, nowMs));
   findings.push(...leftForDead(view, nowMs, findings));
   // These two report whatever is not known to be healthy and has no finding yet.
   for (const find of [resourceFindings, deviceFindings]) findings.push(...find(view, nowMs, findings));
-  return [...withoutEchoedSilence(findings, view, nowMs), ...view.imageFindings];
+  return [...findings, ...view.imageFindings];
 }
 
 /** Where several changes are held for the same devices, the latest comes first, and with it the undo to try first. */
@@ -223,20 +227,40 @@ export const IF_IT_HAD_DEVICES = "If the fleet had devices, its data is lost or 
 
 /**
  * The first words of a report, the same on the terminal and on the page.
- * Gives the all-clear only if everything was checked and nothing was found.
+ * Gives the all-clear only if everything was checked, nothing was found, and every device is up or excused.
  *
  * @param hasGaps Whether something that may hide a finding could not be read
  */
 export function headline(
-  { devices, findings, liveness, offAsUsual }: Pick<StatusReport, "devices" | "findings" | "liveness" | "offAsUsual">,
+  { devices, findings, liveness, states }: Pick<StatusReport, "devices" | "findings" | "liveness" | "states">,
   hasGaps: boolean,
 ): { readonly text: string; readonly tone: Tone } {
   const urgent = findings.filter((finding) => finding.urgent).length;
   if (urgent > 0) {
     return { text: `${counted(urgent, "thing")} ${urgent === 1 ? "needs" : "need"} you now`, tone: "bad" };
   }
-  if (devices > 0 && liveness.Online + offAsUsual === 0) return { text: "No device is online", tone: "busy" };
+  if (devices > 0 && liveness.Online + states.excused === 0) return { text: "No device is online", tone: "busy" };
   if (hasGaps) return { text: "Nothing urgent in what could be read", tone: "busy" };
   if (devices === 0) return { text: "The fleet has no devices", tone: "busy" };
-  return { text: findings.length === 0 ? "Nothing needs you now" : "Nothing is urgent", tone: "good" };
+  const isClear = findings.length + states.down + states.silent === 0;
+  return { text: isClear ? "Nothing needs you now" : "Nothing is urgent", tone: states.down > 0 ? "busy" : "good" };
+}
+
+/** The counts that follow "N of M devices online", as in `, 2 of them down, 1 silent`. Empty if every device is up. */
+export function statesText(
+  { liveness, offAsUsual, states: { down, excused, silent, up } }: Pick<
+    StatusReport,
+    "liveness" | "offAsUsual" | "states"
+  >,
+  format: (count: number) => string = String,
+): string {
+  const installing = liveness.Online - up - down;
+  const parts = [
+    [down, "of them down"],
+    [installing, "of them installing"],
+    [offAsUsual, "off at their usual hours"],
+    [excused - installing - offAsUsual, "on hold or intermittent"],
+    [silent, "silent"],
+  ] as const;
+  return parts.filter(([count]) => count > 0).map(([count, words]) => `, ${format(count)} ${words}`).join("");
 }

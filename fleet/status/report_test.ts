@@ -269,20 +269,16 @@ Deno.test("five overdue reboots are urgent", async () => {
   }
 });
 
-Deno.test("devices that stay silent after a reboot are one urgent finding", async () => {
-  for (
-    const [others, expected] of [[4, "RebootsOverdue! DevicesSilent"], [5, "RebootsOverdue! DevicesSilent!"]] as const
-  ) {
-    const fleet = await fleetOf([others, silentFor(15)]);
-    await addDevices(fleet, "os", 5, silentFor(20));
-    await addRun(fleet, "os", Array(5).fill("rebooting"), 21);
-    assertEquals(await codes(fleet), expected);
-  }
+Deno.test("the silence of devices stays urgent although a reboot explains it", async () => {
+  const fleet = await fleetOf([4, silentFor(15)]);
+  await addDevices(fleet, "os", 5, silentFor(20));
+  await addRun(fleet, "os", Array(5).fill("rebooting"), 21);
+  assertEquals(await codes(fleet), "RebootsOverdue! DevicesSilent!");
 });
 
-Deno.test("a small fleet that is silent can wait while all of it is on hold", async () => {
+Deno.test("a small fleet that is offline is excused while all of it is on hold", async () => {
   const held: Group = [1, { ...silentFor(20), conditions: [conditionSince("OnHold", "True", 30)] }];
-  assertEquals(await codes(fleetOf(held)), "DevicesSilent");
+  assertEquals(await codes(fleetOf(held)), "");
   assertEquals(await codes(fleetOf(held, [1, silentFor(20)])), "DevicesSilent!");
 });
 

@@ -8,7 +8,6 @@ import type { FleetDeployment } from "../../contracts/deployments/fleet_deployme
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../resources/conditions.ts";
-import { areManyUnhealthy } from "../deployments/health.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { counted, kebab } from "../display/format.ts";
 import { logsCommand } from "../devices/logs_command.ts";
@@ -22,13 +21,12 @@ import { areDownloadsFailing, failureLines, type Finding, instantOf } from "./fi
 import type { FleetView } from "./fleet_view.ts";
 import { changeTitle, holdFinding, holdOn, remedyHint } from "./hold_findings.ts";
 import { deploymentObstacles, obstacles } from "./obstacle_findings.ts";
+import { DOWN_URGENT_AFTER_MS, isDeploymentOut } from "./outages.ts";
 
 /** How far back a release's failures count as happening now, in ms. */
 export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
 /** Percentage of the attempts ended in that time above which failures are more than bad luck. */
 export const RELEASE_FAILING_PERCENT = 2;
-/** How long a deployment's outage must last before it is urgent, in ms: devices retry by themselves. */
-export const DEPLOYMENT_FAILING_AFTER_MS = 15 * 60_000;
 
 /** A report gives only the reason of the failed change, which by itself makes no device unhealthy. */
 const NONE_SERVE = "Their previous containers are failing too, or they have none";
@@ -62,7 +60,7 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
   const counts = view.releaseCounts.countsOf(name);
   const tally = view.releaseCounts.of(name);
   const why = failureLines(tally, undefined);
-  const hold = holdFinding(release, view, why);
+  const hold = holdFinding(release, view, why, nowMs);
   if (hold !== undefined) yield hold;
   if (holdOn(release) !== undefined) return;
   const { failed, succeeded } = tally;
@@ -104,12 +102,13 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   const why = status.failed === 0 ? [] : causeLines(name, tally, status.lastError);
   const restored = restoredDevices(tally, view);
   const areAllRestored = restored > 0 && restored >= status.failed;
-  const hold = holdFinding(deployment, view, why);
+  const hold = holdFinding(deployment, view, why, nowMs);
+  // One page is enough, so an urgent hold takes the outage into its own finding.
+  if (hold?.urgent && outage !== undefined) return yield { ...hold, why: hold.why.toSpliced(1, 0, outage.what) };
   const up = areAllRestored && outage === undefined ? upText(status) : undefined;
   const afterUp = (what: string) => up === undefined ? what : `The application is ${up}. ${what}`;
   if (hold !== undefined) yield hold.code === "DeploymentHeld" ? { ...hold, what: afterUp(hold.what) } : hold;
-  // The hold's finding already gives the cause. But a hold does not restart containers, so an outage is still reported.
-  if (outage !== undefined && (hold === undefined || (outage.urgent && !hold.urgent))) yield outage;
+  if (outage !== undefined) yield outage;
   if (hold !== undefined || outage !== undefined || status.failed === 0) return;
   const common = {
     urgent: false,
@@ -158,10 +157,10 @@ function unhealthyFinding(
   // The change may have failed on the same devices, and then that tally knows what they have in common.
   const causes = unhealthy > status.failed || unhealthy < (tally?.failed.size ?? 0) ? tally?.unhealthy : tally;
   const isOlderThanChange = Date.parse(status.outageSince ?? "") < Date.parse(status.rollout?.startedAt ?? "");
+  const isOut = status.outageSince !== undefined || isDeploymentOut({ down: unhealthy, targets: status.targets });
   return {
     code: "DeploymentFailing",
-    urgent: areManyUnhealthy(unhealthy, status.targets) &&
-      nowMs - Date.parse(since ?? "") >= DEPLOYMENT_FAILING_AFTER_MS,
+    urgent: isOut && nowMs - Date.parse(since ?? "") >= DOWN_URGENT_AFTER_MS,
     subject: `deployment/${name}`,
     what: `It is unhealthy on ${unhealthy} of ${counted(status.targets, "device")}`,
     why: [...causeLines(name, causes, status.lastError), ...areDownloadsFailing(causes) ? [NONE_SERVE] : []],
@@ -186,5 +185,5 @@ function restoredDevices(tally: Tally | undefined, { devices }: FleetView): numb
 
 /** The deployments whose findings and curves need what their devices report. */
 export function talliedDeployments({ deployments }: FleetView): FleetDeployment[] {
-  return [...deployments.values()].filter(({ status }) => status?.failed || status?.pending);
+  return [...deployments.values()].filter(({ status }) => status?.failed || status?.pending || status?.unhealthy);
 }

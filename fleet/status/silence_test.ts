@@ -184,7 +184,9 @@ async function changesUnderSecondHold(failure: NonNullable<Installation["failure
     await fleet.deployment(name, {}, { ...counts, conditions, rollout: { ...heldRollout(hold.reason), hold } });
     await install(fleet, "d", 1, minutes, { name, failure });
   }
-  const finding = (await reportOn(fleet)).findings.find(({ subject }) => subject === "deployment/web");
+  const finding = (await reportOn(fleet)).findings.find(({ code, subject }) =>
+    code === "DeploymentHeld" && subject === "deployment/web"
+  );
   assert(finding !== undefined);
   return changesIn(finding).join("\n");
 }

@@ -17,10 +17,9 @@ import { isRefusedCopy } from "../tasks/restored_runs.ts";
 import { isTimeout } from "../tasks/run_state.ts";
 import { failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
+import { SILENCE_URGENT_FOR_MS } from "./outages.ts";
 import type { Miss, RunTally } from "./run_tally.ts";
 
-/** How long a silence stays urgent, in ms. After half a day, people have had time to see it. */
-export const SILENCE_URGENT_FOR_MS = 12 * 3_600_000;
 /** Devices of one run that must be overdue before the upgrade itself is suspect. */
 export const REBOOTS_OVERDUE_URGENT_MIN = 5;
 /** How long a failed run or a skipped tick is reported, in ms: from Friday night until Monday. */

@@ -9,7 +9,7 @@ import { age, counted, instantWithAge } from "../../fleet/display/format.ts";
 import { waitingText } from "../../fleet/display/waiting_text.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import { readFleetView } from "../../fleet/status/read_view.ts";
-import { headline, IF_IT_HAD_DEVICES, type StatusReport, statusReport } from "../../fleet/status/report.ts";
+import { headline, IF_IT_HAD_DEVICES, statesText, type StatusReport, statusReport } from "../../fleet/status/report.ts";
 import { printable, printableJson, redactedJson } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";
@@ -61,7 +61,7 @@ async function statusCommand(
 
 function render(report: StatusReport, hasGaps: boolean, layout: Layout): string {
   const { paint, width } = layout;
-  const { at, devices, findings, liveness, offAsUsual, underWay, upcoming } = report;
+  const { at, devices, findings, liveness, underWay, upcoming } = report;
   const nowMs = Date.parse(at);
   const { now = [], later = [] } = Object.groupBy(findings, ({ urgent }) => urgent ? "now" : "later");
   const { text, tone } = headline(report, hasGaps);
@@ -87,9 +87,7 @@ function render(report: StatusReport, hasGaps: boolean, layout: Layout): string 
       lines: upcoming.map(({ at, event, subject }) => `${at} (${fromNow(at)}) ${event} of ${subject}`),
     }),
   ];
-  const online = `${liveness.Online} of ${counted(devices, "device")} online${
-    offAsUsual === 0 ? "" : `, ${offAsUsual} off at their usual hours`
-  }`;
+  const online = `${liveness.Online} of ${counted(devices, "device")} online${statesText(report)}`;
   const isEmpty = devices === 0 && now.length === 0 && !hasGaps;
   const summary = paint(`${text}.`, tone) + (isEmpty ? ` ${IF_IT_HAD_DEVICES}.${waiting}` : `${waiting} ${online}.`);
   return hanging("", summary, width) +

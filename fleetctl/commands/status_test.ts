@@ -22,7 +22,14 @@ Deno.test("status explains a bad night, and exits with its own code", async () =
   await assertGolden("fleetctl/status.txt", shown.out);
   assertEquals(await runLine(fleet, "status --quiet"), shown);
   const { findings, sites, urgent } = JSON.parse((await runLine(fleet, "status -o json")).out);
-  assertEquals([urgent, sites], [true, [{ site: "harbour", devices: 6, silent: 6, offAsUsual: 0, failed: 0 }]]);
+  assertEquals([urgent, sites], [true, [{
+    site: "harbour",
+    devices: 6,
+    states: { up: 0, down: 0, silent: 6, excused: 0 },
+    silent: 6,
+    offAsUsual: 0,
+    failed: 0,
+  }]]);
   for (const { command } of findings) assertEquals((await parseLine(command.replace("fleetctl", ""))).kind, "run");
 });
 
@@ -59,10 +66,10 @@ Deno.test("status gives the all-clear to a healthy fleet, and never to one with 
   assertEquals(await firstLine({}), "Nothing needs you now. 3 of 3 devices online.");
   assertEquals(
     await firstLine(silentFor(9)),
-    "No device is online. 1 thing can wait until morning. 0 of 3 devices online.",
+    "No device is online. 1 thing can wait until morning. 0 of 3 devices online, 3 silent.",
   );
-  assertEquals(await firstLine(silentFor(10), 1), "1 thing needs you now. 0 of 1 device online.");
-  assertEquals(await firstLine(silentFor(10_000)), "1 thing needs you now. 0 of 3 devices online.");
+  assertEquals(await firstLine(silentFor(10), 1), "1 thing needs you now. 0 of 1 device online, 1 silent.");
+  assertEquals(await firstLine(silentFor(10_000)), "1 thing needs you now. 0 of 3 devices online, 3 silent.");
 });
 
 Deno.test("status reports a resource that it cannot read", async () => {

@@ -22,6 +22,7 @@ import type {
   PlacedDeployment,
 } from "../../fleet/deployments/desired_plan.ts";
 import type { DeploymentSurvey } from "../../fleet/deployments/figures.ts";
+import { type WorkloadHealth, workloadHealth } from "../../fleet/deployments/health.ts";
 import { hasAnswered } from "../../fleet/deployments/reports.ts";
 import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/staged_deployment.ts";
 import { takenChanges } from "../../fleet/deployments/taken_changes.ts";
@@ -47,6 +48,7 @@ interface DeviceRecord extends HeldDesired {
   readonly entries: Map<string, HeldEntry>;
   generation: GenerationFacts | null;
   readonly reports: Map<string, HeldReport>;
+  health: WorkloadHealth | undefined;
 }
 
 /** Filled by the informers, and by the operator's own writes. Putting null removes a document. */
@@ -122,6 +124,23 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   changesOn(id: string): TakenChange[] {
     const { entries } = this.held(id);
     return [...this.reports(id)].flatMap(([uid, report]) => takenChanges(uid, deviceEntry(entries.get(uid)), report));
+  }
+
+  /** The health of all of a device's deployments. Undefined if the device has none. */
+  healthOf(id: string): WorkloadHealth | undefined {
+    const [{ entries }, reports] = [this.held(id), this.reports(id)];
+    // After a restore, a device may have a report and no entry. A report without a generation is about a removal.
+    const unlisted = reports.keys().filter((uid) => !entries.has(uid) && reports.get(uid)?.generation !== undefined);
+    return workloadHealth([...entries.keys(), ...unlisted].map((uid) => [entries.get(uid)?.content, reports.get(uid)]));
+  }
+
+  /** Notes a device's present {@link healthOf}, and returns whether it has changed since the last call. */
+  noteHealth(id: string): boolean {
+    const record = this.#devices.get(id);
+    if (record === undefined) return true;
+    const before = record.health;
+    record.health = this.healthOf(id);
+    return record.health !== before;
   }
 
   /** When a device was last sent an entry that it has not answered; 0 if there is none. */
@@ -242,7 +261,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   #record(id: string): DeviceRecord {
     let record = this.#devices.get(id);
     if (record === undefined) {
-      record = { entries: new Map(), generation: null, reports: new Map() };
+      record = { entries: new Map(), generation: null, reports: new Map(), health: undefined };
       this.#devices.set(id, record);
     }
     return record;

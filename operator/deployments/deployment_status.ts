@@ -8,7 +8,8 @@ import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts
 import { workloadProblems } from "../../contracts/containers/workload_rules.ts";
 import { type ConditionInput, nextConditions, stalled } from "../../fleet/resources/conditions.ts";
 import type { DeploymentFigures, DeploymentSurvey } from "../../fleet/deployments/figures.ts";
-import { nextOutageSince } from "../../fleet/deployments/health.ts";
+import type { DeviceState } from "../../fleet/devices/device_state.ts";
+import { isDeploymentOut } from "../../fleet/status/outages.ts";
 import { removalConditions } from "../../fleet/deployments/removal_advice.ts";
 import { rolloutConditions } from "../../fleet/rollout/conditions.ts";
 
@@ -20,6 +21,8 @@ export interface DeploymentStatusFacts extends Partial<DeploymentSurvey> {
   readonly counts: DeploymentFigures;
   /** Whether some affected devices have yet to be placed or removed. */
   readonly placing: boolean;
+  /** The best state of any target. Default `up`. */
+  readonly bestState?: DeviceState;
   /** Goes into the status as it is. */
   readonly given?: Partial<FleetDeploymentStatus>;
 }
@@ -30,7 +33,10 @@ export function nextDeploymentStatus(
   facts: DeploymentStatusFacts,
 ): FleetDeploymentStatus {
   const { counts: { targets, ready, failed, pending, waiting }, generation, nowMs } = facts;
-  const { unhealthy = 0 } = facts;
+  const { bestState = "up", unhealthy = 0 } = facts;
+  // A version that is blamed during its observation is no longer stable, but the deployment has run all the same.
+  const hasRun = previous?.hasRun === true || facts.given?.lastGoodGeneration !== undefined;
+  const isOut = isDeploymentOut({ down: unhealthy, targets, hasRun, bestState });
   const last = facts.tally?.lastFailure;
   return defined({
     targets,
@@ -40,7 +46,8 @@ export function nextDeploymentStatus(
     waiting: waiting || undefined,
     // Zero tells a reader that the failed devices still serve. Without the field, it must assume an older operator.
     unhealthy: unhealthy + failed > 0 ? unhealthy : undefined,
-    outageSince: nextOutageSince(previous, { unhealthy, targets, nowMs }),
+    outageSince: isOut ? previous?.outageSince ?? new Date(nowMs).toISOString() : undefined,
+    hasRun: hasRun || undefined,
     lastError: facts.tally?.lastError,
     lastFailure: last && defined({ device: last.device, serving: last.serving }),
     secretProblems: facts.secretProblems,

@@ -12,13 +12,15 @@ import { deviceId, uuid } from "../../contracts/core/formats.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { roundRecord, versionedDeployment } from "../../fleet/deployments/deployment_history.ts";
 import { wasPlaced } from "../../fleet/deployments/removal.ts";
+import { type DeviceState, deviceStateAt } from "../../fleet/devices/device_state.ts";
+import { bestStateOf } from "../../fleet/status/outages.ts";
 import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";
 import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts";
 import { soonest } from "../../lib/async.ts";
 import { bucketSource } from "../../lib/bus/bucket_source.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import { DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
+import { DeploymentCache, type KnownDeployment, splitKey } from "../cache/deployment_cache.ts";
 import { readEntry, readGeneration, readReport } from "../cache/deployment_documents.ts";
 import type { Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
@@ -34,7 +36,12 @@ import { Staging } from "./staging.ts";
 export interface DeploymentsContext extends Omit<RolloutContext, "enqueue" | "enqueueDevice"> {
   /** An entry of a device's desired state was written. */
   readonly onEntry?: (id: string) => void;
+  /** The health of a device's deployments has changed. */
+  readonly onHealth?: (id: string) => void;
 }
+
+/** How often a deployment that runs nowhere is checked for excuses that have ended, in ms. No event announces that. */
+const EXCUSE_POLL_MS = 60_000;
 
 /** Reconciles deployments by name, and the desired state of devices by id. */
 export class Deployments {
@@ -156,15 +163,34 @@ export class Deployments {
       placement,
       retained,
     });
+    const bestState = survey.unhealthy === 0 ? "up" : bestStateOf(this.#targetStates(known));
     const status = nextDeploymentStatus(resource.status, {
       ...survey,
+      bestState,
       nowMs: this.#context.time.nowMs(),
       generation: resource.metadata.generation,
       spec: resource.spec,
       placing,
       given,
     });
-    return soonest(await this.#status.write(resource, status), placing ? this.#context.statusWriteIntervalMs : null);
+    return soonest(
+      await this.#status.write(resource, status),
+      placing ? this.#context.statusWriteIntervalMs : null,
+      bestState === "excused" ? EXCUSE_POLL_MS : null,
+    );
+  }
+
+  /** The state of each device that has the deployment, as if the device had no other deployment. */
+  *#targetStates({ name, uid }: KnownDeployment): Generator<DeviceState> {
+    const { fleet, time } = this.#context;
+    for (const [id, { isUnhealthy }] of this.#staging.standings.of(name)) {
+      const device = fleet.device(id)?.device;
+      const hasDeployment = this.#cache.held(id).entries.has(uid) || this.#cache.reports(id).has(uid);
+      if (!device || !hasDeployment) continue;
+      const state = deviceStateAt(device, time.nowMs());
+      if (state === "silent" || state === "excused") yield state;
+      else yield isUnhealthy ? "down" : "up";
+    }
   }
 
   /** A deployment that is only lost or unreadable keeps its records while devices have it: it may come back. */
@@ -267,6 +293,7 @@ export class Deployments {
 
   /** The device may stand differently with this deployment now. */
   #touch(id: string, name: string | undefined): void {
+    if (this.#cache.noteHealth(id)) this.#context.onHealth?.(id);
     if (name === undefined) return;
     this.#staging.standings.touch(name, id);
     this.#deployments.add(name);

@@ -14,6 +14,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { errorText } from "../../contracts/core/errors.ts";
 import { bounded, deviceId } from "../../contracts/core/formats.ts";
+import { deviceFault } from "../../fleet/deployments/health.ts";
 import { steppedAtMs } from "../../fleet/liveness/clock_step.ts";
 import {
   type DeviceFacts,
@@ -53,13 +54,13 @@ export interface DevicesContext extends OperatorContext {
   readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "onDevice" | "rollouts">;
   /** A device appeared, disappeared, or changed its spec, labels or local hold. */
   readonly onPlacement: (id: string) => void;
-  /** A device's liveness, architecture or support for workloads has changed, or its first heartbeat has come. */
+  /** A device's liveness, fault, architecture or support for workloads has changed, or its first heartbeat has come. */
   readonly onPresence?: (id: string) => void;
   readonly otherFacts?: (
     id: string,
   ) => Pick<
     DeviceFacts,
-    "entryAtMs" | "systemUpgradedAtMs" | "keptPackages" | "systemChangedAtMs" | "rebootOrderedAtMs"
+    "entryAtMs" | "workloadHealth" | "systemUpgradedAtMs" | "keptPackages" | "systemChangedAtMs" | "rebootOrderedAtMs"
   >;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
@@ -380,13 +381,13 @@ export class Devices implements DeviceAccess {
 
   #cache(device: Device): ResourceChange {
     const { fleet, onPlacement, onPresence, releases } = this.#context;
-    const { arch, liveness, localHold: holdBefore, workloads } = fleet.device(device.metadata.name)?.device?.status ??
-      {};
-    const timeZone = fleet.device(device.metadata.name)?.device?.status?.inventory?.timeZone;
+    const before = fleet.device(device.metadata.name)?.device?.status;
+    const { arch, inventory, liveness, localHold: holdBefore, workloads } = before ?? {};
     const { change, releases: recounted } = fleet.putDevice(device);
     for (const name of recounted) releases.enqueue(name);
     const isAltered = arch !== device.status?.arch || !sameJson(workloads, device.status?.workloads) ||
-      timeZone !== device.status?.inventory?.timeZone;
+      inventory?.timeZone !== device.status?.inventory?.timeZone ||
+      !sameJson(deviceFault(before), deviceFault(device.status));
     if (change === "spec" || holdBefore?.until !== device.status?.localHold?.until) onPlacement(device.metadata.name);
     else if (liveness !== device.status?.liveness || isAltered) onPresence?.(device.metadata.name);
     if (change !== "none") releases.onDevice(device.metadata.name, device.status?.desiredRelease);

@@ -16,10 +16,12 @@ function metric<const Labels extends readonly string[]>(help: string, ...labels:
 
 export const FLEET_GAUGES = {
   devices: metric("Devices that are online, stale, lost or unknown, without retired devices.", "liveness"),
+  device_states: metric("Devices that are up, down, silent or excused.", "state"),
   newly_silent_devices: metric("Devices that recently fell silent together, beyond those of one site."),
   off_as_usual_devices: metric("Silent devices that are off at their usual hours."),
-  all_devices_silent: metric("Whether every device has been silent for 10 minutes."),
+  all_devices_silent: metric("Whether no device is online, although some should be."),
   silent_sites: metric("Sites where most devices recently fell silent together."),
+  down_sites: metric("Sites where an application has been down on most devices for 15 minutes."),
   unpatched_devices: metric("Devices without a successful system upgrade in the last 7, 30 or 90 days.", "days"),
   never_patched_devices: metric("Devices without any system upgrade on record."),
   credentials_expire_timestamp_seconds: metric(
@@ -48,11 +50,13 @@ export const FLEET_GAUGES = {
     "release",
   ),
   release_held: metric("1 while a release is held.", "release", "reason"),
+  release_hold_urgent: metric("Whether a release is held for harm that goes on.", "release"),
   deployment_devices: metric("Targets that are ready, failed, rolled_back or pending.", "deployment", "state"),
   deployment_unhealthy_devices: metric(
     "Online targets whose containers do not run or fail their checks, whichever workload they have.",
     "deployment",
   ),
+  deployment_outage: metric("Whether enough targets are unhealthy to count as an outage.", "deployment"),
   deployment_paused: metric("Whether a deployment is paused.", "deployment"),
   deployment_awaiting_canaries: metric("Whether a deployment's canaries have yet to pass.", "deployment"),
   deployment_soaking: metric("Whether the first wave of a deployment is in its soak.", "deployment"),
@@ -61,6 +65,7 @@ export const FLEET_GAUGES = {
     "deployment",
   ),
   deployment_held: metric("1 while a deployment is held.", "deployment", "reason"),
+  deployment_hold_urgent: metric("Whether a deployment is held for harm that goes on.", "deployment"),
   run_devices: metric(
     "An active task's targets: waiting, released (the task was sent to them), " +
       "not_back (rebooting for over 20 minutes), succeeded or failed.",

@@ -12,8 +12,7 @@ import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../../fleet/devices/health.ts";
 import { UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import type { Timeline } from "../../fleet/rollout/timeline.ts";
-import { urgentSilence } from "../../fleet/status/fleet_findings.ts";
-import { holdOn } from "../../fleet/status/hold_findings.ts";
+import { holdOn, isHoldUrgent } from "../../fleet/status/hold_findings.ts";
 import { resourceProblem, subjectOf } from "../../fleet/status/resource_health.ts";
 import { isSoaking } from "../../fleet/status/obstacle_findings.ts";
 import { RELEASE_FAILING_WINDOW_MS } from "../../fleet/status/rollout_findings.ts";
@@ -47,13 +46,15 @@ export function fleetGauges(state: FleetState): string[] {
 }
 
 function devices({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[] {
-  const { isTotal, recent, scattered } = urgentSilence(counts, nowMs);
+  const { downSites, isTotal, scattered, silentSites } = counts.outages(nowMs);
   return [
     gauge("devices", Object.entries(counts.byLiveness).map(([liveness, count]) => [[liveness.toLowerCase()], count])),
-    gauge("newly_silent_devices", Math.max(0, scattered)),
-    gauge("off_as_usual_devices", counts.offAsUsual(nowMs)),
+    gauge("device_states", Object.entries(counts.states.byState(nowMs)).map(([state, count]) => [[state], count])),
+    gauge("newly_silent_devices", scattered),
+    gauge("off_as_usual_devices", counts.states.offAsUsual(nowMs)),
     gauge("all_devices_silent", isTotal),
-    gauge("silent_sites", recent.length),
+    gauge("silent_sites", silentSites.filter(({ isUrgent }) => isUrgent).length),
+    gauge("down_sites", downSites.length),
     gauge(
       "unpatched_devices",
       UNPATCHED_DAYS.map((days) => [[`${days}`], counts.unpatchedSince(nowMs - days * 86_400_000)]),
@@ -98,11 +99,15 @@ function releases({ fleet, nowMs }: FleetState): string[] {
       "newly_quarantined_devices",
       quarantines.keys.map((release) => [[release], recent(quarantines.of(release).failed)]),
     ),
-    ...rollouts("release", active),
+    ...rollouts("release", active, nowMs),
   ];
 }
 
-function rollouts(noun: "release" | "deployment", resources: readonly (AgentRelease | FleetDeployment)[]): string[] {
+function rollouts(
+  noun: "release" | "deployment",
+  resources: readonly (AgentRelease | FleetDeployment)[],
+  nowMs: number,
+): string[] {
   const each = (value: (resource: AgentRelease | FleetDeployment) => number | boolean) =>
     resources.map((resource): OneLabel => [[resource.metadata.name], value(resource)]);
   return [
@@ -114,10 +119,11 @@ function rollouts(noun: "release" | "deployment", resources: readonly (AgentRele
     gauge(`${noun}_soaking`, each(isSoaking)),
     gauge(`${noun}_dying_devices`, each(({ status }) => status?.rollout?.dying ?? 0)),
     gauge(`${noun}_held`, resources.flatMap((resource) => withReason(resource.metadata.name, holdOn(resource)))),
+    gauge(`${noun}_hold_urgent`, each((resource) => isHoldUrgent(resource, nowMs))),
   ];
 }
 
-function deployments({ deployments: { deployments, surveys } }: FleetState): string[] {
+function deployments({ deployments: { deployments, surveys }, nowMs }: FleetState): string[] {
   const known = [...deployments];
   const active = known.map(({ resource }) => resource).filter(({ status }) => status?.targets);
   const samples = known.flatMap(({ name }) => {
@@ -134,7 +140,11 @@ function deployments({ deployments: { deployments, surveys } }: FleetState): str
   return [
     gauge("deployment_devices", samples),
     gauge("deployment_unhealthy_devices", unhealthy),
-    ...rollouts("deployment", active),
+    gauge(
+      "deployment_outage",
+      active.map(({ metadata, status }) => [[metadata.name], status?.outageSince !== undefined]),
+    ),
+    ...rollouts("deployment", active, nowMs),
   ];
 }
 
@@ -215,7 +225,7 @@ function health({ deployments, fleet, nowMs, schedules, tasks, unreadable }: Fle
     return finding === undefined || isExcused ? [] : [[[subjectOf(resource), finding], 1]];
   });
   const withProblem = (finding: DeviceProblemCode) =>
-    counts.withProblem(finding) - (finding === "DevicesSilent" ? counts.offAsUsual(nowMs) : 0);
+    finding === "DevicesSilent" ? counts.states.fallenSilent(nowMs) : counts.withProblem(finding);
   return [
     gauge("unhealthy_devices", [
       ...DEVICE_PROBLEMS.map((finding): OneLabel => [[finding], withProblem(finding)]),

@@ -9,7 +9,7 @@
  */
 import type { Device, Liveness } from "../../../contracts/membership/device_resource.ts";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
-import { SILENCE_URGENT_FOR_MS } from "../../../fleet/status/task_findings.ts";
+import { SILENCE_URGENT_FOR_MS } from "../../../fleet/status/outages.ts";
 import { ScrapedFleet } from "../../../testing/operator/scraped_fleet.ts";
 import { release } from "../../../testing/samples/operator_samples.ts";
 

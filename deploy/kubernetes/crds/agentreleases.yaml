@@ -430,6 +430,14 @@ spec:
                           description: What happened. Text, up to 1024 characters.
                           type: string
                           maxLength: 1024
+                        urgentUntil:
+                          description: From when the hold can wait. Absent while its devices are harmed. A UTC time such as
+                            2026-01-31T12:00:00.000Z.
+                          type: string
+                          minLength: 1
+                          maxLength: 24
+                          pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                          format: date-time
                     dying:
                       description: Devices that fell silent or keep restarting since they applied the change.
                       type: integer

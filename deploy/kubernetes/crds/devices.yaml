@@ -484,6 +484,26 @@ spec:
                         maxLength: 24
                         pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                         format: date-time
+                applications:
+                  description: Present while the device is online and its applications do not run.
+                  type: object
+                  required:
+                    - reason
+                    - since
+                  properties:
+                    reason:
+                      description: Installing, InstallOverdue, Unhealthy or PodmanUnreachable. A PascalCase reason, up to 128 characters.
+                      type: string
+                      minLength: 1
+                      maxLength: 128
+                      pattern: ^[A-Z][A-Za-z0-9]*$
+                    since:
+                      description: Since when the device has been installing, or down. A UTC time such as 2026-01-31T12:00:00.000Z.
+                      type: string
+                      minLength: 1
+                      maxLength: 24
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                      format: date-time
                 heartbeatIntervalMs:
                   description: The interval that its last heartbeat announced, if any. At least 1.
                   type: integer

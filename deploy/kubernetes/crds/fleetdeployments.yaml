@@ -1060,13 +1060,16 @@ spec:
                   minimum: 0
                   maximum: 9007199254740991
                 outageSince:
-                  description: Since when at least 3 targets, and over 10%, have been unhealthy. A UTC time such as
+                  description: Since when enough targets have been unhealthy to count as an outage. A UTC time such as
                     2026-01-31T12:00:00.000Z.
                   type: string
                   minLength: 1
                   maxLength: 24
                   pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
                   format: date-time
+                hasRun:
+                  description: Whether any of its workloads has ever been stable.
+                  type: boolean
                 lastError:
                   description: Latest error of any target, with the device's id. Text, up to 1024 characters.
                   type: string
@@ -1182,6 +1185,14 @@ spec:
                           description: What happened. Text, up to 1024 characters.
                           type: string
                           maxLength: 1024
+                        urgentUntil:
+                          description: From when the hold can wait. Absent while its devices are harmed. A UTC time such as
+                            2026-01-31T12:00:00.000Z.
+                          type: string
+                          minLength: 1
+                          maxLength: 24
+                          pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{3}Z$
+                          format: date-time
                     dying:
                       description: Devices that fell silent or keep restarting since they applied the change.
                       type: integer

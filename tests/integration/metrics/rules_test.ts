@@ -1,16 +1,19 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { DEPLOYMENT_FAILING_PERCENT } from "../../../fleet/deployments/health.ts";
+import {
+  DEPLOYMENT_FAILING_PERCENT,
+  DOWN_URGENT_AFTER_MS,
+  FLEET_SILENT_PERCENT,
+} from "../../../fleet/status/outages.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../../../fleet/devices/advice.ts";
 import { URGENT_DEVICES_MIN } from "../../../fleet/rollout/tally.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS } from "../../../fleet/status/control_plane_findings.ts";
 import {
   BUCKET_FULL_PERCENT,
-  FLEET_SILENT_PERCENT,
   OPERATOR_DOWN_AFTER_MS,
   QUARANTINED_URGENT_MIN,
 } from "../../../fleet/status/fleet_findings.ts";
 import { RELEASE_STUCK_AFTER_MS } from "../../../fleet/status/obstacle_findings.ts";
-import { DEPLOYMENT_FAILING_AFTER_MS, RELEASE_FAILING_PERCENT } from "../../../fleet/status/rollout_findings.ts";
+import { RELEASE_FAILING_PERCENT } from "../../../fleet/status/rollout_findings.ts";
 import { REBOOTS_OVERDUE_URGENT_MIN, SCHEDULE_LATE_AFTER_MS } from "../../../fleet/status/task_findings.ts";
 import { testWith } from "../../../testing/servers/artifacts/find_server.ts";
 import { DEPLOY, RULES, runTool } from "../../../testing/servers/prometheus/promtool.ts";
@@ -66,5 +69,5 @@ Deno.test("the rules use the thresholds of fleetctl status", () => {
     const rule = RULES.get(name);
     assertStringIncludes(`${rule?.expr} for ${rule?.for} `.replaceAll("\n", " "), `${threshold} `);
   }
-  assertEquals(RULES.get("DeploymentFailing")?.for, `${DEPLOYMENT_FAILING_AFTER_MS / 60_000}m`);
+  assertEquals(RULES.get("DeploymentFailing")?.for, `${DOWN_URGENT_AFTER_MS / 60_000}m`);
 });

@@ -69,6 +69,23 @@ Deno.test("devices that turn unhealthy after half a year cost a workload neither
   assertMatch(JSON.stringify((await shop.resource("deployment"))?.spec), /app:2/);
 });
 
+Deno.test("an application that is down on both of two devices is urgent, also across a restart of the operator", async () => {
+  await using shop = await Shop.after(2, 2, [1]);
+  const urgent = async () => (await shop.status()).findings.filter(({ urgent }) => urgent).map(({ code }) => code);
+  const applications = async () => (await shop.store.get("Device", "till-0"))?.status?.applications;
+  for (const machine of shop.machines.values()) machine.isUnhealthy = true;
+  await shop.run(840);
+  const before = await applications();
+  assertEquals([await urgent(), before?.reason], [[], "Unhealthy"]);
+  await shop.skip(0);
+  await shop.startOperator();
+  await shop.run(180);
+  assertEquals([await urgent(), await applications()], [["DeploymentFailing"], before]);
+  for (const machine of shop.machines.values().take(1)) machine.isUnhealthy = false;
+  await shop.run(120);
+  assertEquals([await urgent(), await applications()], [[], undefined]);
+});
+
 Deno.test("devices that are set up and then shipped raise no alarm over an old workload", async () => {
   await using shop = await Shop.after(180, 12, [1, 2]);
   const parcels = [await shop.enroll(), await shop.enroll(), await shop.enroll()];

@@ -1,0 +1,50 @@
+/**
+ * Records in a device's status why its applications do not run. Clients can then count the devices that are down without
+ * reading every report.
+ *
+ * @module
+ */
+import { instantAt } from "../../contracts/core/formats.ts";
+import { isBlockedBy } from "../../contracts/devices/device_blockers.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import type { WorkloadHealth } from "../deployments/health.ts";
+
+/** How long a device may take to install its first deployment before it counts as down, in ms. */
+const FIRST_INSTALL_MS = 3_600_000;
+
+/**
+ * Adds `applications` to a device's next status. An offline device gets none, because nobody knows how it is.
+ *
+ * @param health Undefined if the device has no deployments
+ */
+export function withApplications(
+  status: DeviceStatus,
+  previous: DeviceStatus | undefined,
+  health: WorkloadHealth | undefined,
+  nowMs: number,
+): DeviceStatus {
+  if (health === undefined || status.liveness !== "Online") return status;
+  const reason = cannotReachPodman(status) ? "PodmanUnreachable" : reasonOf(health, previous, nowMs);
+  if (reason === "Healthy") return status;
+  const before = previous?.applications;
+  // A device that goes from one fault to another has been down all along.
+  const goesOn = before !== undefined && (before.reason === "Installing") === (reason === "Installing");
+  return { ...status, applications: { reason, since: goesOn ? before.since : instantAt(nowMs) } };
+}
+
+/** When a device that is installing its first deployment begins to count as down. Null for any other device. */
+export function installDeadlineMs(status: DeviceStatus | undefined): number | null {
+  return status?.applications?.reason === "Installing"
+    ? Date.parse(status.applications.since) + FIRST_INSTALL_MS
+    : null;
+}
+
+function reasonOf(health: WorkloadHealth, previous: DeviceStatus | undefined, nowMs: number): string {
+  if (health !== "Installing") return health;
+  const wasOverdue = previous?.applications?.reason === "InstallOverdue";
+  return wasOverdue || nowMs >= (installDeadlineMs(previous) ?? Infinity) ? "InstallOverdue" : health;
+}
+
+function cannotReachPodman({ blocked, step }: DeviceStatus): boolean {
+  return blocked !== undefined && (step === "podman" || isBlockedBy(blocked, "podman"));
+}

@@ -1,0 +1,164 @@
+/**
+ * Words the outages of sites and of the fleet, and lists the silent and down devices that are too few for an outage.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { shell } from "../../lib/shell_command.ts";
+import { silentFromMs, timedState } from "../devices/device_state.ts";
+import { age, counted, NAMED_DEVICES_MAX, partialList, someNames } from "../display/format.ts";
+import { INTERMITTENT_LABEL, INTERMITTENT_VALUE } from "../liveness/intermittent.ts";
+import { SITE_LABEL } from "../rollout/target.ts";
+import { changeLines } from "./change_lines.ts";
+import { failureLines, type Finding, instantOf, silenceLines } from "./finding.ts";
+import { bySite } from "./fleet_counts.ts";
+import type { FleetView } from "./fleet_view.ts";
+import { DOWN_URGENT_AFTER_MS, type DownSite, lastDepartureMs, type Outages, type SilentSite } from "./outages.ts";
+
+const CATCHES_UP = "Each device catches up by itself when it reconnects";
+const STAYS_DOWN = "Devices retry where that can help, and otherwise stay down";
+const INTERMITTENT = `${INTERMITTENT_LABEL}=${INTERMITTENT_VALUE}`;
+
+export function outageFindings(view: FleetView, nowMs: number): Finding[] {
+  const outages = view.counts.outages(nowMs);
+  // The finding about a central outage names the sites that are a part of it.
+  const silentSites = outages.silentSites.filter(({ isUrgent }) => !isUrgent || !outages.isCentral);
+  return [
+    ...silentSites.map((site) => silentSiteFinding(site, view)),
+    fleetSilenceFinding(outages, view, nowMs),
+    downSitesFinding(outages.downSites.toSorted(bySite), view),
+    otherDownFinding(view, nowMs),
+  ].filter((finding) => finding !== undefined);
+}
+
+export function isSilentAt(device: Device, site: string): boolean {
+  return device.metadata.labels?.[SITE_LABEL] === site && silentFromMs(device) !== undefined;
+}
+
+function silentSiteFinding({ counts, isLate, isUrgent, site, together }: SilentSite, view: FleetView): Finding {
+  const what = isLate ? "are not back at their usual hour" : "fell silent together";
+  const advice = isLate
+    ? "They went off as usual, so check whether the site is open, then its power and network"
+    : `All stopped within ${age(together.lastMs - together.firstMs + 1_000)}, so check the site's power and network`;
+  return {
+    code: "SiteSilent",
+    urgent: isUrgent,
+    subject: `site/${site}`,
+    what: `${together.count} of ${counts.devices} devices ${what}`,
+    why: [...changeLines(view, (device) => isSilentAt(device, site)), advice],
+    since: instantOf(together.firstMs),
+    next: CATCHES_UP,
+    command: shell`fleetctl get devices -l ${SITE_LABEL}=${site}`,
+  };
+}
+
+/** The finding about silence that no single site explains. */
+function fleetSilenceFinding(outages: Outages, view: FleetView, nowMs: number): Finding | undefined {
+  const { burst, isCentral, isTotal, silentSites } = outages;
+  const { devices, states } = view.counts;
+  const urgentSites = silentSites.filter(({ isUrgent }) => isUrgent).map(({ site }) => site).sort();
+  const next = states.silences.size === 0 ? CATCHES_UP : `${CATCHES_UP}. Label those that come and go ${INTERMITTENT}`;
+  const common = { code: "DevicesSilent", subject: "fleet", next, command: shell`fleetctl get devices` } as const;
+  if (isCentral && burst !== undefined) {
+    return {
+      ...common,
+      urgent: true,
+      what: `${burst.count} of ${devices} devices fell silent within ${age(burst.lastMs - burst.firstMs + 1_000)}`,
+      why: [
+        ...evidenceLines(view, burst.firstMs, nowMs),
+        "No single site explains it, so check NATS, its certificate, DNS and the firewall",
+        ...urgentSites.length === 0 ? [] : [`Silent sites: ${someNames(urgentSites)}`],
+        ...silenceLines(view.silence),
+      ],
+      since: instantOf(burst.firstMs),
+    };
+  }
+  if (isTotal && urgentSites.length === 0) {
+    return {
+      ...common,
+      urgent: true,
+      what: "No device sends heartbeats",
+      why: [
+        ...evidenceLines(view, 0, nowMs),
+        ...states.silences.size === 0
+          ? [`Even the devices labeled ${INTERMITTENT} should not all be away for a day`]
+          : [],
+        "Check NATS, its certificate, DNS and the firewall, then the devices' power and network",
+      ],
+      since: instantOf(Math.max(states.silences.lastMs ?? 0, lastDepartureMs(states))),
+    };
+  }
+  const silent = states.fallenSilent(nowMs);
+  if (silent <= silentSites.reduce((sum, { counts }) => sum + counts.fallenSilent(nowMs), 0)) return undefined;
+  const names = silent === states.offline
+    ? view.affectedBy("DevicesSilent").first.map(({ name }) => name)
+    : view.silentBetween(0, nowMs).take(NAMED_DEVICES_MAX).map(({ metadata }) => metadata.name).toArray().sort();
+  return {
+    ...common,
+    urgent: false,
+    what: `No heartbeat from ${silent} of ${counted(devices, "device")}: ${partialList(names, silent)}`,
+    why: [
+      ...evidenceLines(view, 0, nowMs),
+      "A silent device is off, has no network, or cannot log in to NATS",
+      ...silenceLines(view.silence),
+    ],
+    since: instantOf(Math.min(states.silences.firstMs ?? Infinity, states.intermittentReturns.firstMs ?? Infinity)),
+  };
+}
+
+/** Says whose excuse has run out, and what the devices that are silent from `fromMs` or later had installed. */
+function evidenceLines(view: FleetView, fromMs: number, nowMs: number): string[] {
+  const { intermittentReturns, usualReturns } = view.counts.states;
+  const [late, away] = [usualReturns.countUntil(nowMs), intermittentReturns.countUntil(nowMs)];
+  return [
+    ...late === 0 ? [] : [`${counted(late, "device")} went off as usual, but did not come back at the usual hour`],
+    ...away === 0 ? [] : [`${counted(away, "device")} labeled ${INTERMITTENT} did not come back within a week`],
+    ...changeLines(view, (device) => (silentFromMs(device) ?? NaN) >= fromMs),
+  ];
+}
+
+/** One finding for all sites that are down, because a back end that fails takes every site down at once. */
+function downSitesFinding(sites: readonly DownSite[], view: FleetView): Finding | undefined {
+  const [first] = sites;
+  if (first === undefined) return undefined;
+  const names = new Set(sites.map(({ site }) => site));
+  const down = sites.reduce((sum, { counts }) => sum + counts.down.size, 0);
+  const devices = sites.reduce((sum, { counts }) => sum + counts.devices, 0);
+  const offline = sites.reduce((sum, { counts }) => sum + counts.offline, 0);
+  const where = sites.length === 1 ? "" : ` at ${sites.length} sites: ${someNames([...names])}`;
+  const isDownThere = (device: Device) =>
+    names.has(device.metadata.labels?.[SITE_LABEL] ?? "") && timedState(device).state === "down";
+  return {
+    code: "SiteDown",
+    urgent: true,
+    subject: sites.length === 1 ? `site/${first.site}` : "fleet",
+    what: `An application is down on ${down} of ${devices} devices${where}`,
+    why: [
+      ...offline === 0 ? [] : [`${counted(offline, "other device")} there went offline`],
+      ...changeLines(view, isDownThere),
+      "Those devices are online, so check their containers and the services that the containers need",
+    ],
+    since: instantOf(
+      sites.reduce((firstMs, { counts }) => Math.min(firstMs, counts.down.firstMs ?? Infinity), Infinity),
+    ),
+    next: STAYS_DOWN,
+    command: shell`fleetctl get devices -l ${SITE_LABEL}=${first.site} --containers`,
+  };
+}
+
+/** Lists the devices that are down if their deployments do not count them all, as when a device on hold has lost its group. */
+function otherDownFinding({ counts, deployments, down }: FleetView, nowMs: number): Finding | undefined {
+  const reported = deployments.values().reduce((sum, { status }) => sum + (status?.unhealthy ?? 0), 0);
+  if (down.failed.countUntil(nowMs - DOWN_URGENT_AFTER_MS) <= reported) return undefined;
+  const names = Array.from(down.failedDevices(), ([name]) => name).sort();
+  return {
+    code: "DevicesDown",
+    urgent: false,
+    subject: "fleet",
+    what: `An application is down on ${down.size} of ${counted(counts.devices, "device")}: ${someNames(names)}`,
+    why: failureLines(down, undefined),
+    since: instantOf(down.failed.firstMs),
+    next: STAYS_DOWN,
+    command: shell`fleetctl describe device ${names[0]}`,
+  };
+}

@@ -1,0 +1,168 @@
+/** The thresholds of outages, and the promise that no rollout or task hides one. */
+import { assert, assertEquals, assertStringIncludes } from "@std/assert";
+import { defined } from "../../contracts/core/defined.ts";
+import type { FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { HOLD_REASONS, type RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
+import { SYSTEM_UPGRADE_PHASES } from "../../contracts/updater/system_upgrade.ts";
+import { ago, FLEET_NOW_MS, MemoryFleet, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import {
+  addDevices,
+  addRun,
+  conditionSince,
+  heldRollout,
+  MINUTE_MS,
+  silentFor,
+} from "../../testing/fleetctl/troubled_fleet.ts";
+import { seededRandom } from "../../testing/seeded_random.ts";
+import { bestStateOf, isDeploymentOut } from "./outages.ts";
+import { readFleetView } from "./read_view.ts";
+import { statusReport } from "./report.ts";
+
+const DAY = 1_440;
+const SHOP = { site: "harbour" };
+const VEHICLE = { intermittent: "true", site: "depot" };
+const ON_HOLD = { conditions: [conditionSince("OnHold", "True", DAY)] };
+
+type Devices = readonly [count: number, status: Partial<DeviceStatus>, labels?: Record<string, string>];
+
+function downFor(minutes: number): Partial<DeviceStatus> {
+  return { applications: { reason: "Unhealthy", since: ago(minutes * MINUTE_MS) } };
+}
+
+async function fleetOf(...groups: Devices[]) {
+  const fleet = await MemoryFleet.open();
+  for (const [index, group] of groups.entries()) await addDevices(fleet, `g${index}`, ...group);
+  return fleet;
+}
+
+async function reportOn(fleet: MemoryFleet) {
+  return statusReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS);
+}
+
+async function codesOf(...groups: Devices[]) {
+  const { findings } = await reportOn(await fleetOf(...groups));
+  return findings.map(({ code, urgent }) => urgent ? `${code}!` : code);
+}
+
+Deno.test("the head of status counts every state, and a hold excuses only an offline device", async () => {
+  const fleet = await fleetOf(
+    [4, {}],
+    [2, { ...downFor(1), ...ON_HOLD }],
+    [1, { applications: { reason: "Installing", since: ago(0) } }],
+    [3, { ...silentFor(20), ...ON_HOLD }],
+    [1, silentFor(20)],
+  );
+  assertEquals((await reportOn(fleet)).states, { up: 4, down: 2, silent: 1, excused: 4 });
+  assertStringIncludes(
+    (await runLine(fleet, "status")).out.replace(/\s+/g, " "),
+    "7 of 11 devices online, 2 of them down, 1 of them installing, 3 on hold or intermittent, 1 silent.",
+  );
+});
+
+Deno.test("status gives no all-clear while a device is down, even before any finding reports it", async () => {
+  const { out } = await runLine(await fleetOf([1, downFor(0)]), "status");
+  assertEquals(out, "Nothing is urgent. 1 of 1 device online, 1 of them down.\n");
+});
+
+Deno.test("a site is urgent once most of its devices have been down for 15 minutes, however far apart they failed", async () => {
+  const isUrgent = async (...groups: Devices[]) =>
+    (await codesOf([2, downFor(30 * DAY), SHOP], ...groups)).includes("SiteDown!");
+  assertEquals(await isUrgent(), false);
+  assertEquals(await isUrgent([1, downFor(14), SHOP]), false);
+  assertEquals(await isUrgent([1, downFor(15), SHOP], [2, {}, SHOP]), true);
+  assertEquals(await isUrgent([1, downFor(15), SHOP], [3, {}, SHOP]), false);
+  assertEquals(await isUrgent([1, downFor(9 * DAY), SHOP]), true);
+  assertEquals(await isUrgent([1, silentFor(10), SHOP]), true);
+  assertEquals(await isUrgent([1, { ...silentFor(10), ...ON_HOLD }, SHOP]), false);
+});
+
+Deno.test("one finding names all the sites that are down", async () => {
+  const { findings } = await reportOn(await fleetOf([3, downFor(20), SHOP], [3, downFor(20), { site: "airport" }]));
+  assertEquals(findings.filter(({ urgent }) => urgent).map(({ what }) => what), [
+    "An application is down on 6 of 6 devices at 2 sites: airport, harbour",
+  ]);
+});
+
+Deno.test("a deployment is out if it is down on at least 3 targets and over 10%", () => {
+  const cases = [[2, 2], [3, 29], [3, 30], [3, 31]] as const;
+  assertEquals(cases.map(([down, targets]) => isDeploymentOut({ down, targets })), [false, true, false, false]);
+});
+
+Deno.test("a deployment that has run is out on one device, unless another target is up or excused", () => {
+  for (const [other, expected] of [["up", false], ["excused", false], ["silent", true], ["down", true]] as const) {
+    const states = { down: 1, targets: 2, bestState: bestStateOf(["down", other]) };
+    assertEquals([true, false].map((hasRun) => isDeploymentOut({ ...states, hasRun })), [expected, false], other);
+  }
+});
+
+Deno.test("intermittent devices are listed after a week, and urgent only if no device was online for a day", async () => {
+  assertEquals(await codesOf([9, silentFor(20), VEHICLE], [1, {}]), []);
+  assertEquals(await codesOf([9, silentFor(7 * DAY - 1), VEHICLE], [1, {}]), []);
+  assertEquals(await codesOf([9, silentFor(7 * DAY + 20), VEHICLE], [1, {}]), ["DevicesSilent"]);
+  assertEquals(await codesOf([9, silentFor(DAY - 1), VEHICLE]), []);
+  assertEquals(await codesOf([9, silentFor(DAY), VEHICLE]), ["DevicesSilent!"]);
+  assertEquals(await codesOf([9, silentFor(60), VEHICLE], [1, silentFor(30 * DAY)]), ["DevicesSilent"]);
+});
+
+Deno.test("the finding about silence names the label for devices that come and go", async () => {
+  const { findings: [finding] } = await reportOn(await fleetOf([9, silentFor(20)]));
+  assertStringIncludes(finding?.next ?? "", "intermittent=true");
+});
+
+Deno.test("no state of a rollout or a task makes an outage less visible or less urgent", async () => {
+  const urgentCodes = new Set<string>();
+  for (let seed = 1; seed <= 200; seed++) {
+    const random = seededRandom(seed);
+    const upTo = (most: number) => Math.floor(random() * (most + 1));
+    const pick = <T>(choices: readonly T[]) => choices[upTo(choices.length - 1)] as T;
+    const [unhealthy, silent, up, minutes] = [upTo(5), upTo(7), pick([0, 2, 12]), pick([5, 12, 30, DAY])];
+    const groups: Devices[] = [
+      [silent, silentFor(minutes), pick([{}, SHOP])],
+      [unhealthy, downFor(minutes), pick([{}, SHOP])],
+      [up, {}],
+    ];
+    const targets = unhealthy + silent + up;
+    const isOut = isDeploymentOut({ down: unhealthy, targets, hasRun: true, bestState: up > 0 ? "up" : "down" });
+    const health = defined({ targets, unhealthy, outageSince: isOut ? ago(minutes * MINUTE_MS) : undefined });
+    const anyRollout = (): RolloutStatus => {
+      const { hold, ...rollout } = heldRollout(pick(HOLD_REASONS));
+      return defined({
+        ...rollout,
+        phase: pick(["Starting", "Canaries", "Waves", "Observing", "Succeeded"] as const),
+        hold: pick([undefined, hold, hold && { ...hold, urgentUntil: ago(0) }]),
+        dying: pick([undefined, 1, 3]),
+      });
+    };
+
+    const [resting, busy] = [await fleetOf(...groups), await fleetOf(...groups)];
+    await resting.deployment("web", {}, { ...health, ready: targets, failed: 0, pending: 0, observedGeneration: 1 });
+    const failed = upTo(targets);
+    const pending = upTo(targets - failed);
+    const status: FleetDeploymentStatus = {
+      ...health,
+      ...{ failed, pending, waiting: upTo(pending), ready: targets - failed - pending },
+      rollout: anyRollout(),
+      observedGeneration: pick([0, 1, 1, 1]),
+      conditions: pick([[], [conditionSince("Degraded", "True", 1)], [conditionSince("Accepted", "False", 1)]]),
+    };
+    await busy.deployment("web", { paused: pick([true, false]) }, status);
+    await busy.release("agent", {}, sampleReleaseStatus({ targets, current: upTo(targets), rollout: anyRollout() }));
+    // The task's devices are the silent ones.
+    const phase = pick(["rebooting", pick(SYSTEM_UPGRADE_PHASES)] as const);
+    await addRun(busy, "g0", Array(Math.max(1, silent)).fill(phase), minutes);
+
+    const [before, after] = [await reportOn(resting), await reportOn(busy)];
+    assertEquals([after.states, after.sites], [before.states, before.sites], `seed ${seed}`);
+    for (const outage of before.findings.filter(({ code }) => code !== "NoTargets")) {
+      const shown = after.findings.find(({ subject, what, why }) =>
+        subject === outage.subject && [what, ...why].includes(outage.what)
+      );
+      assert(shown !== undefined, `seed ${seed} hides: ${outage.what}`);
+      assert(shown.urgent || !outage.urgent, `seed ${seed} calms: ${outage.what}`);
+      if (outage.urgent) urgentCodes.add(outage.code);
+    }
+  }
+  assertEquals([...urgentCodes].sort(), ["DeploymentFailing", "DevicesSilent", "SiteDown", "SiteSilent"]);
+});
