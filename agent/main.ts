@@ -38,6 +38,9 @@ import { deviceLogs } from "./logs/device_logs.ts";
 import type { LastWords } from "./logs/last_words.ts";
 import { AddressBook } from "./moving/address_book.ts";
 import { PodmanEngine } from "./podman/podman_engine.ts";
+import { systemdFreezer } from "./podman/container_freezer.ts";
+import { DiskReserve } from "./podman/disk_reserve.ts";
+import { ReserveLoans } from "./podman/reserve_loans.ts";
 import { podmanSpace } from "./podman/podman_space.ts";
 import { podmanUserFiles } from "./podman/podman_user_files.ts";
 import type { ContainerEngine } from "./podman/port.ts";
@@ -132,14 +135,24 @@ function podmanSocket({ podman }: AgentConfig): string | null {
   return podman && (podman.socket ?? `/run/user/${Deno.uid()}/podman/podman.sock`);
 }
 
-function engineOf(config: AgentConfig, log: Logger, lastWords?: LastWords): ContainerEngine | null {
+function loansOf(config: AgentConfig, log: Logger): ReserveLoans {
+  const reserve = new DiskReserve(`${config.paths.agentStateDirectory}/reserved-space`);
+  const freezer = systemdFreezer(`${config.root}/run/user/${Deno.uid()}`);
+  return new ReserveLoans({ reserve, freezer, clock: systemClock, log });
+}
+
+/** @param parts Left out by a self-test, which runs beside the agent that owns them */
+function engineOf(
+  config: AgentConfig,
+  log: Logger,
+  parts?: { lastWords: LastWords | undefined; loans: ReserveLoans },
+): ContainerEngine | null {
   const socket = podmanSocket(config);
   if (socket === null) return null;
   const folder = `${config.paths.agentStateDirectory}/downloads`;
   const userFiles = podmanUserFiles(config.root, Deno.env.get("HOME"), Deno.uid());
   const downloads = { folder, userFiles, clock: systemClock, log, onPullEnded: trimMemory };
-  const reserveFile = `${config.paths.agentStateDirectory}/reserved-space`;
-  return new PodmanEngine(socket, { ...config.podman, lastWords, downloads, reserveFile });
+  return new PodmanEngine(socket, { ...config.podman, ...parts, downloads });
 }
 
 function formerIdsOf({ deviceId, paths, podman, root }: AgentConfig, log: Logger): Promise<FormerIds> {
@@ -249,6 +262,7 @@ async function runWithId(
   using tokens = tokensOf(config, log, config.paths.agentStateDirectory);
   const login = joining && memberAuth(joining.member);
   const auth = login ? { ...login, source: joining } : configuredAuth(config, tokens);
+  const loans = loansOf(config, log);
   const ports: AgentPorts = {
     ...host,
     log,
@@ -260,8 +274,10 @@ async function runWithId(
         connectBus(busOptions(config, "fleet-agent trying a move", login ?? auth, endpoints), signal),
     },
     tokens,
-    engine: engineOf(config, log, logs.lastWords),
-    podmanSpace: socket === null ? undefined : () => podmanSpace(socket),
+    engine: engineOf(config, log, { lastWords: logs.lastWords, loans }),
+    podmanSpace: socket === null
+      ? undefined
+      : () => loans.retryWithRoom(() => podmanSpace(socket), { isRoutine: true }),
     formerIds,
     logs: logs.service,
     random: Math.random,

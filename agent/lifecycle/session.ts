@@ -22,7 +22,7 @@ import type { PodmanSpace } from "../podman/podman_space.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { ClockSkew } from "../reporting/clock_skew.ts";
 import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.ts";
-import { fullerDisk, measureDiskUse } from "../reporting/disk_use.ts";
+import { fullerDisk, measureDiskUse, separateStorage } from "../reporting/disk_use.ts";
 import { DiskWatch } from "../reporting/disk_watch.ts";
 import { Blockers, HeartbeatLoop } from "../reporting/heartbeat.ts";
 import { readHostSettings } from "../reporting/host_settings.ts";
@@ -337,8 +337,9 @@ export class Session {
     const { bus, config, facts, ports, starts } = this.#options;
     const { bounds, deviceId, paths, root } = config;
     const { clock, log, podmanSpace: podman } = ports;
+    const podmanFolder = () => separateStorage(root, ports.engine?.storageFolder);
     const disk = new DiskWatch({
-      read: () => fullerDisk(root),
+      read: () => fullerDisk(root, podmanFolder()),
       measure: (full) => measureDiskUse(full, { root, binariesDirectory: paths.binariesDirectory, podman, log }),
       settleMs: 2 * bounds.heartbeatIntervalMs,
       clock,
@@ -360,6 +361,7 @@ export class Session {
         return gatherVitals({
           root,
           paths,
+          podmanFolder: podmanFolder(),
           clockSkewMs: await this.#clockSkew.readMs(),
           restarts: ports.restarts ?? starts,
           credentialsExpireAt: await credentialsExpireAt(config, ports.tokens?.lockoutMs, ports.moves?.book.endpoints),

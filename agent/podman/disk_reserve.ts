@@ -1,56 +1,110 @@
 /**
- * A file that holds disk space back for the day on which a container fills the disk. Podman 5 cannot stop or remove a
- * container without writing to its database, so nothing could free the disk otherwise.
+ * Holds disk space and inodes back for the day on which the disk is full. Podman writes to the disk in order to start, and
+ * for every change to a container, so nothing could free the disk otherwise. `reserve_loans.ts` decides when the reserve is used.
+ *
+ * A file holds the space, and a folder of empty files holds the inodes. A failure of the file system only leaves the reserve
+ * smaller or larger than was asked for.
  *
  * @module
  */
 import { randomBytes } from "node:crypto";
-import { rm, stat, statfs, writeFile } from "node:fs/promises";
+import { appendFile, mkdir, open, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
+import { isSameDisk, readDiskSpace, type Room } from "./disk_space.ts";
 
-/** Far more than Podman needs, because root may go on writing to a disk that is full for other users. In bytes. */
-export const RESERVE_BYTES = 16 * 1_024 * 1_024;
+/** Far more than Podman needs for one step, because root may go on writing to a disk that is full for other users. */
+export const RESERVE: Room = { bytes: 16 * 1_024 * 1_024, inodes: 512 };
 const CHUNK_BYTES = 256 * 1_024;
-/** The reserve is made only while the disk has this much room, so that it is not itself what fills the disk. In bytes. */
-const ROOM_MIN_BYTES = 3 * RESERVE_BYTES;
+/** What a new reserve leaves free, so that the reserve is not itself what fills the disk. */
+const LEFT_FREE: Room = { bytes: 2 * RESERVE.bytes, inodes: 2 * RESERVE.inodes };
+export const NO_ROOM: Room = { bytes: 0, inodes: 0 };
 
 export class DiskReserve {
-  readonly #path: string;
+  readonly #file: string;
+  readonly #folder: string;
+  readonly #readSpace: typeof readDiskSpace;
   #isSettled = false;
 
-  constructor(path: string) {
-    this.#path = path;
+  constructor(path: string, readSpace = readDiskSpace) {
+    this.#file = path;
+    this.#folder = `${path}.d`;
+    this.#readSpace = readSpace;
   }
 
-  /**
-   * Makes the reserve, if it is missing and would be on the disk of Podman's storage. After a failure, the next call tries
-   * again.
-   */
+  /** Makes or completes the reserve, if the disk has room and is that of Podman's storage. It is cheap once that is done. */
   async keep(storageRoot: string): Promise<void> {
     if (this.#isSettled) return;
-    const [own, storage] = await Promise.all(
-      [dirname(this.#path), storageRoot].map((path) => statfs(path).catch(() => null)),
-    );
-    if (!own || !storage) return;
-    // Subvolumes and overlays share a disk although their device numbers differ.
-    const isOneDisk = own.blocks * own.bsize === storage.blocks * storage.bsize;
-    this.#isSettled = !isOneDisk || await this.#sizeBytes() === RESERVE_BYTES;
-    if (this.#isSettled || own.bavail * own.bsize < ROOM_MIN_BYTES) return;
+    const own = this.#readSpace(dirname(this.#file));
+    const storage = this.#readSpace(storageRoot);
+    if (own === null || storage === null) return;
+    this.#isSettled = !isSameDisk(own, storage);
+    if (this.#isSettled) return;
+    await this.grow(LEFT_FREE);
+    const { bytes, inodes } = await this.held();
+    this.#isSettled = bytes >= RESERVE.bytes && inodes >= RESERVE.inodes;
+  }
+
+  /** What is free on the reserve's disk. A disk that cannot be read counts as empty. */
+  free(): Room {
+    return this.#readSpace(dirname(this.#file))?.free ?? { bytes: Infinity, inodes: Infinity };
+  }
+
+  async held(): Promise<Room> {
+    return {
+      bytes: await stat(this.#file).then(({ size }) => size, () => 0),
+      inodes: await readdir(this.#folder).then(({ length }) => length, () => 0),
+    };
+  }
+
+  /** Takes free space and inodes until the reserve is whole, or only `leftFree` is free. */
+  async grow(leftFree: Room): Promise<void> {
+    const held = await this.held();
+    const free = this.free();
+    const bytes = Math.min(RESERVE.bytes - held.bytes, free.bytes - leftFree.bytes);
+    const inodes = Math.min(RESERVE.inodes - held.inodes, free.inodes - leftFree.inodes);
+    await this.#addInodes(held.inodes, inodes).catch(() => {});
+    await this.#addBytes(bytes).catch(() => {});
+  }
+
+  async #addInodes(first: number, count: number): Promise<void> {
+    if (count > 0) await mkdir(this.#folder, { recursive: true, mode: 0o700 });
+    for (let name = first; name < first + count; name++) {
+      await writeFile(`${this.#folder}/${name}`, "", { mode: 0o600 });
+    }
+  }
+
+  async #addBytes(bytes: number): Promise<void> {
+    if (bytes <= 0) return;
     // Random bytes take their space also on a file system that compresses.
-    const chunks = Array<Uint8Array>(RESERVE_BYTES / CHUNK_BYTES).fill(randomBytes(CHUNK_BYTES));
-    this.#isSettled = await writeFile(this.#path, chunks, { mode: 0o600 }).then(() => true, () => false);
+    const chunk = randomBytes(CHUNK_BYTES);
+    for (let left = bytes; left > 0; left -= CHUNK_BYTES) {
+      await appendFile(this.#file, chunk.subarray(0, left), { mode: 0o600 });
+    }
   }
 
-  async isHeld(): Promise<boolean> {
-    return await this.#sizeBytes() > 0;
-  }
-
-  async release(): Promise<void> {
+  /** Gives up space and inodes until `wantedFree` is free, or only `kept` is left of the reserve. */
+  async shrink(wantedFree: Room, kept: Room): Promise<void> {
     this.#isSettled = false;
-    await rm(this.#path, { force: true }).catch(() => {});
+    let { bytes, inodes } = await this.held();
+    const inodesLeft = Math.max(kept.inodes, inodes - (wantedFree.inodes - this.free().inodes));
+    while (inodes > inodesLeft) await rm(`${this.#folder}/${--inodes}`).catch(() => {});
+    let freeBytes = this.free().bytes;
+    // If root has written on beyond the limit for other users, the first cuts free nothing for Podman.
+    while (bytes > kept.bytes && freeBytes < wantedFree.bytes - CHUNK_BYTES) {
+      bytes = Math.max(kept.bytes, bytes - (wantedFree.bytes - freeBytes));
+      await this.#truncate(bytes).catch(() => {});
+      freeBytes = this.free().bytes;
+    }
   }
 
-  #sizeBytes(): Promise<number> {
-    return stat(this.#path).then(({ size }) => size, () => 0);
+  async #truncate(bytes: number): Promise<void> {
+    const file = await open(this.#file, "r+");
+    try {
+      await file.truncate(bytes);
+      // A journalling file system lets others use the blocks only once the change is on the disk.
+      await file.sync();
+    } finally {
+      await file.close();
+    }
   }
 }

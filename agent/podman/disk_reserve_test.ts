@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { inTempDir } from "../../testing/temp_files.ts";
-import { DiskReserve, RESERVE_BYTES } from "./disk_reserve.ts";
+import { DiskReserve, NO_ROOM, RESERVE } from "./disk_reserve.ts";
 
 Deno.test("the reserve is made again after its release, and after a power cut has left it short", () =>
   inTempDir(async (dir) => {
@@ -9,9 +9,9 @@ Deno.test("the reserve is made again after its release, and after a power cut ha
     const reserve = new DiskReserve(path);
     for (const _ of ["short", "released"]) {
       await reserve.keep(dir);
-      assertEquals([await reserve.isHeld(), (await Deno.stat(path)).size], [true, RESERVE_BYTES]);
-      await reserve.release();
-      assertEquals(await reserve.isHeld(), false);
+      assertEquals([await reserve.held(), (await Deno.stat(path)).size], [RESERVE, RESERVE.bytes]);
+      await reserve.shrink({ bytes: Infinity, inodes: Infinity }, NO_ROOM);
+      assertEquals((await reserve.held()).bytes, 0);
     }
   }));
 
@@ -19,5 +19,5 @@ Deno.test("no reserve is made on another disk than Podman's", () =>
   inTempDir(async (dir) => {
     const reserve = new DiskReserve(`${dir}/reserve`);
     await reserve.keep("/proc");
-    assertEquals(await reserve.isHeld(), false);
+    assertEquals(await reserve.held(), NO_ROOM);
   }));

@@ -29,6 +29,8 @@ export const listed = object({
   Names: list(anyString, 16, 1),
   Labels: optional(nullable(map(anyString, anyString, 4_096))),
   State: anyString,
+  /** Its first process, as far as Podman knows; 0 if it has none. */
+  Pid: optional(integer(0)),
   /** The health check's result; empty if there is no check. */
   Status: optional(anyString),
   StartedAt: seconds,

@@ -11,9 +11,11 @@ import { OWN_LABEL_PREFIX } from "../../contracts/containers/podman_workload.ts"
 import { systemClock, withDeadline } from "../../lib/deadline.ts";
 import { CONTAINER_LOG_MAX_BYTES } from "../config.ts";
 import { ContainerFiles } from "./container_files.ts";
+import { asKilled, DeadContainers } from "./dead_containers.ts";
 import { isNodeRemoved } from "./device_nodes.ts";
-import { DiskReserve } from "./disk_reserve.ts";
+import { isFull, readDiskSpace } from "./disk_space.ts";
 import {
+  DiskFullError,
   engineError,
   ignoreRefusal,
   isHostNetworkRefusal,
@@ -63,8 +65,10 @@ import type {
 } from "./port.ts";
 import { freeBytesAt } from "./pull_space.ts";
 import { storedLogin } from "./registry_login.ts";
+import type { LoanTerms, ReserveLoans } from "./reserve_loans.ts";
 import { type DownloadSettings, ResumingPull } from "./resuming_pull.ts";
 import { engineReference, type LogSettings, specGenerator } from "./spec_generator.ts";
+import { signalAndWait } from "./stop_signal.ts";
 import { deleteVolume, keepVolume } from "./volume_keepers.ts";
 
 /** Timeout for a step of a pull that downloads no layer, in ms: a slow card takes long to unpack and write gigabytes. */
@@ -97,8 +101,8 @@ interface PodmanEngineOptions {
   readonly registryAuthFile?: string | undefined;
   /** Without them Podman downloads every image itself, within a fixed time. */
   readonly downloads?: DownloadSettings | undefined;
-  /** The file that reserves disk space. Without it, none is reserved. */
-  readonly reserveFile?: string | undefined;
+  /** Makes room on a full disk. Without it, no space is reserved. */
+  readonly loans?: ReserveLoans | undefined;
   /**
    * Told of a container before its removal. If set, new containers log to a file, which a system user can read. The log
    * driver is not part of a container's digest, so no container is recreated for it.
@@ -122,7 +126,8 @@ export class PodmanEngine implements ContainerEngine {
   readonly #pastRuns: PastRuns;
   readonly #pullTimeoutMs: number;
   readonly #resuming: ResumingPull | undefined;
-  readonly #reserve: DiskReserve | undefined;
+  readonly #loans: ReserveLoans | undefined;
+  readonly #dead: DeadContainers;
   readonly #logSettings: LogSettings;
   readonly #registryAuthFile: string | undefined;
   readonly #machineRoot: string;
@@ -130,17 +135,20 @@ export class PodmanEngine implements ContainerEngine {
   /** Containers that were created here and have yet to be started. */
   readonly #unstarted = new Set<string>();
   #storage: StorageLocation | undefined;
+  /** Whether Podman has answered the last request for its version or its containers. */
+  #isAnswering = false;
 
   constructor(socketPath: string, options: PodmanEngineOptions = {}) {
     this.#api = new PodmanApi(socketPath, options.requestTimeoutMs);
-    this.secretStore = new PodmanSecrets(this.#api, () => this.#trySync());
+    this.secretStore = new PodmanSecrets(this.#api, () => this.#trySync(), (step) => this.withRoom(step));
+    this.#dead = new DeadContainers(this.#api, (step) => this.withRoom(step));
     this.#health = new HealthChecks(this.#api, systemClock);
     this.#pastRuns = new PastRuns(this.#api);
     this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
     this.#lastWords = options.lastWords;
     const size = options.logMaxBytes ?? CONTAINER_LOG_MAX_BYTES;
     this.#logSettings = { size, ...options.lastWords && { driver: "k8s-file" } };
-    this.#reserve = options.reserveFile === undefined ? undefined : new DiskReserve(options.reserveFile);
+    this.#loans = options.loans;
     this.#registryAuthFile = options.registryAuthFile;
     this.#machineRoot = options.machineRoot ?? "";
     this.networking = new PodmanNetworking(this.#api, this.#machineRoot);
@@ -168,7 +176,20 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async version(signal?: AbortSignal): Promise<string> {
-    return (await readVersions(this.#api, signal)).Version;
+    return (await this.#reach(() => readVersions(this.#api, signal))).Version;
+  }
+
+  /** Sends a request that starts Podman's service. The first start after a boot needs room on the disk. */
+  async #reach<T>(request: () => Promise<T>): Promise<T> {
+    try {
+      // After a failure the room stays free, so that Podman finds it at the next boot.
+      const answer = await (this.#isAnswering ? request() : this.withRoom(request, { leavesRoom: "on-failure" }));
+      this.#isAnswering = true;
+      return answer;
+    } catch (error) {
+      this.#isAnswering = false;
+      throw error;
+    }
   }
 
   async lacksMemoryController(): Promise<boolean> {
@@ -185,8 +206,9 @@ export class PodmanEngine implements ContainerEngine {
   async list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]> {
     const label = Object.entries(labels).map(([key, value]) => value === null ? key : `${key}=${value}`);
     const containers: EngineContainer[] = [];
-    for (const found of await this.#listed({ label }, signal)) {
-      const asListed = containerOf(found);
+    const listAll = () => this.#reach(() => this.#listed({ label }, signal));
+    for (const found of await this.#dead.corrected(listAll, signal)) {
+      const asListed = found.death ? asKilled(containerOf(found), found.death) : containerOf(found);
       const one = { ...asListed, health: await this.#health.of(asListed, signal) };
       const { outOfMemory, restarts } = await this.#pastRuns.of(one, found, signal);
       containers.push({ ...one, ...restarts > 0 && { restarts }, ...outOfMemory && { outOfMemory } });
@@ -287,7 +309,9 @@ export class PodmanEngine implements ContainerEngine {
     const what = `look for ${image}`;
     const path = `/libpod/images/${encodeURIComponent(engineReference(image))}/json`;
     try {
-      const answer = await this.#api.expect({ what, method: "GET", path }, [200, 404], signal);
+      const inspect = () => this.#api.expect({ what, method: "GET", path }, [200, 404], signal);
+      // Podman 4 writes a temporary file in order to inspect an image.
+      const answer = await (this.#loans?.retryWithRoom(inspect) ?? inspect());
       return answer.status === 404 ? null : decoded(what, inspectedImage, answer);
     } catch (error) {
       if (isFleetError(error, "E_ENGINE_DAMAGED")) return null;
@@ -377,7 +401,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   removeImage(id: string): Promise<boolean> {
-    const remove = () => this.#removeImage(id);
+    const remove = () => this.withRoom(() => this.#removeImage(id));
     return this.#resuming?.leftovers.whileRemoving(id, remove) ?? remove();
   }
 
@@ -397,7 +421,11 @@ export class PodmanEngine implements ContainerEngine {
     return await remove() <= 1;
   }
 
-  async create(given: ContainerSpec): Promise<string> {
+  create(spec: ContainerSpec): Promise<string> {
+    return this.withRoom(() => this.#create(spec));
+  }
+
+  async #create(given: ContainerSpec): Promise<string> {
     const what = `create ${given.name}`;
     const image = given.inheritedVolumes?.length ? await this.#image(given.image) : null;
     const versions = await readVersions(this.#api);
@@ -423,6 +451,18 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async start(id: string): Promise<void> {
+    // A new container may be the cure for a full disk, and may have to write before it can delete anything.
+    const terms: LoanTerms = this.#unstarted.has(id) ? { leavesRoom: "always" } : { isRoutine: true };
+    try {
+      await this.withRoom(() => this.#start(id), terms);
+    } catch (error) {
+      // The program may have filled the disk before Podman could record the start. It would then run on unlisted.
+      if (error instanceof DiskFullError) await this.stop(id, true).catch(ignoreRefusal);
+      throw error;
+    }
+  }
+
+  async #start(id: string): Promise<void> {
     await this.#pastRuns.duringStart(id, async () => {
       await this.#volumes.beforeStart(id);
       await this.#startOncePortsAreFree(id);
@@ -450,19 +490,24 @@ export class PodmanEngine implements ContainerEngine {
       method: "POST",
       path: `${containerPath(id)}/unpause`,
     } as const;
-    await this.#api.expect(request, [204]);
+    await this.withRoom(() => this.#api.expect(request, [204]));
   }
 
   async rename(id: string, name: string): Promise<void> {
     const path = `${containerPath(id)}/rename`;
-    await this.#api.expect({ what: `rename ${id.slice(0, 12)} to ${name}`, method: "POST", path, query: { name } }, [
-      204,
-    ]);
+    const request = { what: `rename ${id.slice(0, 12)} to ${name}`, method: "POST", path, query: { name } } as const;
+    await this.withRoom(() => this.#api.expect(request, [204]));
   }
 
   async stop(id: string, kill = false): Promise<void> {
-    const what = `stop ${id.slice(0, 12)}`;
     this.#pastRuns.beforeStop(id);
+    if (!await this.#loans?.wouldLend()) return await this.#stop(id, kill);
+    if (!kill) await signalAndWait(this.#api, id, systemClock);
+    await this.withRoom(() => this.#stop(id, true));
+  }
+
+  async #stop(id: string, kill: boolean): Promise<void> {
+    const what = `stop ${id.slice(0, 12)}`;
     // Without a timeout parameter Podman uses the container's own.
     const timeoutMs = CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS;
     const request = { what, method: "POST", path: `${containerPath(id)}/stop`, timeoutMs } as const;
@@ -481,7 +526,11 @@ export class PodmanEngine implements ContainerEngine {
     throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: Podman keeps restarting it`);
   }
 
-  async remove(id: string): Promise<void> {
+  remove(id: string): Promise<void> {
+    return this.withRoom(() => this.#remove(id));
+  }
+
+  async #remove(id: string): Promise<void> {
     await this.#lastWords?.save(id, this.#pastRuns.endingOf(id));
     // A refusal must not prevent the removal, which may be what frees a full disk.
     await this.#keepVolumes(id).catch(ignoreRefusal);
@@ -495,20 +544,21 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async reserveSpace(): Promise<void> {
-    const storage = this.#reserve && await this.#locateStorage();
-    if (storage !== undefined) await this.#reserve?.keep(storage.root);
+    const storage = this.#loans && await this.#locateStorage();
+    if (storage !== undefined) await this.#loans?.keep(storage.root);
   }
 
-  async killOnFullDisk(id: string): Promise<boolean> {
-    if (!await this.#reserve?.isHeld()) return false;
-    // Podman acts before it writes to its database, so these requests work although it answers with an error.
-    const post = (action: string) =>
-      this.#api.ask({ what: `${action} ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/${action}` });
-    // The container must stop writing first, or it would take the released space.
-    await post("pause");
-    await this.#reserve?.release();
-    await post("kill");
-    return true;
+  get storageFolder(): string | undefined {
+    return this.#storage?.root;
+  }
+
+  isDiskFull(): boolean {
+    const storage = this.#storage && readDiskSpace(this.#storage.root);
+    return storage ? isFull(storage.free) : this.#loans?.isDiskFull ?? false;
+  }
+
+  withRoom<T>(step: () => Promise<T>, terms?: LoanTerms): Promise<T> {
+    return this.#loans?.withRoom(step, terms) ?? step();
   }
 
   /** Protects a container's anonymous volumes from a power cut during its removal. Podman 4 needs no protection. */
@@ -520,10 +570,10 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   restoreOwners(id: string): Promise<void> {
-    return this.#volumes.restoreOwners(id);
+    return this.withRoom(() => this.#volumes.restoreOwners(id));
   }
 
   removeVolume(name: string): Promise<boolean> {
-    return deleteVolume(this.#api, name);
+    return this.withRoom(() => deleteVolume(this.#api, name));
   }
 }

@@ -7,17 +7,20 @@ import { list, nullable, object } from "../../contracts/core/codec.ts";
 import { anyString } from "./podman_answers.ts";
 import type { PodmanApi } from "./podman_api.ts";
 import type { SecretStore } from "./port.ts";
+import type { WithRoom } from "./reserve_loans.ts";
 
 const listedSecrets = nullable(list(object({ Spec: object({ Name: anyString }) }), Number.MAX_SAFE_INTEGER));
 
 export class PodmanSecrets implements SecretStore {
   readonly #api: PodmanApi;
   readonly #sync: () => Promise<void>;
+  readonly #withRoom: WithRoom;
 
   /** @param sync Writes Podman's storage to the disk. All secrets share one file, which a power failure could empty */
-  constructor(api: PodmanApi, sync: () => Promise<void>) {
+  constructor(api: PodmanApi, sync: () => Promise<void>, withRoom: WithRoom = (step) => step()) {
     this.#api = api;
     this.#sync = sync;
+    this.#withRoom = withRoom;
   }
 
   async names(): Promise<string[]> {
@@ -27,10 +30,8 @@ export class PodmanSecrets implements SecretStore {
 
   async create(name: string, value: Uint8Array): Promise<void> {
     const what = `create the secret ${name}`;
-    await this.#api.expect({ what, method: "POST", path: "/libpod/secrets/create", query: { name }, body: value }, [
-      200,
-      201,
-    ]);
+    const request = { what, method: "POST", path: "/libpod/secrets/create", query: { name }, body: value } as const;
+    await this.#withRoom(() => this.#api.expect(request, [200, 201]));
     await this.#sync();
   }
 

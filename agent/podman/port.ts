@@ -29,7 +29,7 @@ import type { ContainerContent } from "../../contracts/containers/container_cont
 import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 
-/** Any other engine state, such as paused or stopping, is `other`; such a container is left alone. */
+/** Any other engine state, such as paused or stopping, is `other`. */
 export type ContainerPhase = "created" | "running" | "exited" | "other";
 
 export type ContainerHealth = "starting" | "healthy" | "unhealthy";
@@ -60,6 +60,8 @@ export interface EngineContainer {
   readonly restarts?: number;
   /** Whether its last failure was a kill for lack of memory. `possible` if it has a limit, and the engine cannot tell. */
   readonly outOfMemory?: "likely" | "possible";
+  /** Set if its process has ended, but the engine can neither record that nor start it again. It can still be removed. */
+  readonly isStuck?: true;
 }
 
 /** A volume that the engine created for a `VOLUME` of an image. */
@@ -137,6 +139,8 @@ export interface PullOptions {
 export interface ContainerEngine {
   readonly networking: Networking;
   readonly secretStore: SecretStore;
+  /** Where the engine keeps its files. Undefined until the engine has told. */
+  readonly storageFolder: string | undefined;
   /** Also serves as a reachability check. */
   version(signal?: AbortSignal): Promise<string>;
   /** Whether a container with a memory limit would fail to start. False if Podman does not say. It can take seconds. */
@@ -202,14 +206,15 @@ export interface ContainerEngine {
   stop(id: string, kill?: boolean): Promise<void>;
   /** Removes a stopped container, but none of its volumes, even if the power fails. Does nothing if it is missing. */
   remove(id: string): Promise<void>;
-  /** Holds some disk space back for {@link ContainerEngine.killOnFullDisk}, if there is room. It is cheap once that is done. */
-  reserveSpace(): Promise<void>;
   /**
-   * Kills a container that a full disk keeps the engine from stopping or removing, and releases the reserved space.
-   *
-   * @returns false if no space is reserved; the container is then untouched
+   * Holds some disk space back, if there is room. It is cheap once that is done. On a full disk, the engine uses that space for
+   * every operation but a pull.
    */
-  killOnFullDisk(id: string): Promise<boolean>;
+  reserveSpace(): Promise<void>;
+  /** Whether the engine's disk has too little space or too few inodes left to start a container. It is cheap. */
+  isDiskFull(): boolean;
+  /** Runs a small write of the agent's own, with the reserved space if the disk is full. */
+  withRoom<T>(step: () => Promise<T>): Promise<T>;
   /**
    * Gives the volumes that a stopped container has taken for its user back to their former owners, as its removal does.
    * Its next start takes them again.

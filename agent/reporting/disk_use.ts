@@ -3,11 +3,12 @@
  *
  * @module
  */
-import { statfsSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { dirname } from "node:path";
 import { errorText } from "../../contracts/core/errors.ts";
 import { DISK_NEARLY_FULL_PERCENT, type DiskPart, type DiskUse } from "../../contracts/devices/machine_health.ts";
 import type { Logger } from "../../lib/log.ts";
+import { isSameDisk, readDiskSpace } from "../podman/disk_space.ts";
 import type { PodmanSpace } from "../podman/podman_space.ts";
 
 const MIB = 1_024 * 1_024;
@@ -16,31 +17,57 @@ const VISITED_MAX = 20_000;
 
 export interface Disk {
   readonly mount: DiskUse["mount"];
+  /** Set if this is Podman's own file system. Its `mount` is then `/var`, because older readers accept no other value. */
+  readonly podmanFolder?: string;
   readonly usedBytes: number;
+  /** The share in use of its space or of its inodes, whichever is greater. */
   readonly percent: number;
+  readonly inodesPercent?: number;
 }
 
-/** The fuller of the disks of `/var` and `/usr`; null if neither can be read. */
-export function fullerDisk(root: string): Disk | null {
-  const [disk] = [diskOf(root, "/var"), diskOf(root, "/usr")].filter((found) => found !== null)
+/** Podman's storage folder if it is on another file system than `/var`, and otherwise undefined. */
+export function separateStorage(root: string, storageFolder: string | undefined): string | undefined {
+  if (storageFolder === undefined) return undefined;
+  const storage = readDiskSpace(storageFolder);
+  const system = readDiskSpace(`${root}/var`);
+  return storage === null || system === null || isSameDisk(storage, system) ? undefined : storageFolder;
+}
+
+/**
+ * The fullest of the disks of `/var`, `/usr` and Podman; null if none can be read.
+ *
+ * @param podmanFolder The result of {@link separateStorage}
+ */
+export function fullerDisk(root: string, podmanFolder?: string): Disk | null {
+  const places: DiskPlace[] = [{ mount: "/var" }, { mount: "/usr" }];
+  if (podmanFolder !== undefined) places.push({ mount: "/var", podmanFolder });
+  const [disk] = places.flatMap((place) => readDisk(root, place) ?? [])
     .sort((one, other) => other.percent - one.percent);
   if (disk === undefined) return null;
   // A device in a folder, as in the demo, must not look unhealthy because the machine that hosts it is nearly full.
-  const isHosts = () => root !== "" && deviceOf(root + disk.mount) === deviceOf(dirname(root));
+  const isHosts = () => root !== "" && deviceOf(folderOf(root, disk)) === deviceOf(dirname(root));
   return disk.percent > DISK_NEARLY_FULL_PERCENT && isHosts() ? null : disk;
 }
 
-/** Like `df`, this leaves out the blocks that are reserved for root, which neither the agent nor a container can use. */
-function diskOf(root: string, mount: Disk["mount"]): Disk | null {
-  try {
-    const { bavail, bfree, blocks, bsize } = statfsSync(root + mount);
-    const used = blocks - bfree;
-    // A read-only image, such as a squashfs, is always full and has no blocks to free.
-    if (used <= 0 || (mount === "/usr" && bfree === 0)) return null;
-    return { mount, usedBytes: used * bsize, percent: Math.min(100, Math.ceil(100 * used / (used + bavail))) };
-  } catch {
-    return null;
-  }
+type DiskPlace = Pick<Disk, "mount" | "podmanFolder">;
+
+function folderOf(root: string, { mount, podmanFolder }: DiskPlace): string {
+  return podmanFolder ?? root + mount;
+}
+
+function readDisk(root: string, place: DiskPlace): Disk | null {
+  const space = readDiskSpace(folderOf(root, place));
+  if (space === null) return null;
+  const { free, totalBytes, used } = space;
+  // A read-only image, such as a squashfs, is always full and has no blocks to free.
+  if (totalBytes === 0 || (place.mount === "/usr" && used.bytes === totalBytes)) return null;
+  const inodesPercent = percentInUse(used.inodes, free.inodes);
+  const percent = Math.max(percentInUse(used.bytes, free.bytes), inodesPercent);
+  return { ...place, usedBytes: used.bytes, percent, inodesPercent };
+}
+
+function percentInUse(used: number, free: number): number {
+  return used <= 0 ? 0 : Math.min(100, Math.ceil(100 * used / (used + free)));
 }
 
 function deviceOf(path: string): number | undefined {
@@ -61,9 +88,14 @@ interface DiskSources {
 }
 
 /** Counts only what lies on that disk. Whatever cannot be measured counts as other. */
-export async function measureDiskUse({ mount, usedBytes }: Disk, sources: DiskSources): Promise<DiskUse> {
+export async function measureDiskUse(disk: Disk, sources: DiskSources): Promise<DiskUse> {
+  const { inodesPercent = 0, mount, podmanFolder, usedBytes } = disk;
   const { binariesDirectory, log, root } = sources;
-  const isOnDisk = (path: string) => deviceOf(path) === deviceOf(root + mount);
+  const measured = readDiskSpace(folderOf(root, disk));
+  const isOnDisk = (path: string) => {
+    const other = readDiskSpace(path);
+    return measured !== null && other !== null && isSameDisk(measured, other);
+  };
   const bytesIn = (folder: string) => isOnDisk(folder) ? folderBytes(folder) : 0;
   const space = await sources.podman?.().catch((error) => {
     log.warn("cannot measure Podman's files", { error: errorText(error) });
@@ -76,7 +108,13 @@ export async function measureDiskUse({ mount, usedBytes }: Disk, sources: DiskSo
     .map(([part, bytes = 0]) => [part as DiskPart, Math.round(bytes / MIB)] as const)
     .filter(([, sizeMiB]) => sizeMiB > 0);
   const knownMiB = parts.reduce((sum, [, sizeMiB]) => sum + sizeMiB, 0);
-  return { mount, ...Object.fromEntries(parts), other: Math.max(0, Math.round(usedBytes / MIB) - knownMiB) };
+  return {
+    mount,
+    ...podmanFolder !== undefined && { podmanDisk: true },
+    ...inodesPercent > DISK_NEARLY_FULL_PERCENT && { inodesPct: inodesPercent },
+    ...Object.fromEntries(parts),
+    other: Math.max(0, Math.round(usedBytes / MIB) - knownMiB),
+  };
 }
 
 /** The blocks of the files that the agent can see. It may not read the journal's files, but it may list them. */

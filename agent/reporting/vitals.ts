@@ -6,10 +6,10 @@
  * @module
  */
 import { X509Certificate } from "node:crypto";
-import { statfsSync } from "node:fs";
 import { defined } from "../../contracts/core/defined.ts";
 import type { Heartbeat } from "../../contracts/devices/device.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
+import { MOUNT_PATH_MAX_CHARS } from "../../contracts/core/limits.ts";
 import type { MachineReadings } from "../../contracts/devices/machine_health.ts";
 import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import type { Endpoints } from "../../lib/bus/nats_settings.ts";
@@ -19,6 +19,7 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { CA_BUNDLE_MAX_BYTES, certificatesIn } from "../../lib/http/trusted_authorities.ts";
 import { parseServiceKey } from "../../lib/identity/token_request.ts";
 import type { AgentConfig } from "../config.ts";
+import { readDiskSpace, STEP_ROOM } from "../podman/disk_space.ts";
 
 /**
  * Maximum number of entries scanned in the binaries directory, which is never pruned; the total size covers only these.
@@ -31,6 +32,8 @@ interface VitalsSource {
   /** Prefix of all managed paths. */
   readonly root: string;
   readonly paths: ManagedPaths;
+  /** Podman's storage folder, if that has a file system of its own. */
+  readonly podmanFolder?: string | undefined;
   /** Device clock minus server clock, in ms; null while unknown. */
   readonly clockSkewMs: number | null;
   readonly restarts: number | undefined;
@@ -45,14 +48,16 @@ interface VitalsSource {
 /** File systems that stop upgrades or logging when they fill up. */
 const MOUNT_POINTS = ["/usr", "/var", "/boot", "/boot/firmware"];
 
-/** Bytes available to an unprivileged process on the file system of a path; null if unknown. */
+/** Bytes available to an unprivileged process on the file system of a path; 0 if its inodes have run out, null if unknown. */
 export function freeBytes(path: string): number | null {
-  try {
-    const { bavail, bsize } = statfsSync(path);
-    return bavail * bsize;
-  } catch {
-    return null;
-  }
+  const free = readDiskSpace(path)?.free;
+  if (free === undefined) return null;
+  return free.inodes <= STEP_ROOM.inodes ? 0 : free.bytes;
+}
+
+/** Names a folder within the limits that a heartbeat has for a mount point. */
+function asMountPoint(folder: string): string {
+  return folder.replaceAll(/[^\w./-]/g, "_").slice(0, MOUNT_PATH_MAX_CHARS);
 }
 
 /** Total size of the managed binaries; null if their directory cannot be read. */
@@ -95,8 +100,10 @@ export async function diskProblem(
 export function gatherVitals(source: VitalsSource): Vitals {
   const { clockSkewMs, credentialsExpireAt, loginInClear, machine, paths, restarts, root, uptimeMs = null } = source;
   const free: Record<string, number> = {};
-  for (const mountPoint of MOUNT_POINTS) {
-    const bytes = freeBytes(`${root}${mountPoint}`);
+  const folders = new Map(MOUNT_POINTS.map((mountPoint) => [mountPoint, root + mountPoint]));
+  if (source.podmanFolder !== undefined) folders.set(asMountPoint(source.podmanFolder), source.podmanFolder);
+  for (const [mountPoint, folder] of folders) {
+    const bytes = freeBytes(folder);
     if (bytes !== null) free[mountPoint] = bytes;
   }
   return defined({

@@ -19,6 +19,7 @@ function listed(container: EngineContainer): Record<string, unknown> {
     Names: [name],
     Labels: labels,
     State: state,
+    Pid: container.phase === "running" ? Deno.pid : 0,
     Status: health ?? "",
     StartedAt: startedAtS,
     ExitedAt: exitedAtS,

@@ -83,7 +83,9 @@ export class FakeEngine implements ContainerEngine {
   away = false;
   /** The space left for images and containers, in bytes. */
   free = 1e9;
-  #isSpaceReserved = false;
+  /** Whether there is a reserve, with which every step but a pull works on a full disk. */
+  isSpaceReserved = false;
+  readonly storageFolder = undefined;
   readonly #unplugged = new Set<string>();
   readonly #containers = new Map<string, Made>();
   readonly #damagedLayers = new Set<string>();
@@ -207,7 +209,7 @@ export class FakeEngine implements ContainerEngine {
         throw engineError("E_ENGINE_NO_SECRET", `Cannot create ${spec.name}: ${missing.name}: no such secret`);
       }
       this.#requireHardware(spec, "create");
-      if (this.free <= 0) throw new DiskFullError(`Cannot create ${spec.name}: no space left on device`);
+      if (this.#lacksRoom) throw new DiskFullError(`Cannot create ${spec.name}: no space left on device`);
       const id = (++this.#ids).toString(16).padStart(64, "0");
       const container: EngineContainer = {
         id,
@@ -267,9 +269,10 @@ export class FakeEngine implements ContainerEngine {
 
   async stop(id: string, kill = false): Promise<void> {
     await this.#change(`stop ${this.#nameOf(id)}`, () => {
-      if (this.#containers.get(id)?.container.phase !== "running") return;
+      const { phase, state } = this.#containers.get(id)?.container ?? {};
+      if (phase !== "running" && state !== "stopping") return;
       // Podman 5 first writes to its database.
-      if (this.free <= 0) throw new DiskFullError(`Cannot stop ${this.#nameOf(id)}: database or disk is full`);
+      if (this.#lacksRoom) throw new DiskFullError(`Cannot stop ${this.#nameOf(id)}: database or disk is full`);
       this.exit(id, kill ? 137 : 0);
     });
   }
@@ -289,14 +292,19 @@ export class FakeEngine implements ContainerEngine {
   }
 
   async reserveSpace(): Promise<void> {
-    this.#isSpaceReserved ||= this.free > 0;
+    this.isSpaceReserved ||= this.free > 0;
   }
 
-  async killOnFullDisk(id: string): Promise<boolean> {
-    if (!this.#isSpaceReserved) return false;
-    this.#isSpaceReserved = false;
-    await this.#change(`kill ${this.#nameOf(id)}`, () => this.exit(id, 137));
-    return true;
+  isDiskFull(): boolean {
+    return this.free <= 0;
+  }
+
+  withRoom<T>(step: () => Promise<T>): Promise<T> {
+    return step();
+  }
+
+  get #lacksRoom(): boolean {
+    return this.isDiskFull() && !this.isSpaceReserved;
   }
 
   /** Only notes the call, because these volumes have no owners. */

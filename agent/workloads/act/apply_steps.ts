@@ -182,27 +182,12 @@ async function mutate(
     case "start":
       return await during("start", () => engine.start(planned(step.id ?? created.id)));
     case "stop":
-      // The upkeep stops a container only to remove it.
-      return await despiteFullDisk(step.id, engine, () => during("stop", () => engine.stop(step.id)));
+      return await during("stop", () => engine.stop(step.id));
     case "remove":
       return await during("remove", () => engine.remove(step.id)).catch((error) => {
         if (error instanceof StepFailure) survey.refusedRemoval(step.id);
         throw error;
       });
-  }
-}
-
-/**
- * Takes a step towards a container's removal, with the reserved space if that container has filled the disk. Nothing else
- * may use that space, because only this removal gives it back.
- */
-export async function despiteFullDisk(id: string, engine: ContainerEngine, step: () => Promise<void>): Promise<void> {
-  try {
-    await step();
-  } catch (error) {
-    if (!isDiskFull(error) || await largeLayerBytes(id, engine) === 0) throw error;
-    if (!await during("stop", () => engine.killOnFullDisk(id))) throw error;
-    await step();
   }
 }
 

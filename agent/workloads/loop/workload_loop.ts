@@ -139,7 +139,15 @@ export class WorkloadLoop {
    * @returns whether it is on the disk
    */
   #save(): Promise<boolean> {
-    return this.#saved = this.#saved.then(() => this.#parts.kept.write(this.#toKeep()));
+    return this.#saved = this.#saved.then(() => this.#write());
+  }
+
+  /** Writes the file, with reserved space if it has changed and does not fit on the disk. */
+  async #write(): Promise<boolean> {
+    const { engine, kept } = this.#parts;
+    const write = () => kept.write(this.#toKeep());
+    if (await write()) return true;
+    return engine.isDiskFull() && await engine.withRoom(write);
   }
 
   #toKeep(): KeptWorkloads {

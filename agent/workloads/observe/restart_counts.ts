@@ -140,14 +140,18 @@ export class RestartCounts {
     if (isWell && nowMs - watched.restartedMs >= RESTART_STABLE_MS) watched.recent = watched.backoffs = 0;
   }
 
-  /** Begins a backoff if a slot's container is in a crash loop, or is unhealthy and asks to be restarted. */
-  beginBackoff(slot: SlotPlan): ContainerBackoff | undefined {
+  /**
+   * Begins a backoff if a slot's container is in a crash loop, or is unhealthy and asks to be restarted.
+   *
+   * @param trustsHealth False while a failed health check says nothing about its container
+   */
+  beginBackoff(slot: SlotPlan, trustsHealth: boolean): ContainerBackoff | undefined {
     const watched = this.#of(slot);
     if (watched === undefined) return undefined;
     const nowMs = this.#clock.monotonicMs();
     const { isLooping, look: { container: { health, id, phase, startedAtS } } } = watched;
     const isSick = slot.wanted?.healthCheck?.restart === true && phase === "running" && health === "unhealthy";
-    const isDue = isSick && watched.notBeforeMs <= nowMs;
+    const isDue = trustsHealth && isSick && watched.notBeforeMs <= nowMs;
     if (!isLooping && !isDue) return undefined;
     if (!isLooping) watched.failedRunS = startedAtS;
     const backoffMs = doubledMs(watched.backoffs++, { minMs: BACKOFF_MIN_MS, maxMs: BACKOFF_MAX_MS });

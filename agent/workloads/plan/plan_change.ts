@@ -13,6 +13,7 @@ import {
   hasEnded,
   hasSucceeded,
   imageIdOf,
+  isUnstoppable,
   leavingSlots,
   type Own,
   pullOf,
@@ -115,7 +116,7 @@ export function planChange(
     isGoingBack: takenBack !== undefined,
     isResumed,
     isBlocked: !isResumed &&
-      (leaving.some((one) => one.container.phase === "other" || !isNamed(one)) ||
+      (leaving.some((one) => isUnstoppable(one.container) || !isNamed(one)) ||
         awaitsUnchanged(incoming, workload, serving)),
     hasTrial: switching !== undefined || own.some(({ container, owner }) => {
       const wanted = containerOf(current ?? workload, owner);
@@ -145,7 +146,7 @@ export function pullKeyOf({ key }: SlotPlan): string {
 
 /** Whether a change only waits for a container that Podman is busy with. */
 export function awaitsContainer({ outgoing }: ChangePlan): boolean {
-  return outgoing.some(({ container: { phase, state } }) => phase === "other" && state !== "paused");
+  return outgoing.some(({ container }) => isUnstoppable(container) && container.state !== "paused");
 }
 
 /** Whether a slot wants a host port that a change has freed, and needs again if it is undone. */

@@ -12,7 +12,7 @@ import { matchesSpec, specDigests } from "../container_labels.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import { withMemoryNote } from "../out_of_memory.ts";
 import { runOf } from "./deployment_record.ts";
-import { hasEnded, isAwaitedJob, type SlotPlan } from "./plan_slots.ts";
+import { hasEnded, isAwaitedJob, isUnstoppable, type SlotPlan } from "./plan_slots.ts";
 
 export interface Restarted {
   readonly name: string;
@@ -91,7 +91,7 @@ function obstacleOf({ awaitsOthers, owner, state, wanted }: SlotPlan, target: Re
   }
   const { container } = state;
   if (awaitsOthers) return "is waiting for its dependencies";
-  if (container.phase === "other" && container.state !== "paused") return `is ${container.state}`;
+  if (isUnstoppable(container) && container.state !== "paused") return `is ${container.state}`;
   // A migration must not run twice only because someone has restarted the application.
   const isNamed = target.container !== undefined;
   if (!isNamed && hasEnded(container, wanted)) return "is a job that has ended; name it to run it again";

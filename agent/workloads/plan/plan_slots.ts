@@ -101,11 +101,19 @@ export function imageIdOf({ imageIds = {} }: Workload, { name }: WorkloadContain
   return Object.hasOwn(imageIds, name) ? imageIds[name] : undefined;
 }
 
+/**
+ * Whether a container is paused, or Podman is busy with it, so that it is left for a later pass. A container that is stopping
+ * can be stopped again, and would stay as it is for ever if Podman was killed in the middle of the stop.
+ */
+export function isUnstoppable({ phase, state }: EngineContainer): boolean {
+  return phase === "other" && state !== "stopping";
+}
+
 function removalSteps({ container }: Own): Step[] {
   const { id, phase } = container;
-  // A container that is stopping or paused is left for a later pass.
-  if (phase === "other") return [];
-  return phase === "running" ? [{ kind: "stop", id }, { kind: "remove", id }] : [{ kind: "remove", id }];
+  if (isUnstoppable(container)) return [];
+  const isDown = phase === "created" || phase === "exited";
+  return isDown ? [{ kind: "remove", id }] : [{ kind: "stop", id }, { kind: "remove", id }];
 }
 
 export function onlyRemoves({ steps }: SlotPlan): boolean {
@@ -217,6 +225,7 @@ function planUnrecorded(record: DeploymentRecord, aim: Workload | undefined, own
 /** Removes a damaged container, so that its image can be removed and pulled again. The next pass finds it missing. */
 function repairSteps(own: Own, wanted: WorkloadContainer, check: { repairs?: string } = {}): Step[] {
   const { container, inspection } = own;
+  if (container.isStuck) return removalSteps(own);
   if (!inspection?.damage || container.phase === "other") return [];
   if (inspection.damage === "container" && container.phase !== "running") return removalSteps(own);
   // The damaged container may still be of some use, so it is removed only once its image can be pulled again.

@@ -11,7 +11,6 @@ import { rehearse, removeStopped } from "../act/apply_change.ts";
 import {
   type ApplyOptions,
   createContainer,
-  despiteFullDisk,
   during,
   isDiskFull,
   largeLayerBytes,
@@ -54,13 +53,6 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
   await options.onStopping();
   // All at once, so that the whole restart fits in a drain.
   await Promise.all(containers.map((one) => attempt(one, () => (recreates ? discard : stop)(one, options))));
-  if (recreates && unharmed().length > 0) {
-    // On a full disk, Podman can remove the other containers only after the one that has filled it.
-    for (const one of containers.filter(({ name }) => problems.has(name))) {
-      problems.delete(one.name);
-      await attempt(one, () => discard(one, options));
-    }
-  }
   for (const one of unharmed()) {
     await attempt(one, async () => {
       const id = recreates ? await createContainer(one.slot, podmanName(one.slot.owner), options) : one.container.id;
@@ -80,7 +72,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
 
 /**
  * A container whose secret or hardware is gone must not be removed, because it could not come back. The same holds on a
- * full disk, unless the restart itself frees the space.
+ * full disk without a reserve, unless the restart itself frees the space.
  */
 async function requireCreatable({ slot }: Restarted, plan: RestartPlan, options: ApplyOptions): Promise<void> {
   try {
@@ -101,8 +93,6 @@ async function stop({ container: { id, phase, state }, isKilled }: Restarted, { 
 }
 
 async function discard(one: Restarted, options: ApplyOptions): Promise<void> {
-  await despiteFullDisk(one.container.id, options.engine, async () => {
-    await during("stop", () => stop(one, options));
-    await removeStopped(one.container, options);
-  });
+  await during("stop", () => stop(one, options));
+  await removeStopped(one.container, options);
 }

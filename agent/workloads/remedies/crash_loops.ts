@@ -17,7 +17,7 @@ import type { ContainerBackoff, RestartCounts } from "../observe/restart_counts.
 import type { SlotPlan } from "../plan/plan_slots.ts";
 
 interface CrashLoopsOptions {
-  readonly engine: Pick<ContainerEngine, "start" | "stop">;
+  readonly engine: Pick<ContainerEngine, "isDiskFull" | "start" | "stop">;
   readonly gate: MutationGate;
   readonly log: Logger;
   readonly onProgress: () => void;
@@ -34,9 +34,11 @@ export class CrashLoops {
 
   /** @returns whether it changed a container, which makes the listing stale */
   async tend(slots: readonly SlotPlan[]): Promise<boolean> {
+    // On a full disk every health check fails, and a container that still serves might not start again.
+    const trustsHealth = !this.#options.engine.isDiskFull();
     let changed = false;
     for (const slot of slots) {
-      const backoff = this.#restarts.beginBackoff(slot);
+      const backoff = this.#restarts.beginBackoff(slot, trustsHealth);
       if (backoff !== undefined && await this.#backOff(slot, backoff)) changed = true;
     }
     return changed;

@@ -43,6 +43,8 @@ export class FullLayers {
   readonly #options: FullLayersOptions;
   /** Measuring a layer reads all its folders, so it is done only once for each failure. */
   readonly #measured = new WeakSet<Problem>();
+  /** By deployment ID: the change for which the layers were measured before any failure. */
+  readonly #measuredAhead = new Map<string, string>();
   /**
    * By deployment ID: the change that has had its room made. If that was not enough, more tries would only keep
    * restarting the application.
@@ -69,15 +71,14 @@ export class FullLayers {
   }
 
   /**
-   * The containers to recreate, if a change has failed for lack of space and their layers hold enough of it.
+   * The containers to recreate, if a change lacks space and their layers hold enough of it.
    *
    * @param serving The slots of the workloads in service
    */
   async #inTheWayOf(change: ChangePlan, serving: readonly SlotPlan[], { engine }: ApplyOptions): Promise<SlotPlan[]> {
-    const failures = change.slots.flatMap((slot) => this.#options.changes.attempts.failureOf(slot) ?? []);
-    const failure = failures.find((one) => one.missingBytes !== undefined && !this.#measured.has(one));
-    if (failure?.missingBytes === undefined || this.#served.get(change.deploymentId) === change.revision) return [];
-    this.#measured.add(failure);
+    if (this.#served.get(change.deploymentId) === change.revision) return [];
+    const missingBytes = await this.#newShortage(change, engine);
+    if (missingBytes === undefined) return [];
     const layers: Layer[] = [];
     for (const { container, key } of change.outgoing) {
       const slot = serving.find((one) => one.key === key);
@@ -86,7 +87,24 @@ export class FullLayers {
       const sizeBytes = await largeLayerBytes(container.id, engine);
       if (sizeBytes > 0) layers.push({ slot, sizeBytes });
     }
-    return layersToFree(layers, failure.missingBytes).map(({ slot }) => slot);
+    return layersToFree(layers, missingBytes).map(({ slot }) => slot);
+  }
+
+  /** How many bytes a change lacks at least. Undefined if it lacks none, or the layers were measured for this shortage. */
+  async #newShortage(change: ChangePlan, engine: ApplyOptions["engine"]): Promise<number | undefined> {
+    const failures = change.slots.flatMap((slot) => this.#options.changes.attempts.failureOf(slot) ?? []);
+    const failure = failures.find((one) => one.missingBytes !== undefined && !this.#measured.has(one));
+    if (failure !== undefined) {
+      this.#measured.add(failure);
+      return failure.missingBytes;
+    }
+    // The reserve lets a change that has its images begin on a full disk, but its new containers would find no room.
+    if (!engine.isDiskFull() || this.#measuredAhead.get(change.deploymentId) === change.revision) return undefined;
+    for (const { wanted } of change.incoming) {
+      if (await engine.imageId(wanted.image).catch(() => null) === null) return undefined;
+    }
+    this.#measuredAhead.set(change.deploymentId, change.revision);
+    return 0;
   }
 
   /** Ends the waits that the lack of space has caused. */

@@ -38,7 +38,7 @@ const recreated = (world: WorkloadWorld) =>
   world.changes().slice(8).flatMap((change) => /^create web-1\.([a-z]+)$/.exec(change)?.[1] ?? []);
 
 storyTest(
-  "a change that cannot create its containers recreates the old one that has filled the disk",
+  "a change that has its images first recreates the old container that has filled the disk",
   async (world) => {
     fill(world, { api: 1, ui: 500 });
     world.isDiskFull = true;
@@ -85,9 +85,10 @@ for (const [condition, sizes] of Object.entries(IN_VAIN)) {
 storyTest("a container that fills the disk again at once is recreated only once for a change", async (world) => {
   fill(world, { ui: 500 });
   world.engine.after = (_, what) => void (what === "start web-1.ui" && fill(world, { ui: 500 }));
+  needs(world, 60);
   desire(world, NEW);
   await world.clock.advance(3_600_000);
-  assertEquals([runs(world), recreated(world), view(world)?.reason], [OLD_RUNS, ["ui"], "CreateFailed"]);
+  assertEquals([runs(world), recreated(world), view(world)?.reason], [OLD_RUNS, ["ui"], "ImageUnavailable"]);
 });
 
 storyTest("no container is recreated after the change window has closed", async (world) => {

@@ -1,4 +1,4 @@
-import { assert, assertEquals, assertMatch, assertNotEquals } from "@std/assert";
+import { assert, assertEquals, assertMatch } from "@std/assert";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { defined } from "../../../contracts/core/defined.ts";
 import {
@@ -174,23 +174,27 @@ stackTest("recreated containers start in order, and leave their deployment ready
   assertEquals([world.engine.all.filter(({ id }) => ids.includes(id)), world.life.shown], [[], shown]);
 });
 
-stackTest("a container is recreated on a disk that it has filled itself", async (world) => {
-  world.engine.written.set(idOf(world, "app"), world.engine.free);
+stackTest("a container is recreated on a disk that a volume has filled", async (world) => {
   world.engine.free = 0;
   world.isDiskFull = true;
-  assertMatch((await restart(world, "app")).problem?.message ?? "", /disk is full/);
   assertEquals((await restart(world, "app", RECREATE)).restarted, ["app"]);
-  assertNotEquals(world.engine.free, 0);
 });
 
-stackTest("on a full disk, no container is recreated without the one that has filled it", async (world) => {
-  const before = world.engine.all;
-  world.engine.written.set(idOf(world, "db"), world.engine.free);
-  world.engine.free = 0;
-  assertMatch((await restart(world, "app", RECREATE)).problem?.message ?? "", /no space.*no container was touched/);
-  assertEquals(world.engine.all, before);
-  assertEquals(await restart(world, undefined, RECREATE), { schema: 1, restarted: ["db"], waiting: ["app"] });
-  await untilWell(world);
+stackTest(
+  "on a full disk without a reserve, no container is recreated without the one that has filled it",
+  async (world) => {
+    const before = world.engine.all;
+    world.engine.written.set(idOf(world, "db"), world.engine.free);
+    world.engine.free = 0;
+    world.engine.isSpaceReserved = false;
+    assertMatch((await restart(world, "app", RECREATE)).problem?.message ?? "", /no space.*no container was touched/);
+    assertEquals(world.engine.all, before);
+  },
+);
+
+stackTest("a container that is stuck in stopping can be restarted", async (world) => {
+  world.engine.alter(idOf(world, "app"), { phase: "other", state: "stopping" });
+  assertEquals((await restart(world, "app")).restarted, ["app"]);
 });
 
 pure(

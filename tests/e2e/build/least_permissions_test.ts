@@ -5,6 +5,7 @@
  * @module
  */
 import { assert, assertEquals } from "@std/assert";
+import { LABELS } from "../../../agent/workloads/container_labels.ts";
 import { type ProgramName, PROGRAMS } from "../../../build/programs.ts";
 import { BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
 import { errorText } from "../../../contracts/core/errors.ts";
@@ -104,6 +105,8 @@ async function looksForPodman(fixture: ProcessDevice): Promise<string | null> {
 async function pullsImage(fixture: ProcessDevice): Promise<string | null> {
   const engine = new FakeEngine();
   engine.registry.set(IMAGE, "image");
+  // The agent checks the process of every running container that Podman lists.
+  engine.add({ name: "other", labels: { [LABELS.deploymentId]: "other" } });
   const socket = `${fixture.root}/${crypto.randomUUID().slice(0, 8)}.sock`;
   await using _podman = serveEngine(engine, socket);
   await fixture.configure({ podman: { enabled: true, socket } });
@@ -112,7 +115,7 @@ async function pullsImage(fixture: ProcessDevice): Promise<string | null> {
   const ended = () => agent.code !== undefined || /container changed|cannot change the container/.test(agent.output);
   await waitUntil("the container", ended, 60_000);
   await agent.stop();
-  return agent.output.includes("cannot change the container") || engine.all.length === 0 ? agent.output : null;
+  return agent.output.includes("cannot change the container") || engine.all.length === 1 ? agent.output : null;
 }
 
 /** Starts an agent and says why it does not answer a reboot task for an earlier boot; null when it does. */
@@ -182,7 +185,7 @@ Deno.test("fleet-agent needs each of its permissions to become ready and report"
       [runWith({ nats: { servers: [tls.url] }, bounds }, trustsSystem)],
       [runWith({ podman: { enabled: true } }, looksForPodman), /uid|HOME/],
       [runWith({}, answersReboot), /osUptime/],
-      [runWith({}, pullsImage), /sync/],
+      [runWith({}, pullsImage), /sync|systemctl|getPriority/],
     ]);
     assert(remote.proxy.asked.length > 0);
   }));

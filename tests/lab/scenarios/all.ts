@@ -17,6 +17,7 @@ import { FIGURES } from "./figures.ts";
 import { FLEET_UPGRADES } from "./fleet_upgrade.ts";
 import { FORMS } from "./forms.ts";
 import { FULL_DISKS } from "./full_disks.ts";
+import { FULL_VOLUMES } from "./full_volumes.ts";
 import { GRANTS } from "./grants.ts";
 import { INSTALLATION } from "./installation.ts";
 import { INTERRUPTIONS } from "./interruptions.ts";
@@ -60,6 +61,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...FAULTS,
   ...CLOCKS,
   ...FULL_DISKS,
+  ...FULL_VOLUMES,
   ...WAYS_BACK,
   ...POWER_CUTS,
   ...PODMAN,

@@ -1,0 +1,42 @@
+/**
+ * Freezes the containers of Podman's user through that user's service manager, in which each container has a scope.
+ *
+ * Podman's own `pause` is not safe on a full disk. Podman freezes the container, fails to record that, and then refuses to
+ * unpause it. systemd writes nothing to the disk.
+ *
+ * @module
+ */
+
+const SYSTEMCTL = "/bin/systemctl";
+/** Matches `libpod-ID.scope`, but not the monitor's `libpod-conmon-ID.scope`. */
+const CONTAINER_SCOPES = "libpod-[0-9a-f][0-9a-f]*.scope";
+/** How long systemd may take, in ms. A process that waits for a slow disk is frozen only afterwards. */
+const TIMEOUT_MS = 5_000;
+
+/** Neither call fails. Where containers cannot be frozen, as with version 1 of cgroups, they keep running. */
+export interface ContainerFreezer {
+  freeze(): Promise<void>;
+  /** Does nothing to a container that is not frozen. */
+  thaw(): Promise<void>;
+}
+
+/** @param runtimeFolder That of Podman's user, such as `/run/user/999` */
+export function systemdFreezer(runtimeFolder: string): ContainerFreezer {
+  const run = async (verb: string) => {
+    try {
+      await new Deno.Command(SYSTEMCTL, {
+        args: ["--user", verb, CONTAINER_SCOPES],
+        clearEnv: true,
+        env: { XDG_RUNTIME_DIR: runtimeFolder },
+        signal: AbortSignal.timeout(TIMEOUT_MS),
+        stdin: "null",
+        stdout: "null",
+        stderr: "null",
+      }).output();
+    } catch (error) {
+      // A machine may lack systemd, or the memory for another process. A missing permission is a defect of the build.
+      if (error instanceof Deno.errors.NotCapable) throw error;
+    }
+  };
+  return { freeze: () => run("freeze"), thaw: () => run("thaw") };
+}

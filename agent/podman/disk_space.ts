@@ -1,0 +1,48 @@
+/**
+ * Reads the free and used space and inodes of a file system.
+ *
+ * @module
+ */
+import { statfsSync } from "node:fs";
+
+/** An amount of disk space and inodes. A disk is full when either has run out. */
+export interface Room {
+  readonly bytes: number;
+  readonly inodes: number;
+}
+
+export interface FileSystemSpace {
+  readonly totalBytes: number;
+  /** Like `df`, this leaves out the blocks that are reserved for root, which neither the agent nor a container can use. */
+  readonly free: Room;
+  readonly used: Room;
+}
+
+/** Null if the path cannot be read. It is synchronous, because each asynchronous call would wake two threads of the runtime. */
+export function readDiskSpace(path: string): FileSystemSpace | null {
+  try {
+    const { bavail, bfree, blocks, bsize, ffree, files } = statfsSync(path);
+    // A file system without a limit on inodes, such as btrfs or vfat, reports that it has none.
+    const hasLimit = files > 0;
+    return {
+      totalBytes: blocks * bsize,
+      free: { bytes: bavail * bsize, inodes: hasLimit ? ffree : Infinity },
+      used: { bytes: (blocks - bfree) * bsize, inodes: Math.max(0, files - ffree) },
+    };
+  } catch {
+    return null;
+  }
+}
+
+/** Compares two disks by their sizes, because subvolumes and overlays share a disk although their device numbers differ. */
+export function isSameDisk(one: FileSystemSpace, other: FileSystemSpace): boolean {
+  return one.totalBytes === other.totalBytes;
+}
+
+/** What Podman needs to create or start a container, with a margin. */
+export const STEP_ROOM: Room = { bytes: 1_024 * 1_024, inodes: 64 };
+
+/** Whether a disk with this much free room may be too full for Podman to create or start a container. */
+export function isFull(free: Room): boolean {
+  return free.bytes <= STEP_ROOM.bytes || free.inodes <= STEP_ROOM.inodes;
+}

@@ -1,0 +1,122 @@
+/**
+ * Lends the reserve to Podman for one step at a time, while the disk is full.
+ *
+ * An application that keeps writing would take whatever the reserve frees, and the first thing that an administrator tries may
+ * not be the cure. So a loan freezes the containers, frees only what one step needs, and takes back what the step has left
+ * before the containers run on.
+ *
+ * @module
+ */
+import type { Clock } from "../../lib/deadline.ts";
+import type { Logger } from "../../lib/log.ts";
+import { Mutex } from "../../lib/mutex.ts";
+import type { ContainerFreezer } from "./container_freezer.ts";
+import { type DiskReserve, NO_ROOM, RESERVE } from "./disk_reserve.ts";
+import { isFull, type Room, STEP_ROOM } from "./disk_space.ts";
+import { isOtherRefusal } from "./engine_error.ts";
+
+/**
+ * The longest time for which a step keeps the containers frozen, in ms. The step may be waiting for one of them: a health
+ * check that begins in a frozen container holds Podman's lock on that container.
+ */
+export const FREEZE_MAX_MS = 10_000;
+const HALF_RESERVE: Room = { bytes: RESERVE.bytes / 2, inodes: RESERVE.inodes / 2 };
+
+export interface LoanTerms {
+  /** Set for a step that may repeat without end, such as a start in a crash loop. Such a step leaves half of the reserve for the cure. */
+  readonly isRoutine?: boolean;
+  /** When the room stays free after the step. By default the reserve takes it back. */
+  readonly leavesRoom?: "always" | "on-failure";
+}
+
+/** Runs a step, with a loan if the disk is full. */
+export type WithRoom = <T>(step: () => Promise<T>, terms?: LoanTerms) => Promise<T>;
+
+interface ReserveLoansOptions {
+  readonly reserve: DiskReserve;
+  readonly freezer: ContainerFreezer;
+  readonly clock: Clock;
+  readonly log: Logger;
+}
+
+export class ReserveLoans {
+  readonly #options: ReserveLoansOptions;
+  /** Guards the reserve and the freezer. Steps run outside it, so they may overlap or contain one another. */
+  readonly #mutex = new Mutex();
+  #borrowers = 0;
+  /** What stays free when the last borrower has finished. */
+  #leftFree = NO_ROOM;
+  /** True at first, because the previous agent process may have died during a loan. */
+  #mayBeFrozen = true;
+
+  constructor(options: ReserveLoansOptions) {
+    this.#options = options;
+  }
+
+  get isDiskFull(): boolean {
+    return this.#borrowers > 0 || isFull(this.#options.reserve.free());
+  }
+
+  /** Whether the disk is full, and the reserve holds more than it has to keep. */
+  async wouldLend(kept = NO_ROOM): Promise<boolean> {
+    return this.isDiskFull && (await this.#options.reserve.held()).bytes > kept.bytes;
+  }
+
+  /** Makes or completes the reserve, if there is room. */
+  keep(storageRoot: string): Promise<void> {
+    return this.#mutex.hold(() => this.#options.reserve.keep(storageRoot));
+  }
+
+  /** Runs a step, with a loan if the disk is full. The step also runs if nothing is left to lend. */
+  async withRoom<T>(step: () => Promise<T>, terms: LoanTerms = {}): Promise<T> {
+    if (!await this.#mutex.hold(() => this.#lend(terms))) return await step();
+    const ended = new AbortController();
+    const thaw = () => this.#mutex.hold(() => this.#thaw());
+    this.#options.clock.sleep(FREEZE_MAX_MS, ended.signal).then(thaw, () => {});
+    try {
+      return await step();
+    } catch (error) {
+      if (terms.leavesRoom === "on-failure") this.#leftFree = STEP_ROOM;
+      throw error;
+    } finally {
+      ended.abort();
+      await this.#mutex.hold(() => this.#takeBack());
+    }
+  }
+
+  /** Runs a step that may work on a full disk, and repeats it with a loan if Podman refuses it there. */
+  async retryWithRoom<T>(step: () => Promise<T>, terms?: LoanTerms): Promise<T> {
+    try {
+      return await step();
+    } catch (error) {
+      if (!isOtherRefusal(error) || !this.isDiskFull) throw error;
+      return await this.withRoom(step, terms);
+    }
+  }
+
+  /** @returns whether the step has got a loan */
+  async #lend({ isRoutine, leavesRoom }: LoanTerms): Promise<boolean> {
+    const { freezer, log, reserve } = this.#options;
+    if (this.#borrowers === 0) await this.#thaw();
+    const kept = isRoutine ? HALF_RESERVE : NO_ROOM;
+    if (!await this.wouldLend(kept)) return false;
+    log.state("reserve", "the disk is full, so Podman gets reserved space while the containers pause", {}, "warn");
+    this.#mayBeFrozen = true;
+    await freezer.freeze();
+    if (this.#borrowers++ === 0) this.#leftFree = reserve.free();
+    if (leavesRoom === "always") this.#leftFree = STEP_ROOM;
+    await reserve.shrink(STEP_ROOM, kept);
+    return true;
+  }
+
+  async #takeBack(): Promise<void> {
+    if (--this.#borrowers > 0) return;
+    await this.#options.reserve.grow(this.#leftFree);
+    await this.#thaw();
+  }
+
+  async #thaw(): Promise<void> {
+    if (this.#mayBeFrozen) await this.#options.freezer.thaw();
+    this.#mayBeFrozen = false;
+  }
+}
