@@ -33,6 +33,7 @@ import {
   TASK_PLAN_MAX_BYTES,
 } from "./core/limits.ts";
 import { GENERATION_TOKEN } from "./deployments/fleet_deployment.ts";
+import { PACKAGE_LIST_MAX_BYTES } from "./devices/package_list.ts";
 
 /** Names of the buckets. */
 export const BUCKETS = {
@@ -62,6 +63,8 @@ export const BUCKETS = {
   logins: "device-logins",
   /** What administrators tell all devices, such as new server addresses. */
   settings: "device-settings",
+  /** The source packages that each device has installed. */
+  devicePackages: "device-packages",
 } as const;
 /** A bucket's name. */
 export type BucketName = (typeof BUCKETS)[keyof typeof BUCKETS];
@@ -95,6 +98,8 @@ const LOGIN_RECORD_MAX_BYTES = 48 * 1_024;
 const LOGINS_DEVICE_BYTES = 2 * 1_024;
 /** Room for a few CA certificates. */
 const SETTINGS_MAX_BYTES = 32 * 1_024;
+/** A package list and its digest. A server's list has 3 to 10 KB, and that of a kiosk with a desktop about 25. */
+const PACKAGES_DEVICE_BYTES = 32 * 1_024;
 
 function spec(
   name: BucketName,
@@ -146,6 +151,7 @@ export const BUCKET_SPECS: readonly BucketSpec[] = [
   confidential(spec(BUCKETS.deviceSecrets, "file", SECRET_DOCUMENT_MAX_BYTES, SECRETS_DEVICE_BYTES)),
   confidential(spec(BUCKETS.logins, "file", LOGIN_RECORD_MAX_BYTES, LOGINS_DEVICE_BYTES)),
   { ...spec(BUCKETS.settings, "file", SETTINGS_MAX_BYTES, 0), optional: true },
+  { ...spec(BUCKETS.devicePackages, "file", PACKAGE_LIST_MAX_BYTES, PACKAGES_DEVICE_BYTES), optional: true },
 ];
 
 /**
@@ -178,6 +184,15 @@ export const SERVER_MOVE_KEY = "servers";
  */
 export function deviceKey(deviceId: string): string {
   return deviceId;
+}
+
+/**
+ * Key of a device's list in `device-packages`. The list's digest is under {@link deviceKey}.
+ *
+ * @param deviceId A validated device id
+ */
+export function packageListKey(deviceId: string): string {
+  return `${deviceId}.list`;
 }
 
 /**

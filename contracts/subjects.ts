@@ -14,6 +14,7 @@ import {
   deploymentStatusFilter,
   desiredStateFilter,
   deviceKey,
+  packageListKey,
   SERVER_MOVE_KEY,
   systemUpgradeFilter,
 } from "./buckets.ts";
@@ -166,6 +167,8 @@ function bucketGrants(device: string): BucketGrant[] {
     { bucket: BUCKETS.systemUpgradeStatus, keys: systemUpgradeFilter(device), watch: false, write: true },
     { bucket: BUCKETS.deviceSecrets, keys: `${own}.>`, watch: false, write: false },
     { bucket: BUCKETS.settings, keys: SERVER_MOVE_KEY, watch: false, write: false },
+    { bucket: BUCKETS.devicePackages, keys: own, watch: false, write: true },
+    { bucket: BUCKETS.devicePackages, keys: packageListKey(device), watch: false, write: true },
   ];
 }
 

@@ -28,6 +28,8 @@ export interface DeviceFacts {
   readonly os: DeviceInfo["os"];
   /** The kernel's, when the agent started. */
   readonly hostName?: string;
+  /** The output of `uname -v`. */
+  readonly kernelBuild?: string;
   readonly bootId: string;
 }
 
@@ -39,11 +41,14 @@ export function parseOsRelease(text: string): { readonly name: string; readonly 
   return { name: shortLine(value("ID") ?? value("NAME") ?? "linux"), version: shortLine(value("VERSION_ID") ?? "") };
 }
 
-/** The host name and the release. The runtime reads the release from `/proc/sys`, which the unit hides. */
+/** The host name, release and build. The runtime reads the release from `/proc/sys`, which the unit hides. */
 async function kernelNames(): Promise<string[]> {
   try {
-    const { stdout } = await new Deno.Command("/bin/uname", { args: ["-nr"], clearEnv: true, stderr: "null" }).output();
-    return new TextDecoder().decode(stdout).split(/ (?=\S+\s*$)/).map(shortLine);
+    const { stdout } = await new Deno.Command("/bin/uname", { args: ["-nrv"], clearEnv: true, stderr: "null" })
+      .output();
+    // A host name may be empty or contain spaces, but the build always begins with `#`.
+    const [names = "", build = ""] = new TextDecoder().decode(stdout).split(" #");
+    return [...names.split(/ (?=\S+\s*$)/), `#${build}`].map(shortLine);
   } catch {
     return [];
   }
@@ -65,13 +70,14 @@ export function normalBootId(text: string): string {
  * @throws {FleetError} `E_DECODE` on an unsupported architecture
  */
 export async function readDeviceFacts(bootId?: string): Promise<DeviceFacts> {
-  const [hostName = "", kernel = ""] = await kernelNames();
+  const [hostName = "", kernel = "", kernelBuild = ""] = await kernelNames();
   return {
     version: BUILD_VERSION,
     form: form(),
     arch: architecture(Deno.build.arch, "arch"),
     os: { ...parseOsRelease(systemFile("/etc/os-release")), kernel },
     hostName,
+    kernelBuild,
     bootId: normalBootId(bootId ?? systemFile("/proc/sys/kernel/random/boot_id")),
   };
 }

@@ -16,6 +16,7 @@ import { measureClusterHeartbeats } from "./cluster_heartbeats.ts";
 import { measureHawkbit } from "./hawkbit.ts";
 import { measureJoins } from "./joins.ts";
 import { measureLogins } from "./logins.ts";
+import { measurePackages } from "./packages.ts";
 import { type Readings, renderColumns, renderSizes } from "./report.ts";
 import type { FleetRun } from "./processes.ts";
 import { measureScripted } from "./scripted_fleet.ts";
@@ -36,6 +37,7 @@ const SERIES = {
   logins: measureLogins,
   joins: measureJoins,
   apply: measureApply,
+  packages: measurePackages,
   link: measureSlowDeployment,
 };
 type Series = keyof typeof SERIES;
@@ -61,6 +63,7 @@ const USAGE = `usage: ./dev bench fleet [OPTIONS]
   --logins N,...     fleets that log in through the auth callout: in turn, after outages, all at once; needs taskset
   --joins N,...      fleets that join with one token at once, then log in by key and by token
   --apply N,...      fleetctl apply of up to 10000 Devices over a link of 50 ms: new, unchanged, all changed
+  --packages N,...   fleetctl get devices with and without --package, where each device has a list of 10 KB
   --link KBIT,...    one agent gets the largest deployment over a link of that speed, with a round trip of 600 ms
   --traffic S        watch a default and a metered device at rest for S seconds, on a fast clock; 440 cover every read
   --real-time        do that on the true clock; a metered device first takes 15 minutes to settle

@@ -11,6 +11,7 @@ import { schemaOf } from "../../contracts/core/schema.ts";
 import * as deployments from "../../contracts/deployments/fleet_deployment.ts";
 import { deviceGroups, deviceInfo, heartbeat, meteringOrder } from "../../contracts/devices/device.ts";
 import { inventory } from "../../contracts/devices/inventory.ts";
+import { packageList, packageListDigest } from "../../contracts/devices/package_list.ts";
 import { serverMove } from "../../contracts/devices/server_move.ts";
 import { restartAnswer, restartRequest } from "../../contracts/history/restart.ts";
 import { joinFile } from "../../contracts/membership/joining.ts";
@@ -27,6 +28,8 @@ import { code, table } from "./markdown.ts";
 const DOCUMENTS: Readonly<Record<string, Decoder<unknown>>> = {
   DeviceInfo: deviceInfo,
   Inventory: inventory,
+  PackageList: packageList,
+  PackageListDigest: packageListDigest,
   Heartbeat: heartbeat,
   DeviceGroups: deviceGroups,
   MeteringOrder: meteringOrder,

@@ -13,6 +13,13 @@ import type { TaskHistoryRecord, TaskRun } from "../../contracts/tasks/task_run.
 import { HEARTBEATS_ONE_BY_ONE_MAX } from "../../fleet/access/read_buckets.ts";
 import { STATUSES_ONE_BY_ONE_MAX } from "../../fleet/access/read_statuses.ts";
 import { loadLiveness } from "../../fleet/devices/kind.ts";
+import {
+  answerPackageQuery,
+  PACKAGE_QUERY_FORM,
+  type PackageVersions,
+  parsePackageQuery,
+  whyUnanswerable,
+} from "../../fleet/devices/packages.ts";
 import { imageUsers } from "../../fleet/devices/search.ts";
 import type { FleetAccess, History } from "../../fleet/ports/fleet_access.ts";
 import type { ResourceRow } from "../../fleet/resources/kind.ts";
@@ -138,6 +145,23 @@ export class Visit {
     const { found, unknown } = imageUsers(groups?.found ?? [], image);
     if (unknown.size > 0) this.notes.add("Devices whose agent is too old to report images are left out");
     return found;
+  }
+
+  /** Those of the devices that match a package query, with a summary. Without an answer, the summary says why. */
+  async packageMatches(
+    text: string,
+    devices: readonly Device[],
+  ): Promise<{ matches: PackageVersions; summary: string }> {
+    const unanswered = (why: string) => ({ matches: new Map(), summary: `Cannot filter by package: ${why}` });
+    const query = parsePackageQuery(text);
+    if (query === null) return unanswered(`expected ${PACKAGE_QUERY_FORM}`);
+    const versions = await this.read(`package ${query.name}`, (fleet) => fleet.packageVersions(query.name));
+    if (versions === undefined) return unanswered("the devices' lists have not been read yet");
+    const problem = versions.problem ?? whyUnanswerable(query, versions.found);
+    if (problem !== undefined) return unanswered(problem);
+    const answer = answerPackageQuery(query, devices, versions.found);
+    if (answer.warning !== undefined) this.notes.add(answer.warning);
+    return answer;
   }
 
   /** Puts the tally of a run or deployment into the view. Returns whether it is there. */

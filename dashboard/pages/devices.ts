@@ -5,6 +5,7 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { usuallyBackByMs } from "../../fleet/liveness/absences.ts";
+import { withPackageColumn } from "../../fleet/devices/packages.ts";
 import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import { deviceSearch } from "../../fleet/devices/search.ts";
 import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
@@ -116,7 +117,7 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   const matches = deviceSearch(search);
   const image = visit.query("image");
   const withImage = image === undefined ? undefined : await visit.imageUsers(image);
-  const found = all.filter((device) =>
+  const candidates = all.filter((device) =>
     (withImage?.has(device.metadata.name) ?? true) &&
     (!state || agentState(device) === state) && (!liveness || contactOf(device, visit.nowMs) === liveness) &&
     matches(device) &&
@@ -124,10 +125,14 @@ export async function devicesPage(visit: Visit): Promise<Page> {
     (Number.isNaN(unpatchedSinceMs) || isUnpatchedSince(device, unpatchedSinceMs)) &&
     (!code || view.affectedBy(code).has(device.metadata.name))
   );
+  const packageQuery = visit.query("package");
+  const packages = packageQuery === undefined ? undefined : await visit.packageMatches(packageQuery, candidates);
+  const found = candidates.filter(({ metadata }) => packages?.matches.has(metadata.name) ?? true);
+  const summary = packages?.summary ?? (found.length === 0 ? "No device matches." : undefined);
   const { pager, rows } = paged(visit, found);
   const list = table(
     "Devices",
-    deviceColumns(visit.nowMs, failed),
+    withPackageColumn(deviceColumns(visit.nowMs, failed), packages?.matches),
     await visit.rowsWithContainers(rows),
     ({ metadata }) => resourcePath("Device", metadata.name),
   );
@@ -143,6 +148,8 @@ export async function devicesPage(visit: Visit): Promise<Page> {
         <input type="search" name="q" value="${search}" placeholder="till-7 ${SITE_LABEL}=lab" autocapitalize="none"></label>
       <label>Image
         <input type="text" name="image" value="${image}" placeholder="till:1.4" size="12" autocapitalize="none"></label>
+      <label>Package
+        <input type="text" name="package" value="${packageQuery}" placeholder="openssl&lt;3.0.15-1" size="16" autocapitalize="none"></label>
       <label>State <select name="state">${options(AGENT_STATES, state)}</select></label>
       <label>Liveness <select name="liveness">${
     options(CONTACTS.map((one) => [one, one.toLowerCase()]), liveness)
@@ -152,7 +159,7 @@ export async function devicesPage(visit: Visit): Promise<Page> {
       <label>Finding <select name="finding">${options(codes.map((one) => [one, one]), code)}</select></label>
       <button class="button primary">Filter</button>
     </form>
-    <div class="panel" id="devices">${list ?? remark("No device matches.")}${pager}</div>`;
+    <div class="panel" id="devices">${summary && remark(summary)}${list}${pager}</div>`;
   return { title: "Devices", body };
 }
 

@@ -61,3 +61,23 @@ Deno.test("a page of a large fleet reads the containers of its own devices, one 
   await listed(live, "");
   assertEquals(Math.max(...asked), STATUSES_ONE_BY_ONE_MAX);
 });
+
+Deno.test("the device list filters by package, and never takes a query without an answer for no match", async () => {
+  const found = new Map([["shop-a", ["3.0.14-1"]], ["shop-b", ["3.0.15-1"]]]);
+  const live = await shop(() => ({
+    packageVersions: (name) => Promise.resolve({ found: name === "openssl" ? found : new Map([["shop-a", []]]) }),
+  }));
+  const pageWith = (query: string, text: string) =>
+    waitUntil(text, async () => {
+      const visit = new Visit(live, new URL(`http://localhost/devices?package=${query}`), false);
+      const page = String(await h`${(await devicesPage(visit)).body}`);
+      return page.includes(text) ? page : undefined;
+    });
+  const page = await pageWith("openssl < 3.0.15-1", "1 not reported (shop-c)");
+  assertEquals(["shop-a", "3.0.14-1", "shop-b"].map((text) => page.includes(text)), [true, true, false]);
+  for (
+    const [query, problem] of [["libssl3", "no source package is named"], ["openssl<", "expected a source"]] as const
+  ) {
+    assertEquals((await pageWith(query, problem)).includes("No device matches"), false);
+  }
+});

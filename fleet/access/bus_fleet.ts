@@ -51,6 +51,7 @@ import {
   readTaskHistory,
 } from "./read_buckets.ts";
 import { readImageGroups } from "./read_images.ts";
+import { readPackageVersions } from "./read_packages.ts";
 import { followDeploymentStatuses, readDeploymentStatuses } from "./read_statuses.ts";
 
 export interface FleetOptions {
@@ -137,6 +138,7 @@ export function busFleet(
     heartbeatTimes: (deviceIds) => orUnavailable(readHeartbeatTimes(bus, deviceIds), { found: new Map() }),
     deviceReports: () => orUnavailable(readDeviceReports(bus), { found: new Map() }),
     imageGroups: () => orUnavailable(readImageGroups(bus), { found: [] }),
+    packageVersions: (name) => orUnavailable(readPackageVersions(bus, name), { found: new Map() }),
     deployments: (scope) => orUnavailable(readDeployments(bus, scope), { found: [] }),
     deploymentStatuses: (deviceIds) => orUnavailable(readDeploymentStatuses(bus, deviceIds), { found: new Map() }),
     followDeploymentStatuses(deviceIds, signal) {

@@ -382,6 +382,7 @@ const SYSTEM_UPGRADE_STEPS: Readonly<Partial<Record<SystemUpgradeReason, string>
   ProtectedRemoval: FIND_CONFLICT,
   IndexRefreshFailed: "fix or remove the unreachable repository in /etc/apt/sources.list*",
   SignatureInvalid: "install the repository's new keyring on the device",
+  SourcesUnreachable: "check that the device can reach that source, or publish a package that removes the source",
   SourcesSkipped: "publish a package that corrects the source or its key, or fix /etc/apt/sources.list* on the device",
   RebootRefused: "on the device, see what is blocking the reboot: systemd-inhibit --list; lslocks | grep dpkg",
 };

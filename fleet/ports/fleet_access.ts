@@ -194,6 +194,8 @@ export interface FleetAccess {
   /** By device id, for every device with a readable info. */
   deviceReports(): Promise<Listing<ReadonlyMap<string, DeviceReport>>>;
   imageGroups(): Promise<Listing<readonly ImageGroup[]>>;
+  /** By device id: the installed versions of a source package, for every device that has reported them. */
+  packageVersions(name: string): Promise<Listing<ReadonlyMap<string, readonly string[]>>>;
   /** Sorted by device, then by deployment UID. */
   deployments(scope: DeploymentScope): Promise<Listing<readonly DeploymentOnDevice[]>>;
   /** By device id: the readable statuses of these devices, sorted by deployment name. */

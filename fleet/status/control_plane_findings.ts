@@ -147,7 +147,7 @@ function* unavailableBuckets({ buckets }: ControlPlane): Iterable<Finding> {
       "Run this release's 'install.sh --control-plane' or 'fleetctl nats init' to renew its configuration",
     ],
     since: undefined,
-    next: "The fleet works, but without delivered secrets, join tokens and new server addresses",
+    next: "The fleet works, but without what those buckets hold, such as secrets, join tokens or package lists",
     command: shell`fleetctl nats check`,
   };
 }

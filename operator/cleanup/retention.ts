@@ -72,6 +72,7 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     { bucket: BUCKETS.deviceSecrets },
     { bucket: BUCKETS.logins },
     { bucket: BUCKETS.settings },
+    { bucket: BUCKETS.devicePackages, makeRoom: () => purgeOrphanedPackageLists(context) },
     { bucket: BUCKETS.deviceInfo },
     { bucket: BUCKETS.deviceHeartbeat },
     {
@@ -90,6 +91,23 @@ export function expireDeletions({ fleet }: Pick<Context, "fleet">, deployments: 
   const names = deployments.referencedNames();
   deployments.deletions.expire((name) => names.has(name));
   fleet.deletions.expire((id) => deployments.hasWorkloads(id));
+}
+
+/** Purges the package lists of devices that no longer exist, without reading the others. @returns the number purged */
+async function purgeOrphanedPackageLists({ bucket, fleet, space }: Context): Promise<number> {
+  if (space === undefined) return 0;
+  const lists = await bucket(BUCKETS.devicePackages);
+  const keys = await space.keys(lists.name);
+  let purged = 0;
+  // Sorting puts each digest before its list. An agent would take a leftover digest as proof that its list is stored.
+  for (const key of keys.sort()) {
+    const [id = ""] = key.split(".");
+    const record = fleet.device(id);
+    if (record?.device || record?.documents[BUCKETS.deviceInfo]) continue;
+    const entry = await lists.get(key);
+    if (entry !== null && await space.purge(lists.name, entry)) purged++;
+  }
+  return purged;
 }
 
 /** Workloads are removed only for a deletion that was seen, so its marker must outlive them. */

@@ -61,7 +61,9 @@ async function open(changes: Partial<SweeperContext> = {}) {
 
 Deno.test("every bucket whose entries do not expire loses its old markers", async () => {
   const world = await open();
-  const names = BUCKET_SPECS.filter(({ maxAgeS }) => maxAgeS === undefined).map(({ name }) => name);
+  const names = BUCKET_SPECS.filter(({ maxAgeS }) => maxAgeS === undefined).map(({ name }) => name)
+    // Nothing leaves a marker among the package lists.
+    .filter((name) => name !== BUCKETS.devicePackages);
   for (const name of names) {
     world.put(name, ["value"]);
     world.delete(name, ["old", "newest"]);
@@ -212,4 +214,14 @@ Deno.test("nothing is purged in observe mode, or while a cache is stale", async 
     await world.checkAfter(SWEEP_INTERVAL_MS);
     assertEquals(world.keys(REPORTS), ["d1.a", "d1.b"]);
   }
+});
+
+Deno.test("a sweep purges the package list of a device that no longer exists", async () => {
+  const world = await open();
+  const written = await world.store.create("Device", { name: "here", labels: {}, spec: { groups: [] } });
+  assert(written.ok);
+  world.fleet.putDevice(written.resource);
+  world.put(BUCKETS.devicePackages, ["gone.list", "gone", "here.list", "here"]);
+  await world.checkAfter(SWEEP_INTERVAL_MS);
+  assertEquals(world.keys(BUCKETS.devicePackages), ["here.list", "here"]);
 });

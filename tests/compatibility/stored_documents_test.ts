@@ -23,6 +23,7 @@ import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import { STABLE_VERSIONS_PREFIX, stableVersions } from "../../contracts/history/stable_versions.ts";
 import { deliveredLogin, deliveredSecret } from "../../contracts/containers/secrets.ts";
+import { packageList, packageListDigest } from "../../contracts/devices/package_list.ts";
 import { serverMove } from "../../contracts/devices/server_move.ts";
 import { storedSecret } from "../../contracts/history/stored_secret.ts";
 import { systemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
@@ -76,6 +77,7 @@ const DECODERS: Readonly<
   "fleet-secrets": () => storedSecret,
   "device-secrets": () => (value, path) => ("base64" in Object(value) ? deliveredSecret : deliveredLogin)(value, path),
   "device-settings": () => serverMove,
+  "device-packages": (key) => key.endsWith(".list") ? packageList : packageListDigest,
 };
 
 function decoded({ bucket, bytes, key }: StoredEntry): Record<string, unknown> {

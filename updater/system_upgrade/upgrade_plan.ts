@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { compareDebianVersions } from "../../lib/debian_version.ts";
 
 export interface PlannedPackage {
   /** Name without architecture. */
@@ -165,12 +166,6 @@ export function parseKernels(output: string): InstalledKernels {
   return { running, packages };
 }
 
-/** Enough of Debian's version ordering for kernels. */
-function compareVersions(one: string, other: string): number {
-  const epoch = (version: string) => Number(/^([0-9]+):/.exec(version)?.[1] ?? 0);
-  return epoch(one) - epoch(other) || one.localeCompare(other, "en", { numeric: true });
-}
-
 /**
  * Packages of all but the running and the newest kernel. Grouped by version, since a Raspberry Pi has two per version.
  * The newest for each Pi model stays even if it lags behind, because the card may move to that model.
@@ -178,7 +173,9 @@ function compareVersions(one: string, other: string): number {
 export function oldKernels({ running, packages }: InstalledKernels): InstalledKernels["packages"] {
   const images = packages.filter(({ name }) => isKernelImage(name));
   const byModel = Map.groupBy(images, ({ name }) => /-rpi-(.+)$/.exec(packageName(name))?.[1]);
-  const newest = [...byModel.values()].map((own) => own.map(({ version }) => version).toSorted(compareVersions).at(-1));
+  const newest = [...byModel.values()].map((own) =>
+    own.map(({ version }) => version).toSorted(compareDebianVersions).at(-1)
+  );
   const booted = images.find(({ name }) => packageName(name).endsWith(`-${running}`))?.version;
   return packages.filter(({ name, version }) =>
     !newest.includes(version) && version !== booted && !packageName(name).endsWith(`-${running}`)

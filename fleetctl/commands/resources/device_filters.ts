@@ -8,6 +8,14 @@ import type { Device } from "../../../contracts/membership/device_resource.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { version } from "../../../contracts/core/formats.ts";
 import { tooOldForInventory } from "../../../fleet/devices/inventory.ts";
+import {
+  answerPackageQuery,
+  PACKAGE_QUERY_FORM,
+  type PackageQuery,
+  type PackageVersions,
+  parsePackageQuery,
+  whyUnanswerable,
+} from "../../../fleet/devices/packages.ts";
 import { isUnpatchedSince } from "../../../fleet/devices/patching.ts";
 import { deviceSearch, imageUsers } from "../../../fleet/devices/search.ts";
 import { counted, kebab } from "../../../fleet/display/format.ts";
@@ -20,11 +28,12 @@ export interface DeviceFilters {
   readonly group?: readonly string[];
   readonly agentVersion?: string;
   readonly image?: string;
+  readonly package?: PackageQuery;
   /** In ms. */
   readonly unpatchedFor?: number;
 }
 
-const FILTERS = ["search", "group", "agentVersion", "image", "unpatchedFor"] as const;
+const FILTERS = ["search", "group", "agentVersion", "image", "package", "unpatchedFor"] as const;
 
 export function addDeviceFilters(get: Command): Command {
   const search = (text: string, earlier = "") => `${earlier} ${nonEmpty(text)}`;
@@ -47,6 +56,13 @@ export function addDeviceFilters(get: Command): Command {
     )
     .addOption(
       new Option(
+        "--package <query>",
+        "only devices with such a version of a source package, such as 'openssl<3.0.15-1'",
+      )
+        .argParser(parsePackageOption).conflicts("watch"),
+    )
+    .addOption(
+      new Option(
         "--unpatched-for <duration>",
         "only devices that have had no system upgrade for this long, such as 30d",
       )
@@ -58,6 +74,14 @@ export function addDeviceFilters(get: Command): Command {
 function nonEmpty(text: string): string {
   if (/^[\s,]*$/.test(text)) throw new InvalidArgumentError("Expected at least one word.");
   return text.trim();
+}
+
+function parsePackageOption(text: string, earlier: PackageQuery | undefined): PackageQuery {
+  // If the last query silently won, the answer would read as if it covered both.
+  if (earlier !== undefined) throw new InvalidArgumentError("Expected only one --package.");
+  const query = parsePackageQuery(text);
+  if (query === null) throw new InvalidArgumentError(`Expected ${PACKAGE_QUERY_FORM}.`);
+  return query;
 }
 
 function parseSpanMs(text: string): number {
@@ -81,12 +105,18 @@ export function deviceMatcher({ agentVersion, group, search }: DeviceFilters): (
     (group === undefined || group.some((name) => device.spec.groups.includes(name))) && isFound(device);
 }
 
-/** Also says how many devices may be missing because they report too little. */
+interface FilteredDevices {
+  readonly devices: Device[];
+  /** The versions that `--package` has matched. */
+  readonly packageVersions?: PackageVersions;
+}
+
+/** Applies all filters, and says how many devices may be missing because they report too little. */
 export async function filterDevices(
   devices: readonly Device[],
   filters: DeviceFilters,
   context: CommandContext,
-): Promise<Device[]> {
+): Promise<FilteredDevices> {
   const { image, search, unpatchedFor } = filters;
   const sinceMs = context.fleet.nowMs() - (unpatchedFor ?? 0);
   const matching = devices.filter(deviceMatcher(filters))
@@ -98,7 +128,28 @@ export async function filterDevices(
     }`;
     if (tooOld > 0) await note(context.terminal, warning);
   }
-  return image === undefined ? matching : await withImage(matching, image, context);
+  const remaining = image === undefined ? matching : await withImage(matching, image, context);
+  return filters.package === undefined
+    ? { devices: remaining }
+    : await withPackage(remaining, filters.package, context);
+}
+
+async function withPackage(
+  devices: readonly Device[],
+  query: PackageQuery,
+  { fleet, terminal }: CommandContext,
+): Promise<FilteredDevices> {
+  const { found, problem } = await withProgress(terminal, "reading packages", () => fleet.packageVersions(query.name));
+  if (problem !== undefined) {
+    const message = `Cannot filter by package: ${problem}; run this release's 'install.sh --control-plane'`;
+    throw new FleetError(message, { code: "E_BUS_NO_BUCKET" });
+  }
+  const obstacle = whyUnanswerable(query, found);
+  if (obstacle !== undefined) throw new FleetError(`Cannot filter by package: ${obstacle}`, { code: "E_NOT_FOUND" });
+  const { matches, summary, warning } = answerPackageQuery(query, devices, found);
+  await note(terminal, summary);
+  if (warning !== undefined) await note(terminal, `warning: ${warning}`);
+  return { devices: devices.filter(({ metadata }) => matches.has(metadata.name)), packageVersions: matches };
 }
 
 async function withImage(devices: readonly Device[], image: string, { fleet, terminal }: CommandContext) {

@@ -5,6 +5,7 @@
  */
 import { type Command, Option } from "commander";
 import { RESOURCE_KINDS, type ResourceKind } from "../../../contracts/resources/resource.ts";
+import { type PackageVersions, withPackageColumn } from "../../../fleet/devices/packages.ts";
 import { type Column, toned } from "../../../fleet/display/blocks.ts";
 import type { ResourceRow } from "../../../fleet/resources/kind.ts";
 import { KINDS, kindsText, qualifiedName } from "../../../fleet/kinds/registry.ts";
@@ -111,6 +112,8 @@ async function getAndWatch(options: GetQuery, context: CommandContext, signal: A
 interface Listing {
   /** The readable resources that match the selector and the filters. */
   readonly readable: ResourceOf[ResourceKind][];
+  /** The versions that `--package` has matched. */
+  readonly packageVersions: PackageVersions | undefined;
   /** What is left of the unreadable resources that match the selector. */
   readonly unreadable: readonly UnreadableResource<ResourceKind>[];
   /** Every unreadable document, whether or not it matches. */
@@ -139,9 +142,17 @@ async function readListing(query: GetQuery, context: CommandContext): Promise<Li
   const skipped: MalformedChange[] = [];
   const { found, missing } = await findResources(query, context, (change) => skipped.push(change));
   const selected = found.filter((resource) => isSelected(resource, selector));
-  const readable = hasDeviceFilter(query) ? await filterDevices(ofKind(selected, "Device"), query, context) : selected;
+  const filtered = hasDeviceFilter(query) ? await filterDevices(ofKind(selected, "Device"), query, context) : undefined;
+  const readable = filtered?.devices ?? selected;
   const unreadable = skipped.flatMap(({ remains }) => remains && isSelected(remains, selector) ? [remains] : []);
-  return { readable, unreadable, skipped, missing, isAnyFound: found.length > 0 };
+  return {
+    readable,
+    packageVersions: filtered?.packageVersions,
+    unreadable,
+    skipped,
+    missing,
+    isAnyFound: found.length > 0,
+  };
 }
 
 function hasDeviceFilter(query: GetQuery): boolean {
@@ -164,16 +175,17 @@ async function printContainerList(
 }
 
 async function printResources(listing: Listing, query: GetQuery, context: CommandContext) {
-  const { readable, unreadable } = listing;
+  const { packageVersions, readable, unreadable } = listing;
   if (!isTable(query)) return await printForScripts(listing, query, context);
   if (readable.length + unreadable.length > 0) {
-    return await printTable(query.kind, readable, unreadable, query, context);
+    return await printTable(query.kind, readable, unreadable, { ...query, packageVersions }, context);
   }
   const reason = whyEmpty(listing, query);
   if (reason !== undefined) await note(context.terminal, reason);
 }
 
-async function printForScripts({ readable, unreadable }: Listing, query: GetQuery, { terminal }: CommandContext) {
+async function printForScripts(listing: Listing, query: GetQuery, { terminal }: CommandContext) {
+  const { packageVersions, readable, unreadable } = listing;
   const { kind, names, output } = query;
   // Scripts rely on the shape of a list's items, so an unreadable resource is printed only if it was asked for by name.
   const resources = names.length === 0 ? readable : [...readable, ...unreadable.map(storedDocument)];
@@ -182,7 +194,9 @@ async function printForScripts({ readable, unreadable }: Listing, query: GetQuer
   if (printJson === undefined) {
     return await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));
   }
-  const document = names.length === 1 ? resources[0] : { ...listEnvelope(kind), items: resources };
+  // The versions stand beside the items, so that each item is still a valid resource.
+  const versions = packageVersions && { packageVersions: Object.fromEntries(packageVersions) };
+  const document = names.length === 1 ? resources[0] : { ...listEnvelope(kind), items: resources, ...versions };
   if (document !== undefined) await terminal.out(printJson(document));
 }
 
@@ -209,13 +223,13 @@ async function printTable<K extends ResourceKind>(
   kind: K,
   resources: ResourceOf[K][],
   unreadable: readonly UnreadableResource<K>[],
-  options: TableOptions,
+  options: TableOptions & Pick<Listing, "packageVersions">,
   context: CommandContext,
 ) {
   const { fleet, terminal } = context;
   const { listWarnings } = KINDS[kind];
   const rows = [...await tableRows(kind, resources, context), ...unreadable];
-  const columns = tableColumns(kind, options, fleet.nowMs());
+  const columns = withPackageColumn(tableColumns(kind, options, fleet.nowMs()), options.packageVersions);
   const stateIndex = Math.max(1, columns.findIndex(({ title }) => title === "STATE"));
   const orUnreadable = columns.map((column, index): Column<ResourceRow<ResourceOf[K]> | UnreadableResource<K>> => ({
     ...column,

@@ -123,6 +123,7 @@ const A_DEVICE_CAN: Partial<Record<BucketName, readonly string[]>> = {
   "system-upgrade-status": ["read me.x", "write me.x"],
   "device-secrets": ["read me.x", "read me.x.y"],
   "device-settings": ["read servers"],
+  "device-packages": ["read me", "write me"],
 };
 
 interface Signers {

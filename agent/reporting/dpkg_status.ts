@@ -1,0 +1,61 @@
+/**
+ * Turns dpkg's status file into a list of source packages, which is how advisories name what they fix. Pure.
+ *
+ * @module
+ */
+import { PACKAGE_LIST_SCHEMA, type PackageList } from "../../contracts/devices/package_list.ts";
+
+export interface RunningKernel {
+  /** The output of `uname -r`. */
+  readonly release: string;
+  /** The output of `uname -v`. */
+  readonly build: string;
+}
+
+interface BinaryPackage {
+  readonly name: string;
+  readonly version: string;
+  readonly source: string;
+  readonly sourceVersion: string;
+}
+
+/** A kernel image, whose release is the first group. */
+const KERNEL_IMAGE = /^linux-image-(?:unsigned-)?(\d.*?)(?:-unsigned)?$/;
+/** Sources such as `linux-signed-amd64` and `linux-meta-raspi` only wrap the kernel that an advisory names. */
+const KERNEL_WRAPPER = /^linux-(?:signed(?:-amd64|-arm64|-i386)?|meta)(?=-|$)/;
+
+/**
+ * Lists every installed version of every source package. A kernel's source counts only with the version that runs,
+ * because old kernels stay installed and a new one needs a reboot.
+ */
+export function packageListOf(status: string, kernel: RunningKernel): PackageList {
+  const packages = status.split("\n\n").flatMap((stanza) => parseStanza(stanza) ?? []);
+  const images = packages.filter(({ name }) => KERNEL_IMAGE.test(name));
+  const kernelSources = new Set(["linux", ...images.map(({ source }) => source)]);
+  const others = packages.filter(({ source }) => !kernelSources.has(source));
+  const pairs = [
+    ...others.map(({ source, sourceVersion }) => `${source}=${sourceVersion}`),
+    ...kernelPairs(images, kernel),
+  ];
+  return { schema: PACKAGE_LIST_SCHEMA, sources: [...new Set(pairs)].sort().join(" ") };
+}
+
+/** The running kernel, both as `linux` and under its own source. The version is unknown if no package has that kernel. */
+function kernelPairs(images: readonly BinaryPackage[], { release, build }: RunningKernel): string[] {
+  const running = images.find(({ name }) => KERNEL_IMAGE.exec(name)?.[1] === release);
+  // Debian can upgrade a kernel without changing its release, and dpkg then knows only the version that will run next.
+  const version = / Debian (\d\S*) \(/.exec(build)?.[1] ?? running?.version ?? "";
+  const sources = running === undefined ? images.map(({ source }) => source) : [running.source];
+  return ["linux", ...sources].map((source) => `${source}=${version}`);
+}
+
+/** Undefined for a package of which at most the configuration files are left. */
+function parseStanza(stanza: string): BinaryPackage | undefined {
+  const name = /^Package: (\S+)/m.exec(stanza)?.[1];
+  const version = /^Version: (\S+)/m.exec(stanza)?.[1];
+  const isRemoved = /^Status: .* (?:not-installed|config-files)$/m.test(stanza);
+  if (name === undefined || version === undefined || isRemoved) return undefined;
+  // dpkg leaves out the source's name and version where they are the same as the package's own.
+  const [, source = name, sourceVersion = version] = /^Source: (\S+)(?: \((\S+)\))?/m.exec(stanza) ?? [];
+  return { name, version, source: source.replace(KERNEL_WRAPPER, "linux"), sourceVersion };
+}

@@ -1,0 +1,114 @@
+/**
+ * Finds the devices that have some versions of a source package, as in `openssl<3.0.15-1`. People use the answer to
+ * decide that a fleet is patched, so it also says what it cannot know.
+ *
+ * @module
+ */
+import { PACKAGE_VERSION_REGEXP, SOURCE_NAME_REGEXP } from "../../contracts/devices/package_list.ts";
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import { compareDebianVersions } from "../../lib/debian_version.ts";
+import type { Column } from "../display/blocks.ts";
+import { counted } from "../display/format.ts";
+
+/** The signs of a comparison that each relation accepts. `<<` and `>>` are how Debian writes the strict ones. */
+const RELATIONS: Readonly<Record<string, readonly number[]>> = {
+  "<": [-1],
+  "<<": [-1],
+  "<=": [-1, 0],
+  "=": [0],
+  "!=": [-1, 1],
+  ">=": [0, 1],
+  ">": [1],
+  ">>": [1],
+};
+/** The most devices that a warning names. */
+const NAMED_MAX = 3;
+
+/** Completes "Expected …". */
+export const PACKAGE_QUERY_FORM =
+  "a source package, alone or with <, <=, =, !=, >= or > and a version, such as 'openssl<3.0.15-1'";
+
+export interface PackageQuery {
+  readonly name: string;
+  /** Absent if every version matches. */
+  readonly bound?: { readonly signs: readonly number[]; readonly version: string };
+}
+
+/** Versions of one source package, by device id. */
+export type PackageVersions = ReadonlyMap<string, readonly string[]>;
+
+export interface PackageAnswer {
+  /** The matching devices, each with its matching versions. */
+  readonly matches: PackageVersions;
+  /** How many devices match, have another version, lack the package, and have not reported. */
+  readonly summary: string;
+  /** Set if the query probably does not mean what its author wanted. */
+  readonly warning: string | undefined;
+}
+
+/** Parses a query. Null if it does not have {@link PACKAGE_QUERY_FORM}. */
+export function parsePackageQuery(text: string): PackageQuery | null {
+  const [written = "", relation, version = "", ...rest] = text.split(/([<>=!]+)/).map((part) => part.trim());
+  const name = written.toLowerCase();
+  if (!SOURCE_NAME_REGEXP.test(name) || rest.length > 0) return null;
+  if (relation === undefined) return { name };
+  const signs = RELATIONS[relation];
+  const isVersion = PACKAGE_VERSION_REGEXP.test(version) && /^(?:\d+:\d.*|\d[^:]*)(?<!-)$/.test(version);
+  return signs !== undefined && isVersion ? { name, bound: { signs, version } } : null;
+}
+
+/** Why the fleet's reports cannot answer a query at all. An empty list would then read as "all patched". */
+export function whyUnanswerable({ name }: PackageQuery, reported: PackageVersions): string | undefined {
+  if (reported.size === 0) return `no device has reported whether it has ${name}`;
+  if (reported.values().some((versions) => versions.length > 0)) return undefined;
+  return `no source package is named ${name} on the ${counted(reported.size, "device")} with a report; ` +
+    "use the source's name, such as openssl for libssl3";
+}
+
+/** Answers a query for some devices. A device with several versions of the package matches if any of them does. */
+export function answerPackageQuery(
+  query: PackageQuery,
+  devices: readonly Device[],
+  reported: PackageVersions,
+): PackageAnswer {
+  const ids = devices.map(({ metadata }) => metadata.name);
+  const installed = [...new Set(ids.flatMap((id) => reported.get(id) ?? []))];
+  const wanted = new Set(installed.filter((version) => isMatch(query, version)));
+  const matches = new Map<string, string[]>();
+  for (const id of ids) {
+    const versions = reported.get(id)?.filter((version) => wanted.has(version)) ?? [];
+    if (versions.length > 0) matches.set(id, versions);
+  }
+  const unreported = ids.filter((id) => !reported.has(id));
+  const lacking = ids.filter((id) => reported.get(id)?.length === 0).length;
+  const others = ids.length - matches.size - lacking - unreported.length;
+  const summary = `${query.name}: ${matches.size} matching, ${others} with another version, ${lacking} without it, ` +
+    `${unreported.length} not reported${examples(unreported)}`;
+  return { matches, summary, warning: epochWarning(query, installed) };
+}
+
+function isMatch({ bound }: PackageQuery, version: string): boolean {
+  return bound === undefined || bound.signs.includes(Math.sign(compareDebianVersions(version, bound.version)));
+}
+
+function examples(ids: readonly string[]): string {
+  if (ids.length === 0) return "";
+  return ` (${ids.slice(0, NAMED_MAX).join(", ")}${ids.length > NAMED_MAX ? ", …" : ""})`;
+}
+
+/** Upstream advisories give no epoch, so `openssh<9.8` would find none of the devices that have `1:9.2p1-2`. */
+function epochWarning({ bound }: PackageQuery, installed: readonly string[]): string | undefined {
+  const example = installed.find((version) => /^[1-9]\d*:/.test(version));
+  if (bound === undefined || bound.version.includes(":") || example === undefined) return undefined;
+  return `${example} counts as newer than ${bound.version} because of its epoch; ` +
+    `did you mean ${parseInt(example)}:${bound.version}?`;
+}
+
+/** Adds the matching versions to a table of devices, after the devices' names. */
+export function withPackageColumn<Row extends { readonly metadata: { readonly name: string } }>(
+  columns: Column<Row>[],
+  matches: PackageVersions | undefined,
+): Column<Row>[] {
+  if (matches === undefined) return columns;
+  return columns.toSpliced(1, 0, { title: "PACKAGE", cell: ({ metadata }) => matches.get(metadata.name)?.join(",") });
+}
