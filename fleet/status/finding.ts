@@ -72,6 +72,7 @@ export const FINDING_CODES = [
   "ScheduleStopped",
   "ScheduleLate",
   "TickSkipped",
+  "DevicesUnpatched",
   "SharedId",
   "GroupsUnknown",
   "Unreadable",

@@ -8,6 +8,7 @@ import { type DeviceProblemCode, deviceProblems, isHeld, upgradingSinceMs } from
 import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
 import { addCount, Timeline } from "../rollout/timeline.ts";
 import { SITE_LABEL } from "../rollout/target.ts";
+import { PatchCounts } from "./patch_counts.ts";
 import { findOutages, type Outages } from "./outages.ts";
 import { type DevicesByState, StateCounts } from "./state_counts.ts";
 
@@ -27,6 +28,7 @@ export interface SiteCounts {
 }
 
 export class FleetCounts {
+  readonly patching = new PatchCounts();
   readonly #liveness: Record<Liveness, number> = { Online: 0, Stale: 0, Lost: 0, Unknown: 0 };
   readonly states = new StateCounts();
   readonly #sites = new Map<string, StateCounts>();
@@ -104,6 +106,7 @@ export class FleetCounts {
     const upgradingMs = upgradingSinceMs(device, problems);
     if (upgradingMs !== undefined) this.#upgrades.add(upgradingMs, by);
     if (isHeld(device)) this.#held += by;
+    this.patching.count(device, by);
     if (status?.systemUpgradedAt !== undefined) this.#patches.add(Date.parse(status.systemUpgradedAt), by);
     const liveness = status?.liveness ?? "Unknown";
     const state = status && targetState(status);

@@ -23,6 +23,7 @@ import { Tally } from "../rollout/tally.ts";
 import { Timeline } from "../rollout/timeline.ts";
 import { type Finding, silenceStanding } from "./finding.ts";
 import { FleetCounts } from "./fleet_counts.ts";
+import { behindFromMs } from "./patch_counts.ts";
 import type { RunTally } from "./run_tally.ts";
 
 /** Something that a running operator would have done by now. */
@@ -84,6 +85,8 @@ export class FleetView {
   readonly #devices = new Map<string, Device>();
   readonly #affected = new Map<DeviceProblemCode, AffectedDevices>();
   readonly #upgradingSinceMs = new Map<string, number>();
+  /** Devices, by {@link behindFromMs}. */
+  readonly #behind = new Map<number, Set<string>>();
   /** Online devices, by when their credentials expire. */
   readonly #expiring = new Map<number, Set<string>>();
   /** Silent devices, by the time from which they count as silent. */
@@ -125,8 +128,18 @@ export class FleetView {
   /** The devices whose silence counts from a time in this period, latest first. The caller takes as many as it needs. */
   *silentBetween(fromMs: number, toMs: number): Generator<Device> {
     const times = this.#silent.keys().filter((atMs) => atMs >= fromMs && atMs <= toMs).toArray();
-    for (const atMs of times.sort((a, b) => b - a)) {
-      for (const name of this.#silent.get(atMs) ?? []) {
+    yield* this.#listedAt(this.#silent, times.sort((a, b) => b - a));
+  }
+
+  /** The devices that are behind with their patches, the longest first. The caller takes as many as it needs. */
+  *behindWithPatches(nowMs: number): Generator<Device> {
+    const times = this.#behind.keys().filter((atMs) => atMs <= nowMs).toArray();
+    yield* this.#listedAt(this.#behind, times.sort((a, b) => a - b));
+  }
+
+  *#listedAt(lists: ReadonlyMap<number, ReadonlySet<string>>, times: readonly number[]): Generator<Device> {
+    for (const atMs of times) {
+      for (const name of lists.get(atMs) ?? []) {
         const device = this.#devices.get(name);
         if (device !== undefined) yield device;
       }
@@ -141,6 +154,7 @@ export class FleetView {
     const upgradingMs = upgradingSinceMs(device, problems);
     if (upgradingMs !== undefined && by > 0) this.#upgradingSinceMs.set(name, upgradingMs);
     else this.#upgradingSinceMs.delete(name);
+    if (spec.retired === undefined) listBySecond(this.#behind, behindFromMs(device), name, by);
     if (status === undefined || spec.retired !== undefined) return;
     if (status.liveness === "Online" && status.credentialsExpireAt !== undefined) {
       listBySecond(this.#expiring, Date.parse(status.credentialsExpireAt), name, by);

@@ -18,6 +18,7 @@ import { isTimeout } from "../tasks/run_state.ts";
 import { failureLines, type Finding, instantOf } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { SILENCE_URGENT_FOR_MS } from "./outages.ts";
+import { patchFindings } from "./patch_findings.ts";
 import type { Miss, RunTally } from "./run_tally.ts";
 
 /** Devices of one run that must be overdue before the upgrade itself is suspect. */
@@ -31,6 +32,7 @@ export function taskFindings(view: FleetView, nowMs: number): Finding[] {
   return [
     ...reportedRuns(view, nowMs).flatMap((run) => [...runFindings(run, view, nowMs)]),
     ...view.schedules.values().flatMap((schedule) => scheduleFindings(schedule, nowMs)),
+    ...patchFindings(view, nowMs),
     ...[...view.runs.values(), ...view.schedules.values()]
       .filter(({ metadata }) => view.tooNewForOperator.has(metadata.uid)).map(oldOperatorFinding),
   ];

@@ -230,6 +230,7 @@ function health({ deployments, fleet, nowMs, schedules, tasks, unreadable }: Fle
     gauge("unhealthy_devices", [
       ...DEVICE_PROBLEMS.map((finding): OneLabel => [[finding], withProblem(finding)]),
       [["UpgradesStalled"], counts.stalledUpgrades(nowMs)],
+      [["DevicesUnpatched"], counts.patching.behind({ runs: tasks.runs, schedules }, nowMs)],
     ]),
     gauge("unhealthy_resource", unhealthy),
     gauge("unreadable_resources", unreadable),

@@ -50,6 +50,59 @@ Deno.test("the first operator that records patches takes them from the results t
   assertEquals(await unpatched(world, "1d"), ["d2"]);
 });
 
+async function unpatchedLines(world: World): Promise<readonly string[]> {
+  const finding = (await world.status()).findings.find(({ code }) => code === "DevicesUnpatched");
+  assert(!finding?.urgent);
+  return finding?.why ?? [];
+}
+
+async function skip(world: World, ms: number): Promise<void> {
+  await world.skip(ms);
+  await world.startOperator();
+  await world.run(10);
+}
+
+Deno.test("status lists a device that has gone unpatched for 35 days, once the fleet uses system upgrades", async () => {
+  await using world = new World(100);
+  await world.add("d1", TRAITS, { ring: "early" });
+  await world.add("d2", TRAITS);
+  await skip(world, 100 * DAY_MS);
+  assertEquals(await unpatchedLines(world), []);
+
+  await world.command("task run patch --group edge -l ring=early --yes");
+  await world.run(90);
+  await world.command("delete task patch --yes");
+  await skip(world, 35 * DAY_MS - 180_000);
+  await world.add("new", TRAITS);
+  assertEquals(await unpatchedLines(world), ["d2: never patched"]);
+  await world.run(180);
+  assertEquals(await unpatchedLines(world), ["d2: never patched", "d1: last patched 35d ago"]);
+
+  await world.command("task run all --group edge --yes");
+  await world.run(90);
+  assertEquals(await unpatchedLines(world), []);
+});
+
+Deno.test("an upgrade that keeps packages back, or has no source, leaves its device unpatched", async () => {
+  await using world = new World(100);
+  const summaries = { d1: { kept: { count: 2, names: ["libssl3", "openssl"] } }, d2: { withoutSources: true } };
+  for (const [deviceId, summary] of Object.entries(summaries)) {
+    await world.add(deviceId, TRAITS);
+    const result = { reason: "NothingToDo", firstHeartbeat: FIRST_HEARTBEAT, summary };
+    const status = systemStatus({ attemptId: RUN_ID, runId: RUN_ID, deviceId }, "succeeded", result);
+    world.publish(BUCKETS.systemUpgradeStatus, systemUpgradeKey(deviceId, RUN_ID), bytesOf(status));
+  }
+  await world.startOperator();
+  await world.run(10);
+  await skip(world, 10 * DAY_MS);
+  assertEquals(await unpatchedLines(world), ["d1: last patched 10d ago, with 2 packages kept back"]);
+  assertMatch(await world.command("get devices -o wide"), /\nd1 .* 10d, 2 kept .*\nd2 .* never /);
+
+  await world.command("task run patch --group edge --yes");
+  await world.run(90);
+  assertEquals(await unpatchedLines(world), []);
+});
+
 Deno.test("--unpatched-for takes a duration, and only devices", async () => {
   await using world = new World(100);
   for (const span of ["month", "30"]) {

@@ -1,0 +1,55 @@
+/**
+ * Counts the devices that are behind with their patches, for the finding `DevicesUnpatched` and its metric.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { TaskRun } from "../../contracts/tasks/task_run.ts";
+import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
+import { Timeline } from "../rollout/timeline.ts";
+
+/** After how many days without a system upgrade a device is behind. That leaves a monthly schedule some slack. */
+export const BEHIND_AFTER_DAYS = 35;
+
+/**
+ * From when a device is behind with its patches, which may be in the future. A device is behind at once if its last
+ * upgrade kept packages back. One that was never upgraded counts from the day that it joined the fleet.
+ */
+export function behindFromMs({ metadata, status }: Device): number {
+  const patchedAtMs = Date.parse(status?.systemUpgradedAt ?? metadata.creationTimestamp);
+  return status?.keptPackages === undefined ? patchedAtMs + BEHIND_AFTER_DAYS * 86_400_000 : patchedAtMs;
+}
+
+interface Tasks {
+  readonly runs: ReadonlyMap<string, TaskRun>;
+  readonly schedules: ReadonlyMap<string, TaskSchedule>;
+}
+
+export class PatchCounts {
+  readonly #behindFrom = new Timeline();
+  #everPatched = 0;
+  #withKeptPackages = 0;
+
+  /** @param by -1 reverses an earlier call with the same device */
+  count(device: Device, by: 1 | -1): void {
+    this.#behindFrom.add(behindFromMs(device), by);
+    if (device.status?.systemUpgradedAt !== undefined) this.#everPatched += by;
+    if (device.status?.keptPackages !== undefined) this.#withKeptPackages += by;
+  }
+
+  /** How many devices are behind. In a fleet that uses no system upgrades none is, because its owner patches another way. */
+  behind(tasks: Tasks, nowMs: number): number {
+    if (this.#everPatched === 0 && !hasSystemUpgrade(tasks)) return 0;
+    return this.#behindFrom.size - this.#behindFrom.countFrom(nowMs + 1);
+  }
+
+  /** How many devices are behind because their last upgrade kept packages back. */
+  get withKeptPackages(): number {
+    return this.#withKeptPackages;
+  }
+}
+
+function hasSystemUpgrade({ runs, schedules }: Tasks): boolean {
+  return runs.values().some(({ spec }) => spec.systemUpgradeV1 !== undefined) ||
+    schedules.values().some(({ spec }) => spec.template.systemUpgradeV1 !== undefined);
+}
