@@ -149,7 +149,7 @@ export class Operator {
       options.joins.onUnrevoked = (id) => this.#deployments.enqueueDevice(id);
       options.joins.onJoin = (id) => this.#devices.onJoin(id);
     }
-    this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs, upgradeTimes });
+    this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs, deployments, upgradeTimes });
     this.#schedules = new Schedules({ ...context, record: recorder(context, "tick") });
     const isCurrent = () => this.state.current;
     this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });

@@ -179,6 +179,7 @@ export class Session {
     });
     this.statuses = new StatusPublisher({
       ...common,
+      bootId: facts.bootId,
       bind: () => bus.bucket(BUCKETS.deploymentStatus),
       random: ports.random,
       onProgress: () => this.progress.record("deployment-status"),

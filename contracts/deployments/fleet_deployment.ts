@@ -404,6 +404,7 @@ export const deploymentStatus: Decoder<DeploymentStatus> = object({
     }),
     DEPLOYMENT_CONTAINERS_MAX,
   ),
+  bootId: optional(shortText),
   since: instant,
   updatedAt: instant,
 });
@@ -484,6 +485,8 @@ export type DeploymentStatus = {
     /** When it last started, by the device's clock. Absent unless it is running. */
     readonly startedAt?: string;
   }[];
+  /** The boot in which the agent wrote it, so that a task can tell a status from before its reboot. Absent from older agents. */
+  readonly bootId?: string;
   /** When the deployment entered this phase. */
   readonly since: string;
   /** When the agent wrote it. */

@@ -161,6 +161,7 @@ pure("a deployment status validates every field", () => {
     healthy: false,
     serving: "restored",
     limitedBy: "registry.example",
+    bootId: "boot-1",
     containers,
   };
   assertStrictDecoder(deploymentStatus, whole);

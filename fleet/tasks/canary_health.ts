@@ -5,7 +5,8 @@
  * @module
  */
 import type { EntryContent } from "../../contracts/deployments/deployment_rollout.ts";
-import { isUnhealthy } from "../deployments/health.ts";
+import type { DeviceStatus } from "../../contracts/membership/device_resource.ts";
+import { isDownOn } from "../deployments/health.ts";
 import type { Report } from "../deployments/reports.ts";
 
 /** How long a canary's deployments get to become healthy, unless a container has a longer start period, in ms. */
@@ -20,6 +21,8 @@ const READY_FOR_MS = 10_000;
 
 /** One deployment on one canary. */
 export interface CanaryDeployment {
+  /** The status of the canary, which shows whether its agent reaches Podman. */
+  readonly status?: DeviceStatus | undefined;
   readonly entry: EntryContent | undefined;
   /** `boot` is the hashed ID of the boot in which the agent wrote the report. Older agents name no boot. */
   readonly report: Report & { readonly boot?: number } | undefined;
@@ -36,8 +39,8 @@ export interface FinishedCanary {
 }
 
 /** Whether the latest report shows containers in service, and nothing wrong with them. */
-export function isServing({ entry, report }: CanaryDeployment): boolean {
-  if (report === undefined || isUnhealthy(entry, report)) return false;
+export function isServing({ entry, report, status }: CanaryDeployment): boolean {
+  if (report === undefined || isDownOn(status, entry, report)) return false;
   if (report.phase === "ready" || report.phase === "failed") return true;
   // While a change is under way, the previous containers serve, if there were any.
   return (entry?.ranWell.length ?? 0) > 0;

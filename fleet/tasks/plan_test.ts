@@ -2,7 +2,7 @@ import { assert, assertEquals, assertLessOrEqual, assertThrows } from "@std/asse
 import { decodeBytes } from "../../contracts/core/codec.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { FLEET_SIZE_MAX, TASK_PLAN_CHUNK_DEVICES_MAX, TASK_PLAN_MAX_BYTES } from "../../contracts/core/limits.ts";
-import { taskLeftOut, taskPlanManifest } from "../../contracts/tasks/task_run.ts";
+import { deploymentBaseline, taskLeftOut, taskPlanManifest } from "../../contracts/tasks/task_run.ts";
 import { runId } from "../../testing/samples/task_documents.ts";
 import { taskRun } from "../../testing/samples/task_samples.ts";
 import type { LeftOutDevice, TaskPlan } from "../ports/fleet_access.ts";
@@ -25,6 +25,18 @@ function readBack({ chunks, manifest }: PlanDocuments): TaskPlan {
   for (const { bytes } of chunks) reader.add(bytes);
   return reader.plan();
 }
+
+pure("the baseline of the largest fleet fits into documents that its manifest counts", () => {
+  const canaries = ids("c".repeat(57), FLEET_SIZE_MAX);
+  const baseline = [{ deploymentId: RUN, name: "web", canaries }];
+  const targets = { canaries, others: [], incapable: 0 };
+  const input = { run: taskRun({ uid: RUN }), nonce: NONCE, targets, baseline, createdAtMs: 0, expiresAtMs: 60_000 };
+  const { chunks, manifest } = planDocuments(input);
+  const parts = chunks.slice(manifest.chunks.length).map(({ bytes }) =>
+    decodeBytes(deploymentBaseline, bytes, TASK_PLAN_MAX_BYTES)
+  );
+  assertEquals([parts.length, parts.flatMap((part) => part.canaries)], [manifest.baselineParts, canaries]);
+});
 
 pure("a plan round-trips at every chunk boundary", () => {
   const size = TASK_PLAN_CHUNK_DEVICES_MAX;

@@ -13,6 +13,7 @@ import { bounded } from "../../contracts/core/formats.ts";
 import { type Report, reportOf } from "../../fleet/deployments/reports.ts";
 import type { EntryFacts, GenerationFacts } from "../../fleet/deployments/desired_plan.ts";
 import { readEntryContent } from "../../fleet/deployments/entries.ts";
+import { bootNumber } from "../../fleet/devices/shared_id.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { type Interner, tryDecode } from "../runtime/documents.ts";
 
@@ -33,6 +34,8 @@ export interface HeldReport extends Report {
   readonly revision: number;
   /** The deployment's name, if the device knows it. */
   readonly name?: string;
+  /** The boot in which the agent wrote it; see {@link bootNumber}. */
+  readonly boot?: number;
 }
 
 /** What to cache of a document. A malformed one yields a placeholder and its problem. */
@@ -86,6 +89,7 @@ export function readReport(entry: BusEntry, id: string, uid: string, interner: I
     held: defined({
       ...reportOf(value, receivedAtMs),
       revision,
+      boot: value.bootId === undefined ? undefined : bootNumber(value.bootId),
       name: name && interner.text(name),
       version: value.version && interner.text(value.version),
       values: value.values && interner.text(value.values),

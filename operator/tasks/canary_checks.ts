@@ -25,11 +25,11 @@ export const CANARY_POLL_MS = 1_000;
 type Context = Pick<TaskContext, "deployments" | "fleet">;
 
 /** Lists the deployments that are healthy on these canaries now. */
-export function takeBaseline({ deployments }: Context, canaries: readonly string[]): DeploymentBaseline[] {
+export function takeBaseline(context: Context, canaries: readonly string[]): DeploymentBaseline[] {
   const byId = new Map<string, DeploymentBaseline>();
   for (const deviceId of canaries) {
-    for (const [deploymentId, report] of deployments?.reports(deviceId) ?? []) {
-      const deployment = deploymentOn(deployments, deviceId, deploymentId);
+    for (const [deploymentId, report] of context.deployments?.reports(deviceId) ?? []) {
+      const deployment = deploymentOn(context, deviceId, deploymentId);
       if (report.name === undefined || deployment === undefined || !isServing(deployment)) continue;
       const baseline = byId.get(deploymentId) ?? { deploymentId, name: report.name, canaries: [] };
       baseline.canaries.push(deviceId);
@@ -40,12 +40,17 @@ export function takeBaseline({ deployments }: Context, canaries: readonly string
 }
 
 /** Finds a deployment's entry and report in the cache. Undefined if the deployment no longer targets the device. */
-function deploymentOn(cache: Context["deployments"], deviceId: string, uid: string): CanaryDeployment | undefined {
+function deploymentOn(
+  { deployments: cache, fleet }: Context,
+  deviceId: string,
+  uid: string,
+): CanaryDeployment | undefined {
   if (cache === undefined) return undefined;
   const { entries, generation } = cache.held(deviceId);
   // After a restore, a device has neither entries nor a generation until the operator has written them again.
   if (generation !== null && !entries.has(uid)) return undefined;
-  return { entry: entries.get(uid)?.content, report: cache.reports(deviceId).get(uid) };
+  const status = fleet.device(deviceId)?.device?.status;
+  return { status, entry: entries.get(uid)?.content, report: cache.reports(deviceId).get(uid) };
 }
 
 /** A deployment that was healthy on a canary before the task, and is not known to be healthy after it. */
@@ -148,7 +153,7 @@ export class CanaryChecks {
     // A canary that has recovered may restart a container hours later, while the run waits for a slower canary.
     const sinceMs = Math.max(canary.resultAtMs, canary.healthyAtMs);
     for (const { deploymentId, name } of canary.baseline) {
-      const found = deploymentOn(this.#context.deployments, device, deploymentId);
+      const found = deploymentOn(this.#context, device, deploymentId);
       if (found === undefined || hasRecovered(found, finished, nowMs)) continue;
       const problem = found.report?.error ?? found.report?.reason ?? "no report confirms that it runs";
       yield { device, deployment: name, untilMs: sinceMs + recoveryLimitMs(found), problem };

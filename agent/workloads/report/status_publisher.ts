@@ -26,6 +26,8 @@ const VIEW_MAX_BYTES = DEPLOYMENT_STATUS_MAX_BYTES - 512;
 
 interface StatusPublisherOptions {
   readonly deviceId: string;
+  /** Each status names it, so every boot publishes the statuses again. */
+  readonly bootId?: string;
   readonly bus: Pick<Bus, "connected">;
   readonly bind: () => Promise<KvBucket>;
   readonly blockers: Blockers;
@@ -154,7 +156,7 @@ export class StatusPublisher {
   }
 
   async #write(bucket: KvBucket, { deploymentId, ...view }: DeploymentView): Promise<void> {
-    const { clock, deviceId, rereads } = this.#options;
+    const { bootId, clock, deviceId, rereads } = this.#options;
     let document = this.#documents.get(deploymentId);
     if (document === undefined) {
       document = new OwnDocument({
@@ -172,7 +174,7 @@ export class StatusPublisher {
       const present = await document.read();
       const at = new Date(clock.nowMs()).toISOString();
       const since = present !== null && continues(present, view) ? present.since : at;
-      const next = { schema: 1, deviceId, deploymentId, ...view, containers: fitting(view), since };
+      const next = defined({ schema: 1, deviceId, deploymentId, ...view, containers: fitting(view), bootId, since });
       if (present !== null && canonicalJson(present) === canonicalJson({ ...next, updatedAt: present.updatedAt })) {
         return;
       }

@@ -46,9 +46,10 @@ class World {
     }
   }
 
-  begin(): StatusPublisher {
+  begin(bootId?: string): StatusPublisher {
     const statuses = new StatusPublisher({
       deviceId: DEVICE_ID,
+      ...bootId !== undefined && { bootId },
       bus: this.device,
       bind: () => {
         if (!this.hasBucket) return Promise.reject(busError("E_BUS_NO_BUCKET", "Cannot bind bucket deployment-status"));
@@ -84,6 +85,16 @@ class World {
 }
 
 function boardTest(name: string, test: (world: World, statuses: StatusPublisher) => Promise<void>): void {
+  Deno.test("a status from an earlier boot is published again, and keeps the start of its phase", () =>
+    World.use(async (world) => {
+      const since = "2020-01-01T00:00:00.000Z";
+      await world.put(A, { schema: 1, deviceId: DEVICE_ID, ...READY, bootId: "boot-1", since, updatedAt: since });
+      world.begin("boot-2").show([READY], true);
+      await world.clock.advance(1_000);
+      const status = await world.status();
+      assertEquals([status?.bootId, status?.since], ["boot-2", since]);
+    }));
+
   Deno.test(`StatusPublisher: ${name}`, () => World.use(test));
 }
 

@@ -265,7 +265,7 @@ export class AgentLoop {
     const machine = this.#machine;
     const now = new Date(this.#world.nowMs()).toISOString();
     for (const whole of views) {
-      const view = machine.traits.isOld ? asOldAgentReports(whole) : whole;
+      const view = machine.traits.isOld ? asOldAgentReports(whole) : { ...whole, bootId: machine.bootId };
       const before = this.#statuses.get(view.deploymentId);
       if (JSON.stringify(view) === JSON.stringify(before?.view)) continue;
       const since = before !== undefined && isSameSpell(before.view, view) ? before.since : now;
