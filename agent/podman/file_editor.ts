@@ -16,13 +16,15 @@ import { ScratchContainer } from "./scratch_container.ts";
 const EDITOR = "fleet-volume-editor";
 const PROGRAM_FOLDERS = ["/usr", "/bin", "/lib", "/lib64"];
 
-interface FileEdit {
+export interface FileEdit {
   readonly script: string;
   readonly args?: readonly string[];
   /** The script finds each as `/volumes/NAME`. */
   readonly volumes?: readonly string[];
   /** A file or folder of the device, which the script finds as `/file`. */
   readonly file?: string;
+  /** Additional fields of Podman's create request, such as a network namespace to join. */
+  readonly settings?: Readonly<Record<string, unknown>>;
 }
 
 export class FileEditor {
@@ -50,7 +52,7 @@ export class FileEditor {
     });
   }
 
-  #spec(rootfs: string, { args = [], file, script, volumes = [] }: FileEdit): Record<string, unknown> {
+  #spec(rootfs: string, { args = [], file, script, settings, volumes = [] }: FileEdit): Record<string, unknown> {
     const mounts = PROGRAM_FOLDERS.filter((folder) => existsSync(this.#machineRoot + folder))
       .map((source) => ({ type: "bind", source, destination: source, options: ["rbind", "ro"] }));
     if (file !== undefined) mounts.push({ type: "bind", source: file, destination: "/file", options: ["rbind", "rw"] });
@@ -58,12 +60,13 @@ export class FileEditor {
       name: EDITOR,
       rootfs,
       command: ["/bin/sh", "-c", script, "sh", ...args],
-      env: { PATH: "/usr/bin:/bin" },
+      env: { PATH: "/usr/bin:/bin:/usr/sbin" },
       httpproxy: false,
       netns: { nsmode: "none" },
       log_configuration: { driver: "none" },
       mounts,
       volumes: volumes.map((Name) => ({ Name, Dest: `/volumes/${Name}` })),
+      ...settings,
     };
   }
 }

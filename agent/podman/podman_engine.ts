@@ -151,8 +151,8 @@ export class PodmanEngine implements ContainerEngine {
     this.#loans = options.loans;
     this.#registryAuthFile = options.registryAuthFile;
     this.#machineRoot = options.machineRoot ?? "";
-    this.networking = new PodmanNetworking(this.#api, this.#machineRoot);
     const editor = new FileEditor(this.#api, this.#machineRoot);
+    this.networking = new PodmanNetworking(this.#api, this.#machineRoot, editor);
     this.#volumes = new PodmanVolumes(this.#api, editor, this.#machineRoot);
     this.#logLimit = new LogLimit({
       api: this.#api,

@@ -3,24 +3,20 @@
  *
  * @module
  */
-import { readFileSync, statSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { flag, list, nullable, object, optional } from "../../contracts/core/codec.ts";
 import { HOST_GATEWAY } from "../../contracts/containers/container_settings.ts";
 import { engineError, ignoreRefusal } from "./engine_error.ts";
+import { FileEditor } from "./file_editor.ts";
+import { inspectedNetwork, nameServerEdits, routeEdits, SHARED_RESOLV_CONF } from "./network_refresh.ts";
 import { anyString, isBefore, type PodmanVersions } from "./podman_answers.ts";
 import { inspection, type PodmanApi, readVersions } from "./podman_api.ts";
 import type { ContainerNetwork, ContainerSpec, Networking } from "./port.ts";
+import { predatesNameServers, readDeviceResolvConf, readResolvConf, type ResolvConf } from "./resolv_conf.ts";
 import { ScratchContainer } from "./scratch_container.ts";
 import { engineReference } from "./spec_generator.ts";
 
-/** What Podman gives a container if the device has no name server, unless it shares the device's network. */
-const FALLBACK_NAME_SERVER = "8.8.8.8";
-/** Podman reads the second instead if the first only names the stub of systemd-resolved. */
-const DEVICE_RESOLV_CONFS = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
-/** From a container's own `resolv.conf` to the one that all bridge networks of rootless Podman 5 share. */
-const SHARED_RESOLV_CONF = "../../../../networks/rootless-netns/resolv.conf";
 const PROBE = "fleet-gateway-probe";
 
 /**
@@ -59,11 +55,13 @@ export class PodmanNetworking implements Networking {
   readonly #api: PodmanApi;
   readonly #machineRoot: string;
   readonly #probeContainer: ScratchContainer;
+  readonly #editor: FileEditor;
   #canOpenLowPorts: boolean | undefined;
 
-  constructor(api: PodmanApi, machineRoot: string) {
+  constructor(api: PodmanApi, machineRoot: string, editor = new FileEditor(api, machineRoot)) {
     this.#api = api;
     this.#machineRoot = machineRoot;
+    this.#editor = editor;
     this.#probeContainer = new ScratchContainer(api, PROBE);
   }
 
@@ -196,48 +194,27 @@ export class PodmanNetworking implements Networking {
   }
 
   async nameServers(): Promise<string[]> {
-    return this.#deviceResolvConf()?.servers ?? [];
+    return readDeviceResolvConf(this.#machineRoot)?.servers ?? [];
   }
 
   async lacksNameServers(id: string): Promise<boolean> {
-    const device = this.#deviceResolvConf();
+    const device = readDeviceResolvConf(this.#machineRoot);
     if (device === undefined) return false;
     const { HostConfig, ResolvConfPath: own } = await this.#api.get(inspection(id), inspectedFiles);
     if (!own) return false;
     const paths = HostConfig.NetworkMode === "bridge" ? [own, join(own, SHARED_RESOLV_CONF)] : [own];
-    // Only a container's file that is older than the device's file would change with a restart. A file that is dated in
-    // the future counts as older, because the clock was set back after it was written.
-    const isOlder = (writtenMs: number) => writtenMs <= device.writtenMs || Math.floor(writtenMs) > Date.now();
-    return this.#resolvConfs(paths).some(({ servers, writtenMs }) =>
-      isOlder(writtenMs) && !device.servers.some((server) => servers.includes(server)) &&
-      (servers.length === 0 || servers.includes(FALLBACK_NAME_SERVER))
-    );
+    const files = paths.flatMap((path) => readResolvConf(this.#machineRoot + path) ?? []);
+    // pasta serves no IPv4 if it started while the device had only IPv6. The device's own network has no such fault.
+    const isServedByIpv6 = ({ servers, text }: ResolvConf) =>
+      HostConfig.NetworkMode === "host" && servers.length === 0 && /^nameserver\s/m.test(text);
+    return files.some((file) => predatesNameServers(file, device) && !isServedByIpv6(file));
   }
 
-  /** With only the servers that Podman hands to every container: IPv4, and not on loopback. */
-  #deviceResolvConf(): ResolvConf | undefined {
-    return this.#resolvConfs(DEVICE_RESOLV_CONFS)
-      .map((file) => ({ ...file, servers: file.servers.filter((server) => /^(?!127\.)[0-9.]+$/.test(server)) }))
-      .find(({ servers }) => servers.length > 0);
-  }
-
-  /** Leaves out those that cannot be read. */
-  #resolvConfs(paths: readonly string[]): ResolvConf[] {
-    return paths.flatMap((path) => readResolvConf(this.#machineRoot + path) ?? []);
-  }
-}
-
-interface ResolvConf {
-  readonly servers: string[];
-  readonly writtenMs: number;
-}
-
-/** Every pass calls this, so it reads synchronously: each asynchronous call would wake two threads of the runtime. */
-function readResolvConf(path: string): ResolvConf | null {
-  try {
-    const lines = readFileSync(path, "utf8").matchAll(/^\s*nameserver\s+(\S+)/gm);
-    return { servers: [...lines].flatMap(([, server]) => server ?? []), writtenMs: statSync(path).mtimeMs };
-  } catch {
-    return null;
+  async refresh(id: string): Promise<boolean> {
+    const what = `refresh the network of ${id.slice(0, 12)}`;
+    const container = await this.#api.get(inspection(id), inspectedNetwork);
+    const edits = nameServerEdits(container, this.#machineRoot);
+    for (const edit of [...edits, ...routeEdits(container, this.#machineRoot)]) await this.#editor.run(what, edit);
+    return edits.length > 0;
   }
 }

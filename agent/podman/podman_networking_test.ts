@@ -13,16 +13,21 @@ const OWN = "/run/containers/overlay-containers/1/userdata/resolv.conf";
 const SHARED = "/run/containers/networks/rootless-netns/resolv.conf";
 
 class OneContainer extends PodmanApi {
+  mode = "bridge";
+
   override ask() {
-    const body = JSON.stringify({ ResolvConfPath: OWN, HostConfig: { NetworkMode: "bridge" } });
+    const body = JSON.stringify({ ResolvConfPath: OWN, HostConfig: { NetworkMode: this.mode } });
     return Promise.resolve({ status: 200, body });
   }
 }
 
 /** The name servers in each file, in the order in which the files were written. */
-const CASES: [string, boolean, Record<string, string[]>][] = [
+const CASES: [string, boolean, Record<string, string[]>, networkMode?: string][] = [
   ["has the public fallback", true, { [OWN]: ["10.0.2.3", "8.8.8.8"], [DEVICE]: ["192.0.2.1"] }],
   ["has none", true, { [OWN]: [], [DEVICE]: ["192.0.2.1"] }],
+  ["started while the device had only IPv6", true, { [OWN]: ["2001:db8::1"], [DEVICE]: ["192.0.2.1"] }],
+  ["uses IPv6 in the device's network", false, { [OWN]: ["2001:db8::1"], [DEVICE]: ["192.0.2.1"] }, "host"],
+  ["has the device's former one", false, { [OWN]: ["192.0.2.2"], [DEVICE]: ["192.0.2.1"] }],
   ["shares a network with the fallback", true, {
     [SHARED]: ["8.8.8.8"],
     [DEVICE]: ["192.0.2.1"],
@@ -43,7 +48,7 @@ const CASES: [string, boolean, Record<string, string[]>][] = [
   ["started after the device got one", false, { [DEVICE]: ["192.0.2.1"], [OWN]: ["8.8.8.8"] }],
   ["has a file that cannot be read", false, { [DEVICE]: ["192.0.2.1"] }],
 ];
-for (const [condition, lacks, files] of CASES) {
+for (const [condition, lacks, files, mode = "bridge"] of CASES) {
   Deno.test(`a container ${lacks ? "lacks" : "does not lack"} name servers if it ${condition}`, async () => {
     await using folder = await tempFolder();
     for (const [index, [name, servers]] of Object.entries(files).entries()) {
@@ -52,7 +57,8 @@ for (const [condition, lacks, files] of CASES) {
       await Deno.writeTextFile(path, `# nameserver 192.0.2.9\n${servers.map((one) => `nameserver ${one}\n`).join("")}`);
       await Deno.utime(path, index + 1, index + 1);
     }
-    assertEquals(await new PodmanNetworking(new OneContainer(""), folder.dir).lacksNameServers("1"), lacks);
+    const podman = Object.assign(new OneContainer(""), { mode });
+    assertEquals(await new PodmanNetworking(podman, folder.dir).lacksNameServers("1"), lacks);
   });
 }
 

@@ -110,6 +110,12 @@ export interface Networking {
   nameServers(): Promise<string[]>;
   /** Whether a running container started before the device had name servers, and would get them by a restart. */
   lacksNameServers(id: string): Promise<boolean>;
+  /**
+   * Gives a running container the device's current name servers, and a route to any uplink that the device gets later.
+   *
+   * @returns whether its name servers were out of date
+   */
+  refresh(id: string): Promise<boolean>;
   /** Whether a running container's name for `host-gateway` no longer leads to the device, and would in a new container. */
   hasStaleGateway(id: string, name: string): Promise<boolean>;
 }

@@ -11,8 +11,8 @@ export class FakeNetworking implements Networking {
   deviceNameServers = ["192.0.2.53"];
   /** The IDs of the containers whose `host-gateway` no longer leads to the device. */
   readonly staleGateways = new Set<string>();
-  /** The IDs of the containers that last started while the device had no name server. */
-  readonly #late = new Set<string>();
+  /** The name servers that each container asks, by its ID. */
+  readonly nameServersOf = new Map<string, readonly string[]>();
   readonly #usedNames: () => (string | undefined)[];
 
   constructor(usedNames: () => (string | undefined)[]) {
@@ -24,8 +24,7 @@ export class FakeNetworking implements Networking {
   }
 
   started(id: string): void {
-    if (this.deviceNameServers.length === 0) this.#late.add(id);
-    else this.#late.delete(id);
+    this.nameServersOf.set(id, this.deviceNameServers);
   }
 
   prune(labels: Readonly<Record<string, string>>): Promise<void> {
@@ -45,6 +44,13 @@ export class FakeNetworking implements Networking {
   }
 
   lacksNameServers(id: string): Promise<boolean> {
-    return Promise.resolve(this.deviceNameServers.length > 0 && this.#late.has(id));
+    return Promise.resolve(this.deviceNameServers.length > 0 && this.nameServersOf.get(id)?.length === 0);
+  }
+
+  refresh(id: string): Promise<boolean> {
+    const servers = this.deviceNameServers;
+    const isStale = servers.length > 0 && servers.join() !== this.nameServersOf.get(id)?.join();
+    if (isStale) this.nameServersOf.set(id, servers);
+    return Promise.resolve(isStale);
   }
 }

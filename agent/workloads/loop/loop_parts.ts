@@ -110,7 +110,7 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
     requestedRestarts,
     fullLayers: new FullLayers({ changes, images, restarter: requestedRestarts }),
     crashLoops: new CrashLoops(options, restarts),
-    lateDns: new LateDns(options, restarts),
+    lateDns: new LateDns(options, restarts, changes),
     outdated: new OutdatedContainers(clock, upkeepAttempts, requestedRestarts),
   };
 

@@ -139,10 +139,10 @@ function releaseUnwanted(plan: PassPlan, { survey, volumes }: LoopParts): void {
  * @returns whether a container may have changed
  */
 async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
-  const { changes, crashLoops, lateDns, outdated, requestedRestarts } = parts;
+  const { crashLoops, lateDns, outdated, requestedRestarts } = parts;
   if (await requestedRestarts.tend(plan.upkeep, parts)) return true;
   if (await crashLoops.tend(plan.upkeep)) return true;
-  if (await lateDns.tend(plan.containers, changes.records)) return true;
+  if (await lateDns.tend(plan.containers)) return true;
   return await outdated.tend(plan, parts);
 }
 

@@ -1,89 +1,150 @@
 /**
- * Restarts the containers that started before the device had a name server, once it has one. Podman writes a container's
- * `resolv.conf` only when it starts it, and at boot that is often before DHCP has answered.
+ * Keeps containers connected when the device's network comes up late, or its name servers change.
  *
- * Only a restart helps, since `pasta`, which connects rootless containers, also takes its addresses only when it
- * starts. Watching for the network to come up would miss a network that comes up before the agent does.
+ * The engine refreshes the name servers and the route of a running container, so an uplink that flaps interrupts nothing.
+ * Only a container that started before the device had any name server is restarted, and only once. It also lacks the
+ * device's address, and many programs never recover from a start without DNS.
+ *
+ * Watching for the network to come up would miss a network that comes up before the agent does.
  *
  * @module
  */
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { type Clock, doubledMs } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine, EngineContainer } from "../../podman/port.ts";
+import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import { ownershipOf } from "../container_labels.ts";
-import type { DeploymentRecord } from "../kept_workloads.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
-import { belongsTo, containerOf, type Owned } from "../plan/deployment_record.ts";
+import { belongsTo, containerOf, type Owned, runOf } from "../plan/deployment_record.ts";
+import { isAwaitedJob } from "../plan/plan_slots.ts";
+
+/** The pause after a failed check of a container. It grows, because each try may write to the disk. */
+const RETRY_PAUSE = { minMs: 30_000, maxMs: 60 * 60_000 };
 
 interface LateDnsOptions {
   readonly deviceId: string;
   readonly engine: Pick<ContainerEngine, "networking" | "start" | "stop">;
   readonly gate: MutationGate;
+  readonly clock: Clock;
   readonly log: Logger;
   readonly onProgress: () => void;
 }
 
+type Changes = Pick<DeploymentChanges, "noteStop" | "records">;
 type Serving = Owned & { readonly wanted: WorkloadContainer };
+
+/** The last check of a container. */
+interface Check {
+  /** The container's run and the device's name servers. If either changes, the container is checked again. */
+  readonly subject: string;
+  readonly failures: number;
+  /** When to try again, on the monotonic clock. Infinity after a success. */
+  readonly dueMs: number;
+}
 
 export class LateDns {
   readonly #options: LateDnsOptions;
   readonly #restarts: Pick<RestartCounts, "excuse">;
-  /** The device's name servers, and the IDs of the containers that have been checked since they are these. */
-  #checked = { servers: "", ids: new Set<string>() };
+  readonly #changes: Changes;
+  /** By container ID. */
+  readonly #checks = new Map<string, Check>();
+  /** The IDs of the containers that have had their one restart. */
+  #restarted = new Set<string>();
 
-  constructor(options: LateDnsOptions, restarts: Pick<RestartCounts, "excuse">) {
+  constructor(options: LateDnsOptions, restarts: Pick<RestartCounts, "excuse">, changes: Changes) {
     this.#options = options;
     this.#restarts = restarts;
+    this.#changes = changes;
   }
 
-  /** @returns whether it changed a container, which makes the listing stale */
-  async tend(listed: readonly EngineContainer[], records: ReadonlyMap<string, DeploymentRecord>): Promise<boolean> {
-    const { engine, gate, log, onProgress } = this.#options;
-    // A restart would fail a trial, and Podman renews what its networks share only when none of their containers runs.
-    if (!gate.isOpen || [...records.values()].some(({ switching }) => switching?.next)) return false;
-    const running = this.#restartable(listed, records).filter(({ container }) => container.phase === "running");
-    if (running.length === 0) return false;
+  /** Checks each running container that is due. @returns whether it restarted one, which makes the listing stale */
+  async tend(listed: readonly EngineContainer[]): Promise<boolean> {
+    const { deviceId, engine, gate } = this.#options;
+    const ids = new Set(listed.map(({ id }) => id));
+    for (const id of this.#checks.keys()) if (!ids.has(id)) this.#checks.delete(id);
+    this.#restarted = this.#restarted.intersection(ids);
+    const running = listed.filter((one) => one.phase === "running" && ownershipOf(deviceId, one) !== null);
+    if (!gate.isOpen || running.length === 0) return false;
+
+    const servers = (await engine.networking.nameServers()).join(" ");
+    const due = running.filter((container) => this.#isDue(container, servers));
+    const late = await this.#findLate(due);
+    if (late.length > 0) return (await gate.run(() => this.#restart(late))).admitted;
+    for (const container of due) await gate.run(() => this.#refresh(container, servers));
+    return false;
+  }
+
+  #lastCheck(container: EngineContainer, servers: string): Check {
+    const subject = `${runOf(container)} ${servers}`;
+    const last = this.#checks.get(container.id);
+    return last?.subject === subject ? last : { subject, failures: 0, dueMs: 0 };
+  }
+
+  #isDue(container: EngineContainer, servers: string): boolean {
+    return this.#lastCheck(container, servers).dueMs <= this.#options.clock.monotonicMs();
+  }
+
+  async #refresh(container: EngineContainer, servers: string): Promise<void> {
+    const { clock, engine, log, onProgress } = this.#options;
+    const { failures, subject } = this.#lastCheck(container, servers);
+    onProgress();
     try {
-      const servers = (await engine.networking.nameServers()).join(" ");
-      const known = servers === this.#checked.servers ? this.#checked.ids : new Set();
-      const late: Serving[] = [];
-      for (const one of running.filter(({ container }) => servers !== "" && !known.has(container.id))) {
-        onProgress();
-        if (await engine.networking.lacksNameServers(one.container.id)) late.push(one);
+      if (await engine.networking.refresh(container.id)) {
+        log.info("gave a container the device's new name servers", { container: container.name, servers });
       }
-      const ids = listed.map(({ id }) => id).filter((id) => known.has(id));
-      this.#checked = { servers, ids: new Set([...ids, ...running.map(({ container }) => container.id)]) };
-      return late.length > 0 && (await gate.run(() => this.#restart(late))).admitted;
+      this.#checks.set(container.id, { subject, failures: 0, dueMs: Infinity });
     } catch (error) {
-      if (!isFleetError(error)) throw error;
-      log.state("late-dns", "cannot check the containers' name servers", { error: errorText(error) }, "warn");
-      return false;
+      this.#warn(error);
+      const dueMs = clock.monotonicMs() + doubledMs(failures, RETRY_PAUSE);
+      this.#checks.set(container.id, { subject, failures: failures + 1, dueMs });
     }
   }
 
-  /** The containers of the workloads in service, except jobs that must not run twice. */
-  #restartable(listed: readonly EngineContainer[], records: ReadonlyMap<string, DeploymentRecord>): Serving[] {
-    return listed.flatMap((container) => {
-      const owner = ownershipOf(this.#options.deviceId, container);
-      const current = owner && records.get(owner.deploymentId)?.current;
-      const wanted = current && containerOf(current, owner);
-      return wanted && wanted.restartPolicy !== "no" && belongsTo(current, { owner })
-        ? [{ container, owner, wanted }]
-        : [];
-    });
+  #warn(error: unknown): void {
+    if (!isFleetError(error)) throw error;
+    this.#options.log.state("late-dns", "cannot refresh a container's network", { error: errorText(error) }, "warn");
   }
 
-  /** The upkeep starts those that have dependencies, and those that fail to start here. */
+  /** Finds the containers that started before the device had a name server, and may be restarted. */
+  async #findLate(containers: readonly EngineContainer[]): Promise<Serving[]> {
+    const { engine, onProgress } = this.#options;
+    // A restart would fail a trial, and Podman renews what its networks share only when none of their containers runs.
+    if (this.#changes.records.values().some(({ switching }) => switching?.next)) return [];
+    const late: Serving[] = [];
+    for (const one of containers.flatMap((container) => this.#restartable(container) ?? [])) {
+      onProgress();
+      if (await engine.networking.lacksNameServers(one.container.id).catch((error) => this.#warn(error))) {
+        late.push(one);
+      }
+    }
+    return late;
+  }
+
+  /** Describes a container of a workload in service, unless it has had its restart, or is a job that must run to its end. */
+  #restartable(container: EngineContainer): Serving | undefined {
+    const owner = ownershipOf(this.#options.deviceId, container);
+    const current = owner && this.#changes.records.get(owner.deploymentId)?.current;
+    const wanted = current && containerOf(current, owner);
+    if (!wanted || !belongsTo(current, { owner }) || this.#restarted.has(container.id)) return undefined;
+    const isJob = wanted.restartPolicy === "no" || isAwaitedJob(wanted.name, current.containers);
+    return isJob ? undefined : { container, owner, wanted };
+  }
+
+  /** Restarts containers together. The upkeep starts those that have dependencies, and those that fail to start here. */
   async #restart(late: readonly Serving[]): Promise<void> {
     const { engine, log, onProgress } = this.#options;
     const containers = late.map(({ container }) => container.name).join(" ");
     log.info("restarting containers that started before the device had a name server", { containers });
-    for (const { container } of late) this.#restarts.excuse(container.id);
-    await Promise.allSettled(
-      late.map(({ container, wanted }) => engine.stop(container.id, wanted.restartPolicy === "on-failure")),
-    );
+    for (const { container, owner, wanted } of late) {
+      this.#restarted.add(container.id);
+      this.#restarts.excuse(container.id);
+      // Without this note, a container that exits with 0 on its stop signal would look like a finished job.
+      if (wanted.restartPolicy === "on-failure") await this.#changes.noteStop(owner.deploymentId, [container]);
+    }
+    await Promise.allSettled(late.map(({ container }) => engine.stop(container.id)));
     for (const { container } of late.filter(({ wanted }) => !wanted.dependsOn?.length)) {
       onProgress();
       await engine.start(container.id).catch(() => {});

@@ -1,6 +1,7 @@
 import { assertEquals } from "@std/assert";
-import { app, reboot, runs, storyTest, until, view } from "../../../testing/agent/workload_stories.ts";
+import { app, idOf, reboot, runs, storyTest, until, view } from "../../../testing/agent/workload_stories.ts";
 import { WORKLOAD_RESYNC_MS } from "../../config.ts";
+import { engineError } from "../../podman/engine_error.ts";
 
 const STACK = [app("api", "1", undefined, { dependsOn: [{ name: "db" }] }), app("db", "2")];
 
@@ -47,7 +48,7 @@ storyTest("a container that fails to start after its restart is started later, a
   assertEquals(runs(world), ["db 2"]);
 }, [app("db", "2")]);
 
-storyTest("a job that is running is not restarted for a name server", async (world) => {
+storyTest("a job that is running gets a name server without a restart", async (world) => {
   world.engine.networking.deviceNameServers = [];
   await world.engine.stop(world.engine.named("web-1.job")?.id ?? "");
   await world.engine.start(world.engine.named("web-1.job")?.id ?? "");
@@ -55,4 +56,63 @@ storyTest("a job that is running is not restarted for a name server", async (wor
   world.engine.networking.deviceNameServers = ["192.0.2.53"];
   await world.clock.advance(2 * WORKLOAD_RESYNC_MS);
   assertEquals(world.changes().slice(before), []);
+  assertEquals(world.engine.networking.nameServersOf.get(idOf(world, "job")), ["192.0.2.53"]);
 }, [app("job", "1", undefined, { restartPolicy: "no" })]);
+
+storyTest("containers follow each change of a flapping uplink within a minute, without a restart", async (world) => {
+  const { networking } = world.engine;
+  const before = world.changes().length;
+  for (const server of ["192.0.2.1", "192.0.2.2", "192.0.2.1"]) {
+    for (const servers of [[], [server]]) {
+      networking.deviceNameServers = servers;
+      await world.clock.advance(60_000);
+    }
+    for (const { name } of STACK) assertEquals(networking.nameServersOf.get(idOf(world, name)), [server]);
+  }
+  assertEquals(world.changes().slice(before), []);
+}, STACK);
+
+storyTest("a container restarts only once, although the uplink fails again during the restart", async (world) => {
+  const { engine, engine: { networking } } = world;
+  networking.nameServersOf.set(idOf(world, "db"), []);
+  engine.after = () => void (networking.deviceNameServers = []);
+  const before = world.changes().length;
+  for (let flaps = 0; flaps < 3; flaps++) {
+    networking.deviceNameServers = ["192.0.2.1"];
+    await world.clock.advance(WORKLOAD_RESYNC_MS);
+  }
+  assertEquals(world.changes().slice(before), ["stop web-1.db", "start web-1.db"]);
+  assertEquals(networking.nameServersOf.get(idOf(world, "db")), ["192.0.2.1"]);
+}, [app("db", "2")]);
+
+storyTest(
+  "containers with the policy on-failure get their stop signal, and start again after a clean exit",
+  async (world) => {
+    const { engine } = world;
+    const codes: unknown[] = [];
+    engine.after = (_, call) => {
+      if (call.startsWith("stop ")) codes.push(engine.named(call.slice("stop ".length))?.exitCode);
+    };
+    for (const { name } of STACK) engine.networking.nameServersOf.set(idOf(world, name), []);
+    engine.networking.deviceNameServers = ["192.0.2.1"];
+    await world.clock.advance(2 * WORKLOAD_RESYNC_MS);
+    assertEquals([codes, runs(world)], [[0, 0], ["api 1", "db 2"]]);
+  },
+  STACK.map((container) => ({ ...container, restartPolicy: "on-failure" })),
+);
+
+storyTest(
+  "a refresh that fails is tried again after growing pauses, and one that succeeds is not repeated",
+  async (world) => {
+    const { networking } = world.engine;
+    const tried: string[] = [];
+    networking.refresh = (id) => {
+      tried.push(id);
+      return id === idOf(world, "db") ? Promise.resolve(true) : Promise.reject(engineError("E_ENGINE_REFUSED", "no"));
+    };
+    networking.deviceNameServers = ["192.0.2.1"];
+    await world.clock.advance(30 * 60_000);
+    assertEquals(STACK.map(({ name }) => tried.filter((id) => id === idOf(world, name)).length), [6, 1]);
+  },
+  STACK,
+);

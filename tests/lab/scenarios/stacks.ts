@@ -1,5 +1,5 @@
 /**
- * What only rootless Podman shows of a stack: names on its network, the start order at boot, and DNS that comes late.
+ * What only rootless Podman shows of a stack: names on its network, the start order at boot, and a network that changes.
  *
  * @module
  */
@@ -21,7 +21,7 @@ import { WORKLOAD_OPTIONS } from "./workloads.ts";
 /** A name server on the device itself, and its program, which answers every question with 192.0.2.99. */
 const NAME_SERVER = "192.0.2.53";
 const NAME_SERVER_PERL = String.raw`use IO::Socket::INET;
-my $socket = IO::Socket::INET->new(LocalAddr => "${NAME_SERVER}:53", Proto => "udp") or die $!;
+my $socket = IO::Socket::INET->new(LocalAddr => "$ARGV[0]:53", Proto => "udp") or die $!;
 while ($socket->recv(my $query, 512)) {
   my ($id, $question) = $query =~ /^(..).{10}([^\0]*\0....)/s;
   $socket->send($id . pack("n5", 0x8180, 1, 1, 0, 0) . $question . pack("n3NnC4", 0xc00c, 1, 1, 0, 4, 192, 0, 2, 99));
@@ -168,7 +168,7 @@ const lateNetwork: Scenario = {
     await device.write("/root/name_server.pl", NAME_SERVER_PERL);
     await device.sh(`
       ip address add 192.0.2.10/24 dev eth0; ip route add default via ${GATEWAY}; ip address add ${NAME_SERVER} dev lo
-      systemd-run --property=Type=exec perl /root/name_server.pl`);
+      systemd-run --property=Type=exec perl /root/name_server.pl ${NAME_SERVER}`);
     await device.write("/etc/resolv.conf", `nameserver ${NAME_SERVER}\n`);
     const areRestarted = async () =>
       (await starts()).filter((ms) => ms > Math.max(...early)).length === containers.length;
@@ -181,6 +181,52 @@ const lateNetwork: Scenario = {
       assert(answer.includes("192.0.2.99"), `${name}: ${answer}\n${resolvConf}`);
     }
     assertEquals(await fetchName(lab, "web-1.app", "db"), "one");
+  },
+};
+
+/** Builds a router in a namespace of the device, with the addresses of two name servers behind it. */
+const ROUTER = `ip netns add router; ip link add wan0 type veth peer name lan netns router
+  for address in 198.51.100.1/24 203.0.113.1 203.0.113.2; do ip -n router address add $address dev lan; done
+  ip -n router link set lan up`;
+
+const changingNetwork: Scenario = {
+  name: "stack-network-changes",
+  title: "containers follow an uplink that comes up late, and each new name server, without a restart",
+  options: WORKLOAD_OPTIONS,
+  async run(lab) {
+    const { device, fleet } = lab;
+    await importAppImage(device);
+    await device.write("/root/name_server.pl", NAME_SERVER_PERL);
+    await device.sh(`${ROUTER}; ip route del default; echo nameserver 203.0.113.1 >/etc/resolv.conf`);
+    const idle = (networkMode: "private" | "bridge" | "host") =>
+      containerOf(networkMode, { command: ["/bin/sleep", "9999"], networkMode, stopSignal: "SIGKILL" });
+    const containers = [server("db", "one"), idle("private"), idle("bridge"), idle("host")];
+    await new DesiredStateWriter(fleet.bus, DEVICE_ID).write([entry(1, containers)]);
+    await untilReported(fleet.bus, ["web-1 1 ready"], DEVICE_ID, 120_000);
+    const starts = () =>
+      Promise.all(containers.map(async ({ name }) => (await inspect(lab, `web-1.${name}`)).State.StartedAt));
+    const before = await starts();
+
+    await device.sh(
+      "ip address add 198.51.100.10/24 dev wan0; ip link set wan0 up; ip route add default via 198.51.100.1",
+    );
+    const inRouter = "nsenter --net=/run/netns/router";
+    // The last name server runs on the device's own address.
+    for (const [address, place] of [["203.0.113.1", inRouter], ["203.0.113.2", inRouter], ["192.0.2.10", ""]]) {
+      await device.sh(`systemd-run --unit dns-${address} ${place} perl /root/name_server.pl ${address}
+        echo nameserver ${address} >/etc/resolv.conf`);
+      for (const { name } of containers) {
+        const isAnswered = async (...server: string[]) => {
+          const lookUp = ["busybox", "nslookup", "-type=a", "-timeout=2", "site.test.", ...server];
+          return (await podman(lab, "exec", `web-1.${name}`, ...lookUp)).includes("192.0.2.99");
+        };
+        await waitUntil(`${name} to ask ${address}`, () => isAnswered(), 60_000, 1_000);
+        if (place === inRouter) assert(await isAnswered(`${address}`), `${name} has no route to ${address}`);
+      }
+      await device.sh(`systemctl stop dns-${address}`);
+    }
+    assertEquals(await fetchName(lab, "web-1.db", "db"), "one");
+    assertEquals(await starts(), before);
   },
 };
 
@@ -234,4 +280,4 @@ const usersAndPorts: Scenario = {
   },
 };
 
-export const STACKS: readonly Scenario[] = [names, lateNetwork, usersAndPorts];
+export const STACKS: readonly Scenario[] = [names, lateNetwork, changingNetwork, usersAndPorts];

@@ -1,0 +1,109 @@
+/**
+ * Keeps a running container connected when the device's network changes. Podman copies the device's name servers only
+ * when it starts a container. pasta, which connects the rootless containers of Podman 5, does the same with the routes.
+ *
+ * Options for pasta could supply the route, but they would reach neither existing containers nor bridge networks.
+ *
+ * @module
+ */
+import { existsSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { type Decoded, list, nullable, object, optional } from "../../contracts/core/codec.ts";
+import type { FileEdit } from "./file_editor.ts";
+import { anyString } from "./podman_answers.ts";
+import {
+  headingFor,
+  isStaleBehindPasta,
+  isStaleOnHost,
+  readDeviceResolvConf,
+  readResolvConf,
+  textBehindPasta,
+} from "./resolv_conf.ts";
+
+/** From a container's own `resolv.conf` to the one that all bridge networks of rootless Podman 5 share. */
+export const SHARED_RESOLV_CONF = "../../../../networks/rootless-netns/resolv.conf";
+
+/** Podman writes the editor's own file as it would for a restarted container, so `containers.conf` still applies. */
+const HOST_SCRIPT = `text=$(cat /etc/resolv.conf) && printf '%s%s\\n' "$1" "$text" >/file`;
+
+/**
+ * pasta gives a namespace the device's own address, so a name server on the device is reached as 169.254.1.2. The name
+ * server of the bridge networks, aardvark-dns, reads the shared file again when it gets SIGHUP.
+ */
+const PASTA_SCRIPT = `text=$1
+for own in $(hostname -I); do text=$(echo "$text" | sed "s/^nameserver $own$/nameserver 169.254.1.2/"); done
+echo "$text" >"/file/$2" || exit
+pid=$(cat /file/aardvark-dns/aardvark.pid) && grep -qx aardvark-dns "/proc/$pid/comm" || exit 0
+kill -HUP "$pid"`;
+
+/**
+ * pasta answers for any gateway, and sends the traffic on by the device's current routes. So a default route can be
+ * added before the uplink is there, which matters because the agent's sandbox hides the device's routes.
+ */
+const ROUTE_SCRIPT = `if ! cut -f 2,8 /proc/net/route | grep -qx '00000000.00000000'; then
+  ip route add default via 169.254.2.2 onlink dev $(ip -o link show type tun | cut -d : -f 2 | head -n 1) || exit
+fi
+rm -f /file/fleet-routed-*
+: >"/file/$1"`;
+
+export const inspectedNetwork = object({
+  ResolvConfPath: optional(anyString),
+  State: object({ StartedAt: anyString }),
+  HostConfig: object({ NetworkMode: optional(anyString), CapAdd: optional(nullable(list(anyString, 256))) }),
+  NetworkSettings: optional(nullable(object({ SandboxKey: optional(anyString) }))),
+});
+type Inspected = Decoded<typeof inspectedNetwork>;
+
+/** A network namespace that pasta serves. */
+interface PastaNetwork {
+  readonly namespace: string;
+  readonly resolvConf: string;
+}
+
+function pastaNetworkOf(container: Inspected, machineRoot: string): PastaNetwork | undefined {
+  const { HostConfig: { NetworkMode }, NetworkSettings, ResolvConfPath: own } = container;
+  if (!own || !NetworkSettings?.SandboxKey) return undefined;
+  if (NetworkMode === "pasta") return { namespace: NetworkSettings.SandboxKey, resolvConf: own };
+  const shared = join(own, SHARED_RESOLV_CONF);
+  if (NetworkMode !== "bridge" || !existsSync(machineRoot + shared)) return undefined;
+  return { namespace: join(shared, "../rootless-netns"), resolvConf: shared };
+}
+
+/** The edits that give a running container the device's current name servers. There are none if it has those. */
+export function nameServerEdits(container: Inspected, machineRoot: string): FileEdit[] {
+  const { HostConfig, ResolvConfPath: own, State } = container;
+  const device = readDeviceResolvConf(machineRoot);
+  if (!own || device === undefined) return [];
+  if (HostConfig.NetworkMode === "host") {
+    const file = readResolvConf(machineRoot + own);
+    if (file === undefined || !isStaleOnHost(file, Date.parse(State.StartedAt), device)) return [];
+    return [{ script: HOST_SCRIPT, args: [headingFor(device)], file: own, settings: { netns: { nsmode: "host" } } }];
+  }
+  const network = pastaNetworkOf(container, machineRoot);
+  if (network === undefined) return [];
+  return [...new Set([own, network.resolvConf])].flatMap((path) => {
+    const file = readResolvConf(machineRoot + path);
+    if (file === undefined || !isStaleBehindPasta(file, device)) return [];
+    // For the shared file, this folder also holds the process ID of aardvark-dns.
+    const folder = join(path, "../..");
+    const settings = { netns: { nsmode: "path", value: network.namespace }, pidns: { nsmode: "host" } };
+    return { script: PASTA_SCRIPT, args: [textBehindPasta(device), path.slice(folder.length)], file: folder, settings };
+  });
+}
+
+/**
+ * The edit that gives a running container a default route if it has none. The edit leaves a mark among Podman's runtime
+ * files, so that each namespace is visited once, however often the agent restarts.
+ */
+export function routeEdits(container: Inspected, machineRoot: string): FileEdit[] {
+  const { CapAdd, NetworkMode } = container.HostConfig;
+  // A program that may change its routes, such as a VPN client, may have deleted the default route on purpose.
+  if (NetworkMode === "pasta" && CapAdd?.includes("CAP_NET_ADMIN")) return [];
+  const network = pastaNetworkOf(container, machineRoot);
+  if (network === undefined) return [];
+  const folder = dirname(network.resolvConf);
+  const mark = `fleet-routed-${basename(network.namespace)}`;
+  if (existsSync(machineRoot + join(folder, mark))) return [];
+  const settings = { netns: { nsmode: "path", value: network.namespace }, cap_add: ["NET_ADMIN"] };
+  return [{ script: ROUTE_SCRIPT, args: [mark], file: folder, settings }];
+}

@@ -1,0 +1,91 @@
+/**
+ * Reads the `resolv.conf` of the device and of its containers, and tells whether a container's copy is out of date.
+ *
+ * @module
+ */
+import { readFileSync, statSync } from "node:fs";
+import { isIPv4 } from "node:net";
+
+/** What Podman gives a container if the device has no name server, unless it shares the device's network. */
+const FALLBACK_NAME_SERVER = "8.8.8.8";
+/** pasta forwards the queries for this address to the first name server that the device had when pasta started. */
+const PASTA_FORWARDER = "169.254.1.1";
+/** Begins a file that the agent has rewritten. */
+const HEADING = "# Written by fleet-agent for the name servers";
+
+export interface ResolvConf {
+  readonly text: string;
+  /** Only the name servers that have an IPv4 address. */
+  readonly servers: string[];
+  readonly writtenMs: number;
+}
+
+/** The device's file, with only the servers that Podman hands to every container: those that are not on loopback. */
+export interface DeviceResolvConf extends ResolvConf {
+  /** Whether the device first asks a resolver of its own, such as systemd-resolved, which follows changes by itself. */
+  readonly hasLocalResolver: boolean;
+}
+
+/**
+ * Reads a file, or returns undefined if it is unreadable. Every pass calls this, so it reads synchronously: each
+ * asynchronous call would wake two threads of the runtime.
+ */
+export function readResolvConf(path: string): ResolvConf | undefined {
+  try {
+    const text = readFileSync(path, "utf8");
+    const servers = [...text.matchAll(/^\s*nameserver\s+(\S+)/gm)].flatMap(([, server]) => server ?? []);
+    return { text, servers: servers.filter(isIPv4), writtenMs: statSync(path).mtimeMs };
+  } catch {
+    return undefined;
+  }
+}
+
+/** Reads the device's file, or returns undefined if it names no server that a container could use. */
+export function readDeviceResolvConf(machineRoot: string): DeviceResolvConf | undefined {
+  const main = readResolvConf(`${machineRoot}/etc/resolv.conf`);
+  const isRemote = (server: string) => !server.startsWith("127.");
+  // Podman also reads the second file if the first only names the stub of systemd-resolved.
+  const file = main?.servers.some(isRemote) ? main : readResolvConf(`${machineRoot}/run/systemd/resolve/resolv.conf`);
+  if (!file?.servers.some(isRemote)) return undefined;
+  return { ...file, servers: file.servers.filter(isRemote), hasLocalResolver: !isRemote(main?.servers[0] ?? "") };
+}
+
+/** The first line of a container's file that the agent rewrites. */
+export function headingFor(device: ResolvConf): string {
+  return `${HEADING} ${device.servers.join(" ")}\n`;
+}
+
+/** Whether Podman wrote a container's file before the device had a name server for IPv4. */
+export function predatesNameServers({ servers, text, writtenMs }: ResolvConf, device: ResolvConf): boolean {
+  if (text.startsWith(HEADING) || device.servers.some((server) => servers.includes(server))) return false;
+  // Only a container's file that is older than the device's file would change with a restart. A file that is dated in
+  // the future counts as older, because the clock was set back after it was written.
+  const isOlder = writtenMs <= device.writtenMs || Math.floor(writtenMs) > Date.now();
+  return isOlder && (servers.length === 0 || servers.includes(FALLBACK_NAME_SERVER));
+}
+
+/** Whether a container behind pasta asks other name servers than the device. */
+export function isStaleBehindPasta(file: ResolvConf, device: DeviceResolvConf): boolean {
+  // A file without the forwarder names the server of a bridge network or of slirp4netns, or is somebody's own choice.
+  const [first, ...copied] = file.servers;
+  return isStale(file, first === PASTA_FORWARDER ? copied : undefined, device);
+}
+
+/** Whether a container in the device's own network asks other name servers than the device. */
+export function isStaleOnHost(file: ResolvConf, startedMs: number, device: DeviceResolvConf): boolean {
+  // A file that has changed since the start is the choice of the container's program, such as a VPN client.
+  return isStale(file, Math.floor(file.writtenMs) <= startedMs ? file.servers : undefined, device);
+}
+
+/** @param copied The servers that Podman has copied from the device, if the file is such a copy */
+function isStale({ text }: ResolvConf, copied: readonly string[] | undefined, device: DeviceResolvConf): boolean {
+  if (text.startsWith(HEADING)) return !text.startsWith(headingFor(device));
+  return copied !== undefined && !device.hasLocalResolver && copied.join() !== device.servers.join();
+}
+
+/** The text that gives a container behind pasta the device's name servers, search domains and options. */
+export function textBehindPasta(device: ResolvConf): string {
+  const settings = device.text.match(/^(?:domain|search|options)[ \t].*/gm) ?? [];
+  const servers = device.servers.map((server) => `nameserver ${server}`);
+  return headingFor(device) + [...settings, ...servers].map((line) => `${line}\n`).join("");
+}
