@@ -379,10 +379,10 @@ export class FakeEngine implements ContainerEngine {
     this.#put(id, { phase: "exited", state: "exited", exitCode, exitedAtS: this.#tick() });
   }
 
-  /** Runs a health check once: `exit N`, or any other command, which succeeds. */
-  check(id: string): void {
+  /** Runs a health check once: `exit N`, or any other command, which succeeds. `passes` overrides that. */
+  check(id: string, passes = false): void {
     const { command = [] } = this.#containers.get(id)?.spec.healthCheck ?? {};
-    this.#put(id, { health: /^exit [1-9]/.test(command.at(-1) ?? "") ? "unhealthy" : "healthy" });
+    this.#put(id, { health: !passes && /^exit [1-9]/.test(command.at(-1) ?? "") ? "unhealthy" : "healthy" });
   }
 
   /** What Podman does by a restart policy: the container ends and is started again at once, however often. */

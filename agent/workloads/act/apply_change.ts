@@ -31,8 +31,8 @@ import {
 
 /** Interval between checks of new containers during their trial, in ms. */
 const CONTAINER_LOOK_MS = 1_000;
-/** Longest wait of a new container for its dependencies, in ms. A job that hangs must not keep the service down. */
-const DEPENDENCY_WAIT_MS = 60 * 60_000;
+/** How long a trial waits for a job or a migration, in ms. One that hangs must not keep the service down for ever. */
+const MIGRATION_WAIT_MS = 60 * 60_000;
 /** How often a container is stopped before its removal counts as failed: Podman may be restarting it just then. */
 const REMOVE_TRIES_MAX = 3;
 /**
@@ -200,6 +200,9 @@ async function tryOut(
     if (undone.aborted) return false;
     await blaming(key, () => removeStopped(container, options));
   }
+  for (const { container } of outgoing.filter((one) => !isRemoved(one))) {
+    await succeeds(() => during("stop", () => options.engine.restoreOwners(container.id)));
+  }
   const missing = incoming.filter(({ started }) => started === undefined);
   for (const slot of missing) {
     if (undone.aborted) return false;
@@ -239,7 +242,7 @@ interface Run {
  * health check, if any, or has completed its job.
  *
  * @returns false if it is to be undone, or a signal aborted while it waited for a health check or a job
- * @throws {StepFailure} if a container fails
+ * @throws {StepFailure} if a container has failed, once no other container may be migrating data
  */
 async function areProven(
   change: ChangePlan,
@@ -252,11 +255,17 @@ async function areProven(
   const runs = new Map<Incoming, Run>();
   let due = [...created].filter(([{ started, wanted }]) => started !== undefined || !wanted.dependsOn?.length);
   let lastStartMs = clock.monotonicMs();
+  let failure: StepFailure | undefined;
   while (true) {
     for (const [{ key, started }, id] of due) {
       if (undone.aborted) return false;
       onProgress();
-      if (started === undefined) await blaming(key, () => during("start", () => engine.start(id)));
+      try {
+        if (started === undefined) await blaming(key, () => during("start", () => engine.start(id)));
+      } catch (error) {
+        if (!(error instanceof StepFailure) || !mayMigrate(change)) throw error;
+        failure ??= error;
+      }
       lastStartMs = clock.monotonicMs();
     }
     options.onStarted();
@@ -265,11 +274,19 @@ async function areProven(
     const nowMs = clock.monotonicMs();
     const listed = (slot: Incoming) => containers.find(({ id }) => id === created.get(slot));
     for (const [slot] of due) runs.set(slot, { sinceMs: lastStartMs, first: listed(slot) });
+    const migrating = [...runs].filter(([slot, run]) =>
+      mayMigrate(change) && isStillStarting(slot, run, listed(slot), nowMs)
+    )
+      .map(([slot]) => slot);
     const verdicts = [...runs].map(([slot, { first, sinceMs }]) => {
+      if (migrating.includes(slot)) return false;
       const verdict = verdictOn(slot, first, listed(slot), nowMs - sinceMs, provenMs);
       if (typeof verdict === "boolean") return verdict;
-      throw new StepFailure({ ...verdict, error: withMemoryNote(verdict.error, listed(slot), slot.wanted) }, slot.key);
+      const error = withMemoryNote(verdict.error, listed(slot), slot.wanted);
+      failure ??= new StepFailure({ ...verdict, error }, slot.key);
+      return false;
     });
+    if (failure !== undefined && migrating.length === 0) throw failure;
     const waiting = [...created].filter(([slot]) => !runs.has(slot));
     if (waiting.length === 0 && !verdicts.includes(false)) return true;
     const own = waiting.length === 0 ? [] : [
@@ -280,10 +297,10 @@ async function areProven(
       }),
     ];
     const awaited = ({ wanted }: Incoming) => awaitedBy(wanted, change.workload, own);
-    due = waiting.filter(([slot]) => awaited(slot).length === 0);
+    due = waiting.filter(([slot]) => failure === undefined && awaited(slot).length === 0);
     if (due.length > 0) continue;
     const [late] = waiting[0] ?? [];
-    if (late !== undefined && nowMs - lastStartMs > DEPENDENCY_WAIT_MS) {
+    if (late !== undefined && nowMs - lastStartMs > MIGRATION_WAIT_MS) {
       throw new StepFailure(
         { reason: "ContainerFailed", error: `waited an hour for ${awaited(late).join(", ")}` },
         late.key,
@@ -294,6 +311,27 @@ async function areProven(
     else if (signal.aborted) return false;
     else await pause(clock, WORKLOAD_SETTLE_MS, signal);
   }
+}
+
+/**
+ * Whether a change may migrate data before its health checks pass. Stopping it then would start the old program on data
+ * that is half migrated.
+ */
+function mayMigrate({ incoming, isGoingBack, workload }: ChangePlan): boolean {
+  return !workload.rollBack && !isGoingBack && incoming.some(({ wanted }) => wanted.healthCheck !== undefined);
+}
+
+/** Whether a new container is in its first run, does not pass its health check yet, and has time left for a migration. */
+function isStillStarting(
+  { wanted }: Incoming,
+  run: Run,
+  container: EngineContainer | undefined,
+  nowMs: number,
+): boolean {
+  if (wanted.healthCheck === undefined || container === undefined) return false;
+  const isAlive = container.phase === "running" || container.state === "paused";
+  const isFirstRun = isAlive && container.startedAtS === run.first?.startedAtS;
+  return isFirstRun && container.health !== "healthy" && nowMs - run.sinceMs <= MIGRATION_WAIT_MS;
 }
 
 /** @returns whether a new container has passed its trial, or its problem */

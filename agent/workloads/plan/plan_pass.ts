@@ -6,7 +6,8 @@
  *
  * @module
  */
-import type { EngineContainer } from "../../podman/port.ts";
+import type { ContainerHealth, EngineContainer } from "../../podman/port.ts";
+import { successorName } from "../container_labels.ts";
 import type { HeldState } from "../desired_state.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import { awaitsContainer, type ChangePlan, pullKeyOf } from "./plan_change.ts";
@@ -77,13 +78,33 @@ export function planPass(deviceId: string, observed: Observed): PassPlan {
     wantedImages: imagesOf([...upkeep, ...incoming]),
     isAllKnown,
     mayPrune: isAllKnown && trials.size === 0,
-    isSettling: upkeep.some((slot) => slot.awaitsOthers || awaitsHealth(slot)) || pendingChanges.some(awaitsContainer),
+    isSettling: upkeep.some((slot) => slot.awaitsOthers || awaitsHealth(slot)) ||
+      pendingChanges.some(awaitsContainer) ||
+      changes.some((change) => awaitsFirstChecks(change, containers)),
   };
 }
 
 /** The changes that are on trial or still to come. */
 export function changesOf(plan: ContainerPlan, trials: ReadonlyMap<string, Trial>): ChangePlan[] {
   return [...plan.deployments].flatMap(([id, { change }]) => trials.get(id)?.change ?? change ?? []);
+}
+
+/** The names of the new containers of a change that are running with this result of their health check. */
+export function successorsWith(
+  health: ContainerHealth,
+  { incoming }: ChangePlan,
+  listed: readonly EngineContainer[],
+): string[] {
+  const found = new Set(
+    listed.filter((one) => one.phase === "running" && one.health === health).map(({ name }) => name),
+  );
+  return incoming.filter(({ owner, wanted }) => wanted.healthCheck && found.has(successorName(owner)))
+    .map(({ wanted }) => wanted.name);
+}
+
+/** A trial without `rollBack` goes on after a failed health check, so only a pass can show that result. */
+function awaitsFirstChecks(change: ChangePlan, listed: readonly EngineContainer[]): boolean {
+  return !change.workload.rollBack && successorsWith("starting", change, listed).length > 0;
 }
 
 /** A trial owns the slots that its change touches. Nothing else of its deployment is removed before it ends either. */

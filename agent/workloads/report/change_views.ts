@@ -10,7 +10,7 @@ import { bounded } from "../../../contracts/core/formats.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import { type ChangePlan, pullKeyOf, slotsAfter } from "../plan/plan_change.ts";
 import { isRemoved, type Problem } from "../plan/plan_containers.ts";
-import { changesOf, type PassPlan, type Trial } from "../plan/plan_pass.ts";
+import { changesOf, type PassPlan, successorsWith, type Trial } from "../plan/plan_pass.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import { type DeploymentView, deploymentViews, type SlotFacts, withHealth } from "./deployment_view.ts";
 
@@ -37,11 +37,21 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     const rollback = rollbackOf(id, plan, facts);
     const change = changes.find(({ deploymentId }) => deploymentId === id);
     const amended = rollback === undefined ? view : rolledBackView(view, rollback.error, change, facts);
+    const unhealthy = change?.workload.rollBack === false ? successorsWith("unhealthy", change, plan.containers) : [];
+    if (unhealthy.length > 0) return migratingView(amended, unhealthy);
     // A trial has stopped the previous containers, and the agent does not look at those of a refused entry.
     const isKnown = desired.entries.has(id) && !facts.trials.has(id) && !leftAlone.has(id);
     const inService = plan.slots.filter(({ owner }) => owner.deploymentId === id);
     return isKnown ? withHealth(withServing(amended, change), inService, serving) : amended;
   });
+}
+
+/** Shows a deployment as down, but its change not as failed, while its trial waits for these unhealthy containers. */
+function migratingView(view: DeploymentView, unhealthy: readonly string[]): DeploymentView {
+  if (view.phase === "failed") return { ...view, healthy: false };
+  const reason = "ContainerStarting" as const;
+  const containers = view.containers.map((one) => unhealthy.includes(one.name) ? { ...one, reason } : one);
+  return { ...view, phase: "progressing", reason, healthy: false, containers };
 }
 
 /** Adds which workload serves to a failed view, unless a rollback has said so already. */
