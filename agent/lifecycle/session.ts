@@ -28,6 +28,7 @@ import { Blockers, HeartbeatLoop } from "../reporting/heartbeat.ts";
 import { readHostSettings } from "../reporting/host_settings.ts";
 import { Metering } from "../reporting/metering.ts";
 import { OutageReporter } from "../reporting/outage_reporter.ts";
+import { PackagePublisher } from "../reporting/package_publisher.ts";
 import { Rereads } from "../reporting/rereads.ts";
 import { credentialsExpireAt, diskProblem, freeBytes, gatherVitals } from "../reporting/vitals.ts";
 import { SupportProbe } from "../reporting/workload_support.ts";
@@ -120,6 +121,7 @@ export class Session {
   readonly #options: SessionOptions;
   readonly #blockers = new Blockers(() => this.heartbeats.wake());
   readonly #deviceInfo: DeviceInfoPublisher;
+  readonly #packages: PackagePublisher;
   readonly #clockSkew: ClockSkew;
   readonly #rereads: Rereads;
   readonly #metering: Metering;
@@ -160,10 +162,12 @@ export class Session {
       servesLogs,
       bucket: buckets.deviceInfo,
       onLost: () => {
-        for (const part of [this.desired, this.statuses, this.upgrades]) part.invalidate();
+        for (const part of [this.desired, this.statuses, this.upgrades, this.#packages]) part.invalidate();
         this.heartbeats.wake();
       },
     });
+    const kernel = { release: facts.os.kernel, build: facts.kernelBuild ?? "" };
+    this.#packages = new PackagePublisher({ ...common, root, kernel });
     this.#clockSkew = new ClockSkew(common);
     this.heartbeats = this.#heartbeatLoop();
 
@@ -373,7 +377,11 @@ export class Session {
       },
       deferred: () => this.upgrades.deferred,
       blocked: () => this.#blocked(),
-      publishInfo: () => this.publishInfo(),
+      publishInfo: async () => {
+        await this.publishInfo();
+        // On a slow link, the heartbeat must not wait for the list.
+        void this.#packages.publish();
+      },
       onProgress: () => this.progress.record("heartbeat"),
     });
   }
