@@ -208,22 +208,26 @@ function sinceNote({ nowMs }: Visit, since: string | undefined): MarkupContent {
 }
 
 function explanation(visit: Visit, finding: Finding): Markup {
-  const { command, next, subject, urgent, why } = finding;
+  const { actions = [], command, next, subject, urgent, why } = finding;
   const { kind, name, path } = parseSubject(subject);
   const { canAct, live, nowMs, url } = visit;
   // The subject's own page has its buttons in the heading, and shows its devices and its description.
   const isOwnPage = path === url.pathname;
   const resource = kind && live.resources(kind).get(name);
   const suggested = (resource ? actionsFor(kind, resource, nowMs) : [])
-    .filter((action) => `${command} ${next}`.includes(`fleetctl ${action.command} ${name}`));
-  const devices = devicesPath(finding);
-  const isCommandNeedless = isOwnPage && /^fleetctl (?:describe (?!device )|\w+ devices )/.test(command);
+    .filter((action) => actions.some((one) => one.name === name && subcommandOf(one) === action.command));
+  const first = actions.find((action) => action.command === command);
+  const devices = devicesPath(finding, first);
+  const logs = logsPathOf(visit, actions.find(({ verb }) => verb === "logs"));
+  const showsSubject = first?.verb === "devices" || (first?.verb === "describe" && first.noun !== "device");
+  const isCommandNeedless = isOwnPage && showsSubject;
   const answers = [
     canAct && !isOwnPage && suggested.map((action) => button(action, name, urgent ? "primary" : "")),
     devices && !isCommandNeedless && h`<a class="button" href="${devices}">Show devices</a>`,
+    logs && h`<a class="button" href="${logs}">Show logs</a>`,
     !isCommandNeedless && copyable(command),
   ];
-  return h`<div class="why">${why.map((line) => h`<p>${link(logsPathIn(visit, line), grouped(line))}</p>`)}</div>
+  return h`<div class="why">${why.map((line) => h`<p>${grouped(line)}</p>`)}</div>
     <p><b>If nobody acts:</b> ${grouped(next)}</p>
     ${answers.some(Boolean) && h`<p class="controls">${answers}</p>`}`;
 }
@@ -235,13 +239,9 @@ function logsPathOf({ canAct }: Visit, action: SuggestedAction | undefined): str
   return logsPath(action.name, { container, host, previous: previous ? "on" : undefined });
 }
 
-const LOGS_COMMAND =
-  /: fleetctl logs ([a-z0-9][\w.-]*)(?: ([a-z0-9.-]+\/[a-z0-9-]+)| --host ([a-z-]+))?( --previous)?$/;
-
-/** The page that shows what the `fleetctl logs` at the end of a text would print. */
-function logsPathIn({ canAct }: Visit, text: string): string | undefined {
-  const [, device, container, host, previous] = LOGS_COMMAND.exec(text) ?? [];
-  return canAct && device ? logsPath(device, { container, host, previous: previous && "on" }) : undefined;
+/** The name by which the table of buttons knows a suggested action, such as `release undo`. */
+function subcommandOf({ noun, verb }: SuggestedAction): string {
+  return verb === "delete" ? `${verb} ${noun}` : `${noun} ${verb}`;
 }
 
 /** Adds thousands separators to counts. What follows ": " may quote a device, and stays as it is. */
@@ -251,13 +251,13 @@ function grouped(text: string): MarkupContent {
 }
 
 /** The page that shows what the finding's command would list. */
-function devicesPath({ code, command, subject }: Finding): string | undefined {
+function devicesPath({ code, subject }: Finding, action: SuggestedAction | undefined): string | undefined {
   const { path = "/devices" } = parseSubject(subject);
-  if (code === "SiteSilent") return path;
+  if (code === "SiteSilent" || code === "SiteDown") return path;
   if (code === "DevicesSilent") return withQuery(path, { liveness: "Silent" });
   const isOfDevices = subject === "fleet" && code !== "Unreadable" && DEVICE_PROBLEMS.some((one) => one === code);
   if (isOfDevices) return withQuery(path, { finding: code });
-  const [isList, phase] = /^fleetctl \w+ devices \S+(?: --phase (\S+))?$/.exec(command) ?? [];
-  const [, device] = /^fleetctl describe device (\S+)$/.exec(command) ?? [];
-  return isList ? `${withQuery(path, { phase })}#devices` : device && resourcePath("Device", device);
+  const { name, noun, phase, verb } = action ?? {};
+  if (verb === "devices") return `${withQuery(path, { phase })}#devices`;
+  return verb === "describe" && noun === "device" && name !== undefined ? resourcePath("Device", name) : undefined;
 }

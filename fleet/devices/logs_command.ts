@@ -4,7 +4,6 @@
  * @module
  */
 import type { DeploymentReason } from "../../contracts/deployments/fleet_deployment.ts";
-import type { ShellCommand } from "../../lib/shell_command.ts";
 import { type Failure, serviceOf } from "../deployments/rolled_back.ts";
 import { logsAction, type SuggestedAction } from "../display/suggestions.ts";
 
@@ -15,10 +14,6 @@ const REASONS_WITH_OUTPUT: readonly string[] = [
   "ContainerUnhealthy",
   "RolledBack",
 ] satisfies DeploymentReason[];
-
-export function logsCommand(device: string, deployment: string, failure: Failure): ShellCommand | undefined {
-  return failureLogsAction(device, deployment, failure)?.command;
-}
 
 /** The action that reads the output of a failed container. Undefined if no output would explain the failure. */
 export function failureLogsAction(

@@ -38,6 +38,10 @@ export function rolloutAction(noun: "release" | "deployment", verb: RolloutVerb,
   return { verb, noun, name, command: shell`fleetctl ${noun} ${verb} ${name}` };
 }
 
+export function resumeScheduleAction(name: string): SuggestedAction {
+  return { verb: "resume", noun: "schedule", name, command: shell`fleetctl schedule resume ${name}` };
+}
+
 export function deleteAction(noun: string, name: string): SuggestedAction {
   return { verb: "delete", noun, name, command: shell`fleetctl delete ${noun} ${name}` };
 }
@@ -61,6 +65,24 @@ function logsCommand(device: string | undefined, { container, host, previous }: 
   if (container === undefined) return shell`fleetctl logs ${device}`;
   if (previous) return shell`fleetctl logs ${device} ${container} --previous`;
   return shell`fleetctl logs ${device} ${container}`;
+}
+
+/** A sentence or a part of one, with the actions that it quotes. */
+export interface Hint {
+  readonly text: string;
+  readonly actions: readonly SuggestedAction[];
+}
+
+/** A template tag that joins words, actions and other hints. An action appears as its command in quotes. */
+export function hint(literals: TemplateStringsArray, ...values: readonly (string | SuggestedAction | Hint)[]): Hint {
+  const parts = values.map((value): Hint => {
+    if (typeof value === "string") return { text: value, actions: [] };
+    return "verb" in value ? { text: `'${value.command}'`, actions: [value] } : value;
+  });
+  return {
+    text: literals.map((literal, index) => literal + (parts[index]?.text ?? "")).join(""),
+    actions: parts.flatMap(({ actions }) => actions),
+  };
 }
 
 /** A step of advice: words alone, or words that introduce a command. */

@@ -6,6 +6,7 @@
 import type { SecretProblem, ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { shell, type ShellCommand } from "../../lib/shell_command.ts";
 import { counted } from "../display/format.ts";
+import { describeAction, type SuggestedAction } from "../display/suggestions.ts";
 
 /**
  * The command that rolls back a changed secret or label. A label has no such command, so it gets one that shows the
@@ -17,16 +18,16 @@ import { counted } from "../display/format.ts";
 export function wayBackOf(
   { action, device, group, name, type }: ValueChange,
   problems: readonly SecretProblem[] = [],
-): { command: ShellCommand; text: string } {
+): { suggested: SuggestedAction | ShellCommand; text: string } {
   if (type === "label") {
-    return { command: shell`fleetctl describe device ${device}`, text: `restoring the label ${name} rolls it back` };
+    return { suggested: describeAction("device", device), text: `restoring the label ${name} rolls it back` };
   }
   const isNew = action === undefined && !problems.some(({ reason, secret }) => reason === "NotSet" && secret === name);
   const verb = isNew ? "undo" : "set";
   const command = device === undefined
     ? shell`fleetctl secret ${verb} ${name} --group ${group}`
     : shell`fleetctl secret ${verb} ${name} --device ${device}`;
-  return { command, text: `'${command}' ${isNew ? "rolls it back" : "sets it again"}` };
+  return { suggested: command, text: `'${command}' ${isNew ? "rolls it back" : "sets it again"}` };
 }
 
 /** With a placeholder wherever there is not exactly one choice. */

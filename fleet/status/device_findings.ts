@@ -5,12 +5,12 @@
  */
 import { DISK_NEARLY_FULL_PERCENT } from "../../contracts/devices/machine_health.ts";
 import { CLEAR_LOGIN_HINT } from "../../lib/bus/transport/clear_login.ts";
-import { shell } from "../../lib/shell_command.ts";
 import { DAMAGE_SHOWN_MS } from "../devices/damage.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../devices/health.ts";
 import { AGENT_STEADY_AFTER_MS } from "../devices/vitals.ts";
 import { age, counted, NAMED_DEVICES_MAX, partialList } from "../display/format.ts";
-import { type Finding, type FindingCode, instantOf, REASONS_SHOWN_MAX } from "./finding.ts";
+import { describeAction } from "../display/suggestions.ts";
+import { type Finding, type FindingCode, instantOf, REASONS_SHOWN_MAX, suggest } from "./finding.ts";
 import { UPGRADE_STALLED_AFTER_MS } from "./fleet_counts.ts";
 import type { FleetView } from "./fleet_view.ts";
 
@@ -142,7 +142,7 @@ export function deviceFindings(view: FleetView, nowMs: number, others: readonly 
       why: details.length === 0 && why !== undefined ? [why] : details.slice(0, REASONS_SHOWN_MAX),
       since: instantOf(sinceMs),
       next,
-      command: shell`fleetctl describe device ${first[0]?.name}`,
+      ...suggest(describeAction("device", first[0]?.name)),
     }];
   });
   return [...findings, ...stalledUpgrades(view, nowMs)];
@@ -161,6 +161,6 @@ function* stalledUpgrades(view: FleetView, nowMs: number): Iterable<Finding> {
     why: [`They are online, but have been in one phase for more than ${age(UPGRADE_STALLED_AFTER_MS)}`],
     since: instantOf(stalled[0]?.[1]),
     next: "They start no other release or task until the upgrade ends",
-    command: shell`fleetctl describe device ${names[0]}`,
+    ...suggest(describeAction("device", names[0])),
   };
 }

@@ -9,6 +9,7 @@ import type { ShellCommand } from "../../lib/shell_command.ts";
 import { timedState } from "../devices/device_state.ts";
 import { isHeld, isSilent } from "../devices/health.ts";
 import { counted } from "../display/format.ts";
+import type { Hint, SuggestedAction } from "../display/suggestions.ts";
 import type { Standing, Tally } from "../rollout/tally.ts";
 
 /** In the order of a report: what can still be stopped comes first. Scripts match on these. */
@@ -103,7 +104,25 @@ export interface Finding {
   readonly since: string | undefined;
   /** What happens if nobody acts. */
   readonly next: string;
+  /** The command to run first. Set it with {@link suggest} if the dashboard has a button or a page for it. */
   readonly command: ShellCommand;
+  /** Those commands in `command`, `next` and `why` for which the dashboard has a button or a page. */
+  readonly actions?: readonly SuggestedAction[];
+}
+
+/** A finding's `command`, together with its action. */
+export function suggest(first: SuggestedAction | ShellCommand): Required<Pick<Finding, "actions" | "command">> {
+  return typeof first === "string" ? { actions: [], command: first } : { actions: [first], command: first.command };
+}
+
+/** A finding's `next` and `command`, together with the actions of both. */
+export function suggestWithNext(
+  first: SuggestedAction | ShellCommand,
+  next: Hint,
+): Pick<Finding, "next" | "actions" | "command"> {
+  const { actions, command } = suggest(first);
+  const others = next.actions.filter((action) => action.command !== command);
+  return { next: next.text, actions: [...actions, ...others], command };
 }
 
 /** Zero stands for an unknown time. */

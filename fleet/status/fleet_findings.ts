@@ -8,10 +8,11 @@ import { shell } from "../../lib/shell_command.ts";
 import { CREDENTIALS_EXPIRY_WARNING_MS } from "../devices/advice.ts";
 import { LIVENESS_OVERDUE_MS } from "../liveness/liveness.ts";
 import { age, byteSize, counted, joined, someNames } from "../display/format.ts";
+import { describeAction, rolloutAction } from "../display/suggestions.ts";
 import { isStopped } from "../rollout/advice.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
 import { CREDENTIALS_EXPIRY_URGENT_MS, NOTHING_STARTS } from "./control_plane_findings.ts";
-import { type Finding, instantOf } from "./finding.ts";
+import { type Finding, instantOf, suggest } from "./finding.ts";
 import type { FleetView, OverdueWork } from "./fleet_view.ts";
 import { subjectOf } from "./resource_health.ts";
 import { RELEASE_FAILING_WINDOW_MS } from "./rollout_findings.ts";
@@ -88,9 +89,11 @@ function* quarantined(view: FleetView, nowMs: number): Iterable<Finding> {
       why: [joined([namesOf(devices), devices[0]?.status?.upgrade?.error], ": ") ?? ""],
       since: times[0],
       next: "Each refuses all upgrades until root runs 'fleet-updater repair' on it",
-      command: urgent && isSpreading
-        ? shell`fleetctl release pause ${name}`
-        : shell`fleetctl describe device ${devices[0]?.metadata.name}`,
+      ...suggest(
+        urgent && isSpreading && name !== undefined
+          ? rolloutAction("release", "pause", name)
+          : describeAction("device", devices[0]?.metadata.name),
+      ),
     };
   }
 }
@@ -109,7 +112,7 @@ function* credentials({ counts, firstToExpire }: FleetView, nowMs: number): Iter
     why: [`The first ${atMs < nowMs ? "expired" : "expires"} at ${instantOf(atMs)}, on ${firstToExpire}`],
     since: instantOf(atMs - withinMs),
     next: "Replace it while the device still connects; 'fleetctl nats move' replaces the CA of NATS without a visit",
-    command: shell`fleetctl describe device ${firstToExpire}`,
+    ...suggest(describeAction("device", firstToExpire)),
   };
 }
 

@@ -31,6 +31,7 @@ import {
   silentFor,
   target,
 } from "../../testing/fleetctl/troubled_fleet.ts";
+import { checkedReport } from "../../testing/fleetctl/checked_report.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { CONDITION_REASONS, CONDITIONS_OF_KIND } from "../resources/conditions.ts";
@@ -40,7 +41,6 @@ import { releaseState } from "../releases/kind.ts";
 import { holdRule } from "../rollout/holds.ts";
 import type { Finding } from "./finding.ts";
 import { readFleetView } from "./read_view.ts";
-import { statusReport } from "./report.ts";
 import { DEPLOYMENT_VERDICTS, RELEASE_VERDICTS } from "./resource_health.ts";
 
 const NEWER = "FromTheFuture";
@@ -50,7 +50,7 @@ async function findingsOf(fill: Fill): Promise<readonly Finding[]> {
   const fleet = await MemoryFleet.open();
   await addDevices(fleet, "fine", 1);
   await fill(fleet);
-  return statusReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS).findings;
+  return checkedReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS).findings;
 }
 
 async function codesOf(fill: Fill): Promise<string> {

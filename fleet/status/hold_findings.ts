@@ -9,11 +9,11 @@ import { HISTORY_DEAD_MAX } from "../../contracts/core/limits.ts";
 import type { RolloutHold } from "../../contracts/rollouts/rollout_record.ts";
 import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import { isHeld, isSilent } from "../devices/health.ts";
 import { counted, someNames } from "../display/format.ts";
 import { workloadTitle } from "../display/images.ts";
+import { describeAction, devicesAction, type Hint, hint, rolloutAction } from "../display/suggestions.ts";
 import { targetCounts } from "../kinds/staged.ts";
 import { isIntermittent } from "../liveness/intermittent.ts";
 import { isPlacedOn } from "../resources/placement.ts";
@@ -25,7 +25,15 @@ import { setSecretCommand, wayBackOf } from "../secrets/advice.ts";
 import { valueChangeText } from "../secrets/catalog.ts";
 import { namedBy } from "../secrets/device_values.ts";
 import { otherChangeLines } from "./change_lines.ts";
-import { areDownloadsFailing, type Finding, haveMostFailedWith, silenceLines, silenceStanding } from "./finding.ts";
+import {
+  areDownloadsFailing,
+  type Finding,
+  haveMostFailedWith,
+  silenceLines,
+  silenceStanding,
+  suggest,
+  suggestWithNext,
+} from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { SILENCE_URGENT_FOR_MS } from "./outages.ts";
 
@@ -66,19 +74,19 @@ export function isHoldUrgent(resource: StagedResource, nowMs: number): boolean {
 }
 
 /** What helps if most devices have failed for a reason that may lie outside the change. */
-function causeHint(resource: StagedResource, view: FleetView): string | undefined {
+function causeHint(resource: StagedResource, view: FleetView): Hint | undefined {
   const { metadata, metadata: { name } } = resource;
   if (resource.kind === "AgentRelease") {
     if (!areDownloadsFailing(view.releaseCounts.of(name))) return undefined;
     // An agent tries a failed upgrade only once, but keeps trying to pull an image.
-    return `once the artifact host is back, '${shell`fleetctl release retry ${name}`}' tries again`;
+    return hint`once the artifact host is back, ${rolloutAction("release", "retry", name)} tries again`;
   }
   const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid);
-  if (areDownloadsFailing(tally)) return "wait if the registry is down, because devices pull again by themselves";
+  if (areDownloadsFailing(tally)) return hint`wait if the registry is down, because devices pull again by themselves`;
   const isAboutRemoval = resource.status?.valueChange?.action === "removed" && !hasSucceeded(resource.status.rollout);
   if (isAboutRemoval || !haveMostFailedWith(tally, (reason) => reason === "SecretMissing")) return undefined;
   const { allowedGroups, podmanV0 } = resource.spec;
-  return `'${setSecretCommand(namedBy(podmanV0).secrets, allowedGroups)}' delivers the missing secret`;
+  return hint`'${setSecretCommand(namedBy(podmanV0).secrets, allowedGroups)}' delivers the missing secret`;
 }
 
 /**
@@ -91,21 +99,28 @@ export function remedyHint(
   resource: StagedResource,
   view: FleetView,
   cause: "change" | "unknown" | "earlier" = "change",
-): string {
-  const [hint, undo] = [causeHint(resource, view), cause === "earlier" ? "" : undoHint(resource, view)];
-  const undoIfAtFault = undo.replace("; ", "; if the change is at fault, ");
-  // A mistyped address or name fails in the same way as an outage, so the undo is offered too.
-  if (hint !== undefined) return `; ${hint}${undoIfAtFault}`;
+): Hint {
+  const outsideHelp = causeHint(resource, view);
+  const start = outsideHelp === undefined ? hint`` : hint`; ${outsideHelp}`;
+  if (cause === "earlier") return start;
   // Few devices have failed because of a stable version. The other failed devices were probably failing before.
   const isStable = resource.status?.rollout?.phase === "Observing";
-  return isStable || cause === "unknown" ? undoIfAtFault : undo;
+  // A mistyped address or name fails in the same way as an outage, so the undo is offered beside any other help.
+  const isInDoubt = outsideHelp !== undefined || isStable || cause === "unknown";
+  return hint`${start}${undoHint(resource, view, isInDoubt ? "if the change is at fault, " : "")}`;
 }
 
-/** Empty if there is no rollback target, or the change is not to blame. */
-function undoHint(resource: StagedResource, { undoable }: FleetView): string {
-  const [{ kind, metadata, status }, wayBack] = [resource, valueWayBack(resource)];
-  if (hasSucceeded(status?.rollout) || !undoable.has(metadata.uid)) return "";
-  return `; ${wayBack?.text ?? `'${shell`fleetctl ${WORDS[kind].noun} undo ${metadata.name}`}' rolls it back`}`;
+/** Whether there is a rollback target, and the change may be to blame. */
+function isUndoOffered({ metadata, status }: StagedResource, { undoable }: FleetView): boolean {
+  return !hasSucceeded(status?.rollout) && undoable.has(metadata.uid);
+}
+
+/** The clause that says how to roll the change back. It is empty if no undo is offered. */
+function undoHint(resource: StagedResource, view: FleetView, condition = ""): Hint {
+  if (!isUndoOffered(resource, view)) return hint``;
+  const wayBack = valueWayBack(resource);
+  if (wayBack !== undefined) return hint`; ${condition}${wayBack.text}`;
+  return hint`; ${condition}${rolloutAction(WORDS[resource.kind].noun, "undo", resource.metadata.name)} rolls it back`;
 }
 
 export function isTarget(resource: StagedResource, device: Device): boolean {
@@ -139,11 +154,12 @@ export function holdFinding(
   const { metadata: { name }, status } = resource;
   const { dying, held, noun } = WORDS[resource.kind];
   const [hold, title, subject] = [holdOn(resource), changeTitle(resource), `${noun}/${name}`];
-  const [proceed, undo] = [shell`fleetctl ${noun} proceed ${name}`, undoHint(resource, view)];
-  const describe = shell`fleetctl describe ${noun} ${name}`;
+  const [proceed, undo] = [rolloutAction(noun, "proceed", name), undoHint(resource, view)];
+  const retry = rolloutAction(noun, "retry", name);
+  const describe = describeAction(noun, name);
   // A crash counts against a workload or its values even after the container has recovered.
   const staysHeld = resource.kind === "FleetDeployment"
-    ? `. A crash counts even after recovery; if its cause lay elsewhere, run '${shell`fleetctl deployment retry ${name}`}'`
+    ? hint`. A crash counts even after recovery; if its cause lay elsewhere, run ${retry}`
     : "";
   if (hold === undefined) {
     return !status?.rollout?.dying || hasSucceeded(status.rollout) ? undefined : {
@@ -159,8 +175,10 @@ export function holdFinding(
         ...failures,
       ],
       since: undefined,
-      next: `It does not count as a success until they recover${undo}${staysHeld}`,
-      command: shell`fleetctl ${noun} devices ${name}`,
+      ...suggestWithNext(
+        devicesAction(noun, name),
+        hint`It does not count as a success until they recover${undo}${staysHeld}`,
+      ),
     };
   }
   const common = { subject, since: conditionOf(resource, "Held")?.lastTransitionTime };
@@ -170,10 +188,10 @@ export function holdFinding(
   const why = [`${hold.reason}: ${hold.message}`, ...changes, ...failures.map((line) => withoutCause(line, hold))];
   const remedy = remedyHint(resource, view);
   const next = (forWaiting: string) => {
-    const ending = `, or someone runs '${proceed}'${remedy}`;
-    if (targetCounts(resource).waiting > 0) return forWaiting + ending;
-    if (!holdRule(hold)?.outlastsTargets) return `No device is waiting for it${remedy}`;
-    return `No device is waiting for it, but it stays held until the cause is gone${ending}`;
+    const ending = hint`, or someone runs ${proceed}${remedy}`;
+    if (targetCounts(resource).waiting > 0) return hint`${forWaiting}${ending}`;
+    if (!holdRule(hold)?.outlastsTargets) return hint`No device is waiting for it${remedy}`;
+    return hint`No device is waiting for it, but it stays held until the cause is gone${ending}`;
   };
   if (hasSucceeded(status?.rollout)) {
     return {
@@ -182,21 +200,21 @@ export function holdFinding(
       urgent: false,
       what: "The rollout has succeeded, but it is held for new devices because other devices have problems",
       why,
-      next: next("New devices wait until those devices recover"),
-      command: shell`fleetctl ${noun} devices ${name}`,
+      ...suggestWithNext(devicesAction(noun, name), next("New devices wait until those devices recover")),
     };
   }
   const urgent = isHoldUrgent(resource, nowMs);
   if (!urgent && hold.reason === "DevicesRestarting") {
-    const retry = shell`fleetctl ${noun} retry ${name}`;
     return {
       ...common,
       code: held,
       urgent,
       what: `${title} is held: devices crashed after installing it, and have recovered since`,
       why,
-      next: `No more devices get it. If the cause lay elsewhere, '${retry}' ends the hold${undo}`,
-      command: retry,
+      ...suggestWithNext(
+        retry,
+        hint`No more devices get it. If the cause lay elsewhere, ${retry} ends the hold${undo}`,
+      ),
     };
   }
   if (!urgent) {
@@ -208,21 +226,23 @@ export function holdFinding(
       urgent: false,
       what: `${title} is held at ${succeededOn(resource)} of ${counted(status?.targets ?? 0, "device")}`,
       why,
-      next: next(`No more devices get it until ${cure}`),
-      command: describe,
+      ...suggestWithNext(describe, next(`No more devices get it until ${cure}`)),
     };
   }
   const areSilent = hold.reason === "DevicesSilent";
+  const undoOrDescribe = isUndoOffered(resource, view) ? rolloutAction(noun, "undo", name) : describe;
   return {
     ...common,
     code: dying,
     urgent: true,
     what: `${title} is held: devices ${areSilent ? "fall silent" : "keep restarting or failing"} after installing it`,
     why: why.toSpliced(1, 0, `One of them is ${hold.device}`, ...areSilent ? silentTargetLines(resource, view) : []),
-    next: areSilent
-      ? `No more devices get it until the silent devices are back and stay online; if they were only switched off, run '${proceed}'`
-      : "No more devices get it, but devices that have it keep it until you roll it back or apply a fix" + staysHeld,
-    command: valueWayBack(resource)?.command ?? (undo === "" ? describe : shell`fleetctl ${noun} undo ${name}`),
+    ...suggestWithNext(
+      valueWayBack(resource)?.suggested ?? undoOrDescribe,
+      areSilent
+        ? hint`No more devices get it until the silent devices are back and stay online; if they were only switched off, run ${proceed}`
+        : hint`No more devices get it, but devices that have it keep it until you roll it back or apply a fix${staysHeld}`,
+    ),
   };
 }
 
@@ -264,7 +284,7 @@ export function leftForDead(view: FleetView, nowMs: number, others: readonly Fin
       since: died.at,
       next: "No undo or other change reaches a device until it connects. Restart those that stay down, or repair " +
         `the ${kind === "AgentRelease" ? "agent" : "containers"} on site; hold or retire those that must wait`,
-      command: shell`fleetctl describe device ${dead[0]}`,
+      ...suggest(describeAction("device", dead[0])),
     });
   }
   return findings;

@@ -18,12 +18,12 @@ import {
   target,
 } from "../../testing/fleetctl/troubled_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
+import { checkedReport } from "../../testing/fleetctl/checked_report.ts";
 import { isUnhealthy } from "../deployments/health.ts";
 import { deploymentAdvice, deploymentState } from "../deployments/kind.ts";
 import { releaseAdvice } from "../releases/kind.ts";
 import { DeploymentTally } from "./fleet_view.ts";
 import { readFleetView } from "./read_view.ts";
-import { statusReport } from "./report.ts";
 
 const READY = { targets: 3, ready: 3, failed: 0, pending: 0, observedGeneration: 1 };
 const FAILED = { ...READY, ready: 0, failed: 3, conditions: [conditionSince("Degraded", "True", 20)] };
@@ -45,7 +45,7 @@ async function reportOn(status: FleetDeploymentStatus, reason = "ContainerFailed
   for (const { metadata } of view.deployments.values()) {
     view.deploymentTallies.set(resourceIdentity(metadata).uid, tally);
   }
-  const report = statusReport(view, FLEET_NOW_MS);
+  const report = checkedReport(view, FLEET_NOW_MS);
   return { ...report, codes: report.findings.map(({ code, urgent }) => urgent ? `${code}!` : code) };
 }
 
@@ -55,7 +55,7 @@ for (const reason of ["DevicesSilent", "DevicesRestarting"] as const) {
     const rollout = heldRollout(reason);
     await fleet.release("agent", {}, sampleReleaseStatus({ targets: 3, current: 3, rollout }));
     await fleet.deployment("web", {}, { ...READY, rollout });
-    const read = async () => statusReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS).findings;
+    const read = async () => checkedReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS).findings;
     assertEquals((await read()).map(({ command }) => String(command)), [
       "fleetctl describe release agent",
       "fleetctl describe deployment web",
@@ -145,7 +145,7 @@ Deno.test("a deployment is under way while devices wait for it", async () => {
 });
 
 async function findingsOn(fleet: MemoryFleet) {
-  return statusReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS).findings;
+  return checkedReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS).findings;
 }
 
 Deno.test("findings name the label of silent devices, and a rollout's count only those that fell silent in it", async () => {

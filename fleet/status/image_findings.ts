@@ -9,8 +9,9 @@ import type { FleetDeployment } from "../../contracts/deployments/fleet_deployme
 import { shell } from "../../lib/shell_command.ts";
 import { counted, someNames } from "../display/format.ts";
 import { shortDigest } from "../display/images.ts";
+import { describeAction } from "../display/suggestions.ts";
 import type { ImageGroup } from "../ports/fleet_access.ts";
-import { type Finding, REASONS_SHOWN_MAX } from "./finding.ts";
+import { type Finding, REASONS_SHOWN_MAX, suggest } from "./finding.ts";
 
 interface Use {
   readonly deviceIds: readonly string[];
@@ -55,7 +56,7 @@ function limitFindings(groups: readonly ImageGroup[], devices: ReadonlyMap<strin
       since: undefined,
       next:
         "The devices wait as long as it asks, and then pull again. A login or a mirror at the site avoids the limit",
-      command: shell`fleetctl describe device ${names[0] ?? ""}`,
+      ...suggest(describeAction("device", names[0])),
     }];
   });
 }

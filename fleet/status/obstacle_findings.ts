@@ -12,12 +12,13 @@ import { deploymentState } from "../deployments/kind.ts";
 import { age, counted, someNames } from "../display/format.ts";
 import { awaitedBy, isAwaited, waitingText } from "../display/waiting_text.ts";
 import { canaryAdvice, windowAdvice } from "../display/window_text.ts";
+import { describeAction, devicesAction, hint, rolloutAction } from "../display/suggestions.ts";
 import { releaseState } from "../releases/kind.ts";
 import { pendingRemoval, REMOVAL_DELAY_MS } from "../deployments/removal.ts";
 import { removalCause, removalProblem } from "../deployments/removal_advice.ts";
 import { isStopped } from "../rollout/advice.ts";
 import { secretProblemText } from "../secrets/advice.ts";
-import { type Finding, instantOf } from "./finding.ts";
+import { type Finding, instantOf, suggest, suggestWithNext } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 
 /** How long online devices may wait for a release while none is upgrading, in ms. */
@@ -55,7 +56,7 @@ export function* obstacles(release: AgentRelease, view: FleetView, nowMs: number
       // If other devices have failed, the condition's time is about those failures, so it is not used.
       since: degraded?.reason === "DevicesFailed" ? undefined : degraded?.lastTransitionTime,
       next: "They keep their agent, and upgrade by themselves once that is fixed",
-      command: shell`fleetctl release devices ${name} --phase ineligible`,
+      ...suggest(devicesAction("release", name, "ineligible")),
     };
   }
   if (state === "Paused" && pending > 0) {
@@ -65,8 +66,10 @@ export function* obstacles(release: AgentRelease, view: FleetView, nowMs: number
       what: `${counted(pending, "device")} waiting`,
       why: ["The release is paused; its history says by whom"],
       since: view.pausedAt.get(release.metadata.uid),
-      next: `Nothing starts until someone runs '${shell`fleetctl release resume ${name}`}'`,
-      command: shell`fleetctl release history ${name}`,
+      ...suggestWithNext(
+        shell`fleetctl release history ${name}`,
+        hint`Nothing starts until someone runs ${rolloutAction("release", "resume", name)}`,
+      ),
     };
   }
   const online = view.releaseCounts.of(name).count("due");
@@ -93,7 +96,7 @@ export function* obstacles(release: AgentRelease, view: FleetView, nowMs: number
     ],
     since: instantOf(sinceMs),
     next: "Each starts by itself when that clears",
-    command: shell`fleetctl release devices ${name} --phase pending`,
+    ...suggest(devicesAction("release", name, "pending")),
   };
 }
 
@@ -109,7 +112,7 @@ export function* deploymentObstacles(deployment: FleetDeployment, view: FleetVie
   const common = { subject: `deployment/${metadata.name}`, urgent: false };
   const removal = pendingRemoval(deployment);
   if (removal !== undefined && deploymentState(deployment) === "RemovalPending") {
-    const proceed = shell`fleetctl deployment proceed ${metadata.name}`;
+    const proceed = rolloutAction("deployment", "proceed", metadata.name);
     yield {
       ...common,
       code: "RemovalPending",
@@ -117,8 +120,10 @@ export function* deploymentObstacles(deployment: FleetDeployment, view: FleetVie
       what: removalProblem(removal, status?.targets),
       why: [removalCause(deployment)],
       since: instantOf(Date.parse(removal.removeAt) - REMOVAL_DELAY_MS),
-      next: `Undoing or reverting the edit keeps them running. If you meant it, '${proceed}' removes them now`,
-      command: shell`fleetctl deployment undo ${metadata.name}`,
+      ...suggestWithNext(
+        rolloutAction("deployment", "undo", metadata.name),
+        hint`Undoing or reverting the edit keeps them running. If you meant it, ${proceed} removes them now`,
+      ),
     };
   }
   if (deploymentState(deployment) === "NoTargets") {
@@ -129,7 +134,7 @@ export function* deploymentObstacles(deployment: FleetDeployment, view: FleetVie
       why: ["No device is in one of its allowedGroups and matches its targetSelector"],
       since: undefined,
       next: "It starts on a device as soon as one matches",
-      command: shell`fleetctl describe deployment ${metadata.name}`,
+      ...suggest(describeAction("deployment", metadata.name)),
     };
   }
   if (status?.secretProblems !== undefined) {
@@ -166,8 +171,10 @@ export function* deploymentObstacles(deployment: FleetDeployment, view: FleetVie
       what: `${counted(status.waiting, "device")} waiting`,
       why: ["The deployment is paused; its history says by whom"],
       since: view.pausedAt.get(metadata.uid),
-      next: `Nothing starts until someone runs '${shell`fleetctl deployment resume ${metadata.name}`}'`,
-      command: shell`fleetctl deployment history ${metadata.name}`,
+      ...suggestWithNext(
+        shell`fleetctl deployment history ${metadata.name}`,
+        hint`Nothing starts until someone runs ${rolloutAction("deployment", "resume", metadata.name)}`,
+      ),
     };
   }
   const { stuck = [] } = view.deploymentTallies.get(resourceIdentity(metadata).uid) ?? {};
@@ -179,6 +186,6 @@ export function* deploymentObstacles(deployment: FleetDeployment, view: FleetVie
     why: [`They have had it for more than ${age(DEPLOYMENT_STUCK_AFTER_MS)}, and report neither success nor failure`],
     since: undefined,
     next: "Each keeps trying",
-    command: shell`fleetctl deployment devices ${metadata.name} --phase pending`,
+    ...suggest(devicesAction("deployment", metadata.name, "pending")),
   };
 }

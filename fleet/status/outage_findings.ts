@@ -7,10 +7,11 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { silentFromMs, timedState } from "../devices/device_state.ts";
 import { age, counted, NAMED_DEVICES_MAX, partialList, someNames } from "../display/format.ts";
+import { describeAction } from "../display/suggestions.ts";
 import { INTERMITTENT_LABEL, INTERMITTENT_VALUE } from "../liveness/intermittent.ts";
 import { SITE_LABEL } from "../rollout/target.ts";
 import { changeLines } from "./change_lines.ts";
-import { failureLines, type Finding, instantOf, silenceLines } from "./finding.ts";
+import { failureLines, type Finding, instantOf, silenceLines, suggest } from "./finding.ts";
 import { bySite } from "./fleet_counts.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { DOWN_URGENT_AFTER_MS, type DownSite, lastDepartureMs, type Outages, type SilentSite } from "./outages.ts";
@@ -159,6 +160,6 @@ function otherDownFinding({ counts, deployments, down }: FleetView, nowMs: numbe
     why: failureLines(down, undefined),
     since: instantOf(down.failed.firstMs),
     next: STAYS_DOWN,
-    command: shell`fleetctl describe device ${names[0]}`,
+    ...suggest(describeAction("device", names[0])),
   };
 }

@@ -15,10 +15,10 @@ import {
   MINUTE_MS,
   silentFor,
 } from "../../testing/fleetctl/troubled_fleet.ts";
+import { checkedReport } from "../../testing/fleetctl/checked_report.ts";
 import { seededRandom } from "../../testing/seeded_random.ts";
 import { bestStateOf, isDeploymentOut } from "./outages.ts";
 import { readFleetView } from "./read_view.ts";
-import { statusReport } from "./report.ts";
 
 const DAY = 1_440;
 const SHOP = { site: "harbour" };
@@ -38,7 +38,7 @@ async function fleetOf(...groups: Devices[]) {
 }
 
 async function reportOn(fleet: MemoryFleet) {
-  return statusReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS);
+  return checkedReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS);
 }
 
 async function codesOf(...groups: Devices[]) {

@@ -20,9 +20,9 @@ import {
   silentFor,
   target,
 } from "../../testing/fleetctl/troubled_fleet.ts";
+import { checkedReport } from "../../testing/fleetctl/checked_report.ts";
 import { FleetView } from "./fleet_view.ts";
 import { readFleetView } from "./read_view.ts";
-import { statusReport } from "./report.ts";
 
 const DAY_MS = 1_440 * MINUTE_MS;
 type Group = readonly [count: number, status?: Partial<DeviceStatus>, labels?: Record<string, string>];
@@ -40,7 +40,7 @@ async function releasing(...groups: Group[]): Promise<MemoryFleet> {
 }
 
 async function reportOf(fleet: MemoryFleet | Promise<MemoryFleet>) {
-  return statusReport((await readFleetView((await fleet).access)).view, FLEET_NOW_MS);
+  return checkedReport((await readFleetView((await fleet).access)).view, FLEET_NOW_MS);
 }
 
 /** Urgent codes end in `!`. */
@@ -252,11 +252,11 @@ Deno.test("a bucket over 90% is urgent", () => {
     usedBytes: 91,
     maxBytes: 100,
   }]]);
-  assertEquals(statusReport(view, 0).findings.map(({ subject, urgent }) => [subject, urgent]), [[
+  assertEquals(checkedReport(view, 0).findings.map(({ subject, urgent }) => [subject, urgent]), [[
     "bucket/device-info",
     true,
   ]]);
-  assertEquals(statusReport(view, 0).findings[0]?.command, "install.sh --control-plane --fleet-size N");
+  assertEquals(checkedReport(view, 0).findings[0]?.command, "install.sh --control-plane --fleet-size N");
 });
 
 Deno.test("five overdue reboots are urgent", async () => {
@@ -341,7 +341,7 @@ Deno.test("a view that followed every change reports the same as one read afresh
     const fresh = new FleetView();
     for (const entry of view.releases) fresh.releases.set(...entry);
     for (const entry of view.devices) fresh.putDevice(...entry);
-    assertEquals(statusReport(view, FLEET_NOW_MS), statusReport(fresh, FLEET_NOW_MS), `step ${step}`);
+    assertEquals(checkedReport(view, FLEET_NOW_MS), checkedReport(fresh, FLEET_NOW_MS), `step ${step}`);
   }
 });
 

@@ -15,9 +15,10 @@ import { CONDITION_REASONS, conditionOf } from "../resources/conditions.ts";
 import { activeStop } from "../schedules/schedule_plan.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { counted, NAMED_DEVICES_MAX, partialList } from "../display/format.ts";
+import { describeAction } from "../display/suggestions.ts";
 import { KINDS } from "../kinds/registry.ts";
 import { pendingCount, releaseState } from "../releases/kind.ts";
-import { type Finding, type FindingCode, REASONS_SHOWN_MAX } from "./finding.ts";
+import { type Finding, type FindingCode, REASONS_SHOWN_MAX, suggest } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { reportedRuns } from "./task_findings.ts";
 
@@ -149,7 +150,12 @@ export function resourceFindings(view: FleetView, nowMs: number, others: readonl
   const resources = [...releases.values(), ...deployments.values(), ...schedules.values()];
   const findings = [...resources, ...reportedRuns(view, nowMs)].flatMap((resource): Finding[] => {
     const subject = subjectOf(resource);
-    const common = { urgent: false, subject, command: shell`fleetctl describe ${subject}` };
+    const describe = describeAction(KINDS[resource.kind].singular, resource.metadata.name);
+    const common = {
+      urgent: false,
+      subject,
+      ...suggest({ ...describe, command: shell`fleetctl describe ${subject}` }),
+    };
     const accepted = conditionOf(resource, "Accepted");
     // A run whose spec is not accepted fails, and is reported for that.
     if (accepted?.status === "False" && resource.kind !== "TaskRun") {

@@ -6,18 +6,25 @@
 import type { AgentRelease } from "../../contracts/releases/agent_release.ts";
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import { shell } from "../../lib/shell_command.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
 import { counted, kebab } from "../display/format.ts";
-import { logsCommand } from "../devices/logs_command.ts";
+import { devicesAction, hint, rolloutAction, type SuggestedAction } from "../display/suggestions.ts";
+import { failureLogsAction } from "../devices/logs_command.ts";
 import { problemText } from "../releases/kind.ts";
 import { FAILING_STATES } from "../releases/release_counts.ts";
 import { isRolledBack, upText } from "../deployments/rolled_back.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import { type Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
-import { secretText, valueChangeText } from "../secrets/catalog.ts";
-import { areDownloadsFailing, failureLines, type Finding, instantOf } from "./finding.ts";
+import { valueChangeText } from "../secrets/catalog.ts";
+import {
+  areDownloadsFailing,
+  failureLines,
+  type Finding,
+  type FindingCode,
+  instantOf,
+  suggestWithNext,
+} from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { changeTitle, holdFinding, holdOn, remedyHint } from "./hold_findings.ts";
 import { deploymentObstacles, obstacles } from "./obstacle_findings.ts";
@@ -44,10 +51,13 @@ export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
   ];
 }
 
-/** Without this, a reader would look for the cause in the workload. */
+/** The findings that name the change in their `what`, as long as its rollout has not succeeded. */
+const TITLED_BY_CHANGE: readonly FindingCode[] = ["DeploymentDying", "DeploymentHeld", "DeploymentRolledBack"];
+
+/** Names the secret or label that is being rolled out. Otherwise a reader would look for the cause in the workload. */
 function withValueChange(finding: Finding, { status }: FleetDeployment): Finding {
   if (status?.valueChange === undefined || hasSucceeded(status.rollout)) return finding;
-  if (finding.what.includes(secretText(status.valueChange))) return finding;
+  if (TITLED_BY_CHANGE.includes(finding.code)) return finding;
   return {
     ...finding,
     why: [`What is being rolled out is the ${valueChangeText(status.valueChange)}`, ...finding.why],
@@ -84,10 +94,10 @@ function* failures(release: AgentRelease, view: FleetView, nowMs: number): Gener
       : `Version ${spec.version} went wrong on ${devices}: ${problems}`,
     why,
     since: instantOf(failed.firstMs) ?? conditionOf(release, "Degraded")?.lastTransitionTime,
-    next: `${spreading}; failed ones are not retried automatically${remedyHint(release, view)}`,
-    command: urgent
-      ? shell`fleetctl release pause ${name}`
-      : shell`fleetctl release devices ${name} --phase ${kebab(worst)}`,
+    ...suggestWithNext(
+      urgent ? rolloutAction("release", "pause", name) : devicesAction("release", name, kebab(worst)),
+      hint`${spreading}; failed ones are not retried automatically${remedyHint(release, view)}`,
+    ),
   };
 }
 
@@ -99,10 +109,12 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   const outage = unhealthyFinding(deployment, view, failingSince, nowMs);
   // The counts of progress are about another spec, or about none. Health does not depend on the spec.
   if (["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return yield* outage ? [outage] : [];
-  const why = status.failed === 0 ? [] : causeLines(name, tally, status.lastError);
+  const why = status.failed === 0 ? [] : failureLines(tally, status.lastError);
+  const logs = status.failed === 0 ? undefined : exampleLogs(name, tally);
   const restored = restoredDevices(tally, view);
   const areAllRestored = restored > 0 && restored >= status.failed;
-  const hold = holdFinding(deployment, view, why, nowMs);
+  const held = holdFinding(deployment, view, why, nowMs);
+  const hold = held && withLogs(held, logs);
   // One page is enough, so an urgent hold takes the outage into its own finding.
   if (hold?.urgent && outage !== undefined) return yield { ...hold, why: hold.why.toSpliced(1, 0, outage.what) };
   const up = areAllRestored && outage === undefined ? upText(status) : undefined;
@@ -110,22 +122,23 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   if (hold !== undefined) yield hold.code === "DeploymentHeld" ? { ...hold, what: afterUp(hold.what) } : hold;
   if (outage !== undefined) yield outage;
   if (hold !== undefined || outage !== undefined || status.failed === 0) return;
-  const common = {
-    urgent: false,
-    subject: `deployment/${name}`,
-    why,
-    since: failingSince,
-    command: shell`fleetctl deployment devices ${name} --phase failed`,
-  };
+  const common = { urgent: false, subject: `deployment/${name}`, why, since: failingSince };
+  const listFailed = devicesAction("deployment", name, "failed");
   const devices = `${status.failed} of ${counted(status.targets, "device")}`;
   const willRetry = status.failed > (tally?.failedWith("RolledBack") ?? 0);
   if (willRetry && !areAllRestored) {
     const remedy = remedyHint(deployment, view, "unknown");
-    return yield { ...common, code: "DeploymentFailing", what: `${devices} cannot run it`, next: RETRIES + remedy };
+    return yield withLogs({
+      ...common,
+      code: "DeploymentFailing",
+      what: `${devices} cannot run it`,
+      ...suggestWithNext(listFailed, hint`${RETRIES}${remedy}`),
+    }, logs);
   }
   const remedy = remedyHint(deployment, view);
   const retry = willRetry ? "try this one again after an hour at the earliest" : "do not try this one again";
-  yield {
+  const running = up === undefined ? "run the previous workload, and " : "";
+  yield withLogs({
     ...common,
     code: "DeploymentRolledBack",
     what: afterUp(
@@ -133,10 +146,8 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
         ? `${devices} went back to an earlier workload`
         : `${changeTitle(deployment)} was rolled back on ${devices}`,
     ),
-    next: `They ${up === undefined ? "run the previous workload, and " : ""}${retry}${
-      remedy && `${remedy} everywhere`
-    }`,
-  };
+    ...suggestWithNext(listFailed, hint`They ${running}${retry}${remedy}${remedy.text && " everywhere"}`),
+  }, logs);
 }
 
 /** @param failingSince Stands in for the start of an outage that an older operator has not recorded */
@@ -158,23 +169,30 @@ function unhealthyFinding(
   const causes = unhealthy > status.failed || unhealthy < (tally?.failed.size ?? 0) ? tally?.unhealthy : tally;
   const isOlderThanChange = Date.parse(status.outageSince ?? "") < Date.parse(status.rollout?.startedAt ?? "");
   const isOut = status.outageSince !== undefined || isDeploymentOut({ down: unhealthy, targets: status.targets });
-  return {
+  // The count includes devices that were failing before the change, and devices that the change has not reached.
+  const remedy = remedyHint(deployment, view, isOlderThanChange ? "earlier" : "unknown");
+  return withLogs({
     code: "DeploymentFailing",
     urgent: isOut && nowMs - Date.parse(since ?? "") >= DOWN_URGENT_AFTER_MS,
     subject: `deployment/${name}`,
     what: `It is unhealthy on ${unhealthy} of ${counted(status.targets, "device")}`,
-    why: [...causeLines(name, causes, status.lastError), ...areDownloadsFailing(causes) ? [NONE_SERVE] : []],
+    why: [...failureLines(causes, status.lastError), ...areDownloadsFailing(causes) ? [NONE_SERVE] : []],
     since,
-    // The count includes devices that were failing before the change, and devices that the change has not reached.
-    next: RETRIES + remedyHint(deployment, view, isOlderThanChange ? "earlier" : "unknown"),
-    command: shell`fleetctl deployment devices ${name} --phase unhealthy`,
-  };
+    ...suggestWithNext(devicesAction("deployment", name, "unhealthy"), hint`${RETRIES}${remedy}`),
+  }, exampleLogs(name, causes));
 }
 
-function causeLines(name: string, tally: Tally | undefined, fallback: string | undefined): string[] {
-  const [logs] = (tally?.reasons() ?? [])
-    .flatMap((reason) => logsCommand(reason.deviceId ?? "DEVICE", name, tally?.exampleOf(reason) ?? {}) ?? []);
-  return [...failureLines(tally, fallback), ...logs === undefined ? [] : [`See what it printed: ${logs}`]];
+/** The action that reads one failed container's output, for the most frequent reason that leaves any output. */
+function exampleLogs(name: string, tally: Tally | undefined): SuggestedAction | undefined {
+  return tally?.reasons().flatMap((reason) =>
+    failureLogsAction(reason.deviceId, name, tally.exampleOf(reason) ?? {}) ?? []
+  )[0];
+}
+
+function withLogs(finding: Finding, logs: SuggestedAction | undefined): Finding {
+  if (logs === undefined) return finding;
+  const { actions = [], why } = finding;
+  return { ...finding, why: [...why, `See what it printed: ${logs.command}`], actions: [...actions, logs] };
 }
 
 /** How many of the failed devices are online, and have gone back to their previous containers. */

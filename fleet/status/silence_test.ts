@@ -16,15 +16,15 @@ import {
   silentFor,
   target,
 } from "../../testing/fleetctl/troubled_fleet.ts";
+import { checkedReport } from "../../testing/fleetctl/checked_report.ts";
 import { SAMPLED_DEVICES_MAX } from "./change_sample.ts";
 import { readFleetView } from "./read_view.ts";
-import { statusReport } from "./report.ts";
 
 const DAY = 1_440;
 const READY = { targets: 3, ready: 3, failed: 0, pending: 0, observedGeneration: 1 };
 
 async function reportOn(fleet: MemoryFleet) {
-  const report = statusReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS);
+  const report = checkedReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS);
   return { ...report, codes: report.findings.map(({ code, urgent }) => urgent ? `${code}!` : code) };
 }
 

@@ -7,6 +7,7 @@ import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import type { TaskSchedule, TaskScheduleStatus } from "../../contracts/tasks/task_schedule.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { counted, someNames } from "../display/format.ts";
+import { deleteAction, describeAction, devicesAction, hint, resumeScheduleAction } from "../display/suggestions.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { stopText } from "../schedules/kind.ts";
 import { activeStop } from "../schedules/schedule_plan.ts";
@@ -15,7 +16,7 @@ import { TOO_OLD_FOR_REBOOTS, UPGRADE_OPERATOR } from "../resources/old_operator
 import { workloadOf } from "../tasks/registry.ts";
 import { isRefusedCopy } from "../tasks/restored_runs.ts";
 import { isTimeout } from "../tasks/run_state.ts";
-import { failureLines, type Finding, instantOf } from "./finding.ts";
+import { failureLines, type Finding, instantOf, suggest, suggestWithNext } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 import { SILENCE_URGENT_FOR_MS } from "./outages.ts";
 import { patchFindings } from "./patch_findings.ts";
@@ -81,7 +82,7 @@ function* runFindings(run: TaskRun, view: FleetView, nowMs: number): Iterable<Fi
   const { metadata: { creationTimestamp, name }, status } = run;
   if (status === undefined) return;
   const common = { subject: `task/${name}`, urgent: false };
-  const list = (phase: string) => shell`fleetctl task devices ${name} --phase ${phase}`;
+  const list = (phase: string) => devicesAction("task", name, phase);
   const isActive = !isTerminalRun(status.phase);
   const notBack = tally?.notBack(nowMs) ?? [];
   if (notBack.length > 0) {
@@ -96,7 +97,7 @@ function* runFindings(run: TaskRun, view: FleetView, nowMs: number): Iterable<Fi
       next: isActive
         ? `They count as failed at ${status.expiresAt}; other devices keep starting unless the task is deleted`
         : "The task has ended, and nothing brings them back automatically",
-      command: urgent && isActive ? shell`fleetctl delete task ${name}` : list("running"),
+      ...suggest(urgent && isActive ? deleteAction("task", name) : list("running")),
     };
   }
   if (status.phase === "Running") yield* absentCanaries(run, tally, nowMs);
@@ -109,14 +110,14 @@ function* runFindings(run: TaskRun, view: FleetView, nowMs: number): Iterable<Fi
       why: leftOut.lines,
       since: status.startedAt,
       next: `They ${run.spec.rebootV1 ? "are not rebooted" : "stay unpatched"}: fix the cause, then start another task`,
-      command: list("left-out"),
+      ...suggest(list("left-out")),
     };
   }
   const missed = status.reason !== undefined && isTimeout(status.reason) ? missedLines(tally) : [];
   const why = [...failureLines(tally, missed.length === 0 ? status.lastError : undefined), ...missed];
   const counts = `${status.succeeded} of ${counted(status.targets, "device")} succeeded`;
   const [advice] = taskAdvice(run);
-  const command = status.failed > 0 ? list("failed") : shell`fleetctl describe task ${name}`;
+  const suggestion = suggest(status.failed > 0 ? list("failed") : describeAction("task", name));
   if (status.phase === "Failed") {
     const others = isRefusedCopy(status) ? refusedCopies(view.runs, nowMs).slice(1) : [];
     if (others.length > 0) why.push(`The same goes for ${someNames(others.map(({ metadata }) => metadata.name))}`);
@@ -127,7 +128,7 @@ function* runFindings(run: TaskRun, view: FleetView, nowMs: number): Iterable<Fi
       why: [...advice === undefined ? [] : [advice.problem], ...why, ...leftOut.lines],
       since: status.completedAt,
       next: "A failed task never resumes: fix the cause, then start another",
-      command,
+      ...suggestion,
     };
   } else if (status.failed > 0) {
     yield {
@@ -137,11 +138,11 @@ function* runFindings(run: TaskRun, view: FleetView, nowMs: number): Iterable<Fi
       why,
       since: instantOf(tally?.failed.firstMs) ?? status.startedAt,
       next: "The other devices continue; the failed ones need another task",
-      command,
+      ...suggestion,
     };
   } else if (advice !== undefined) {
     const next = `It fails at ${status.expiresAt} without having ${workloadOf(run.spec).words.done} any device`;
-    yield { ...common, code: "RunBlocked", what: advice.problem, why, since: creationTimestamp, next, command };
+    yield { ...common, code: "RunBlocked", what: advice.problem, why, since: creationTimestamp, next, ...suggestion };
   }
 }
 
@@ -173,7 +174,7 @@ function* absentCanaries(
     since: undefined,
     next: `No other device starts, and it fails at ${status?.expiresAt}. ` +
       "Bring the canary back, or move its label and start another task",
-    command: shell`fleetctl task devices ${name} --phase canaries`,
+    ...suggest(devicesAction("task", name, "canaries")),
   };
 }
 
@@ -212,7 +213,8 @@ export function reportedSkip(
 
 function* scheduleFindings(schedule: TaskSchedule, nowMs: number): Generator<Finding> {
   const { metadata: { name }, spec, status = {} } = schedule;
-  const common = { subject: `schedule/${name}`, urgent: false, command: shell`fleetctl describe schedule ${name}` };
+  const describe = describeAction("schedule", name);
+  const common = { subject: `schedule/${name}`, urgent: false, ...suggest(describe) };
   const stop = activeStop(schedule);
   if (stop !== undefined) {
     yield {
@@ -221,7 +223,10 @@ function* scheduleFindings(schedule: TaskSchedule, nowMs: number): Generator<Fin
       what: "A canary has stopped it, so it skips every tick",
       why: [stopText(stop), "Repairing the canary does not keep a bad package from the other devices"],
       since: stop.at,
-      next: `It patches no device until you correct the cause and run '${shell`fleetctl schedule resume ${name}`}'`,
+      ...suggestWithNext(
+        describe,
+        hint`It patches no device until you correct the cause and run ${resumeScheduleAction(name)}`,
+      ),
     };
   }
   const { nextTick } = status;

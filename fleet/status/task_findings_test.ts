@@ -2,14 +2,14 @@ import { assertEquals, assertStringIncludes } from "@std/assert";
 import { ago, FLEET_NOW_MS, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { addDevices, addRun, conditionSince, MINUTE_MS, silentFor } from "../../testing/fleetctl/troubled_fleet.ts";
+import { checkedReport } from "../../testing/fleetctl/checked_report.ts";
 import { taskRun } from "../../testing/samples/task_samples.ts";
 import { readFleetView } from "./read_view.ts";
-import { statusReport } from "./report.ts";
 import { reportedRuns } from "./task_findings.ts";
 
 /** The findings about runs, each as its code and its lines. */
 async function findingsOf(fleet: MemoryFleet): Promise<string[][]> {
-  const { findings } = statusReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS);
+  const { findings } = checkedReport((await readFleetView(fleet.access)).view, FLEET_NOW_MS);
   return findings.filter(({ subject }) => subject.startsWith("task/")).map((
     { code, what, why },
   ) => [code, what, ...why]);

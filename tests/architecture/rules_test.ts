@@ -244,6 +244,17 @@ const CASES: readonly Case[] = [
     ],
   },
   {
+    rule: texts.findingsWithActions,
+    bad: [
+      file("fleet/status/a.ts", [], "shell`fleetctl ${noun} undo ${name}`"),
+      file("fleet/status/a.ts", [], "shell`fleetctl describe device ${name}`"),
+    ],
+    good: [
+      file("fleet/status/a.ts", [], "shell`fleetctl get devices --containers`"),
+      file("fleet/display/suggestions.ts", [], "shell`fleetctl describe device ${name}`"),
+    ],
+  },
+  {
     rule: texts.publicExportsByName,
     bad: [
       file("mod.ts", ["lib/a.ts"], 'export * from "lib/a.ts";'),

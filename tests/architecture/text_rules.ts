@@ -102,6 +102,19 @@ export const quotedCommands: ArchitectureRule = {
     ),
 };
 
+/** A command for which the dashboard has a button or a page, written without its action. */
+const BARE_ACTION_REGEXP =
+  /shell`fleetctl (?:(?:release|deployment|task|schedule|\$\{\S+\}) (?:pause|resume|proceed|retry|undo|devices)|(?:describe|delete) [^\s`]+|logs) /g;
+
+/** The dashboard reads only a finding's actions, so a command that is mere text would get no button. */
+export const findingsWithActions: ArchitectureRule = {
+  name: "a finding takes a command that has a button or a page from fleet/display/suggestions.ts",
+  check: (graph) =>
+    graph.filter(({ path }) => path.startsWith("fleet/status/") && !isTest(path)).flatMap(({ path, text }) =>
+      Array.from(text.matchAll(BARE_ACTION_REGEXP), ([command]) => ({ path, message: `has no action: ${command}…` }))
+    ),
+};
+
 /** An export of the library is promised for good, so a name that a module gains must not become one by itself. */
 export const publicExportsByName: ArchitectureRule = {
   name: "mod.ts and lib/public/ list what they export from other folders by name",
@@ -142,5 +155,6 @@ export const TEXT_RULES: readonly ArchitectureRule[] = [
   publicExportsByName,
   pureContracts,
   quotedCommands,
+  findingsWithActions,
   namedProgramsExist,
 ];
