@@ -433,7 +433,8 @@ export type DeploymentStatus = {
   readonly error?: string;
   /**
    * Whether the containers that the device has in service run and pass their checks. Until a change has succeeded, those
-   * are the previous containers. Absent if nothing has failed, if the device has refused the entry, and from older agents.
+   * are the previous containers. False while a change waits for an unhealthy container. Absent if nothing has failed, if
+   * the device has refused the entry, and from older agents.
    */
   readonly healthy?: boolean;
   /**

@@ -4,6 +4,7 @@
  *
  * @module
  */
+import { LABELS } from "../../agent/workloads/container_labels.ts";
 import { ImageRegistry } from "../../testing/servers/podman/image_registry.ts";
 import type { RealRegistry } from "../../testing/servers/podman/real_registry.ts";
 import type { Device } from "./device.ts";
@@ -15,6 +16,10 @@ export const PODMAN_STORAGE = `${CONTAINER_STORAGE}/fleet-agent`;
 
 /** An image with a busybox and nothing else; {@link importAppImage} makes it. */
 export const APP_IMAGE = "localhost/app:1";
+
+const DEPLOYED_FILTER = encodeURIComponent(JSON.stringify({ label: [LABELS.deployment] }));
+/** The request for the containers of all deployments. It leaves out those that the agent creates for its own tasks. */
+export const LIST_DEPLOYED = `GET /libpod/containers/json?all=true&filters=${DEPLOYED_FILTER}`;
 
 /** Where the socket of the agent's user is: `/run/user/UID/podman/podman.sock`. */
 export async function podmanSocket(device: Device): Promise<string> {

@@ -17,7 +17,7 @@ import type { Device } from "../device.ts";
 import { type ContainerOptions, LabDevice } from "../lab_device.ts";
 import { AGENT, type LabFleet } from "../lab_fleet.ts";
 import { FIRST_ADDRESS, GATEWAY } from "../lab_network.ts";
-import { APP_IMAGE, askPodman, importAppImage } from "../lab_podman.ts";
+import { APP_IMAGE, askPodman, importAppImage, LIST_DEPLOYED } from "../lab_podman.ts";
 import { buildRelease } from "../lab_release.ts";
 import { copy, shows, type } from "../root_shell.ts";
 import type { Scenario } from "../scenario.ts";
@@ -148,7 +148,7 @@ async function stateOf(server: Device, device: Device) {
     );
     resources.push({ generation, labels, spec, uid });
   }
-  const listed: Record<string, unknown>[] = JSON.parse(await askPodman(device, "GET /libpod/containers/json?all=true"));
+  const listed: Record<string, unknown>[] = JSON.parse(await askPodman(device, LIST_DEPLOYED));
   const containers = listed.map(({ Id, Pid, StartedAt, State }) => ({ Id, Pid, StartedAt, State }));
   const authority = await server.sh("sha256sum /etc/harmony-control/ca/*key*");
   return { authority, containers, resources };

@@ -13,7 +13,15 @@ import { waitUntil } from "../../../testing/wait_until.ts";
 import type { Device } from "../device.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { type Fleetctl, GROUP, withOperator } from "../lab_operator.ts";
-import { appLayer, askPodman, importAppImage, PODMAN_STORAGE, podmanSocket, startRegistry } from "../lab_podman.ts";
+import {
+  appLayer,
+  askPodman,
+  importAppImage,
+  LIST_DEPLOYED,
+  PODMAN_STORAGE,
+  podmanSocket,
+  startRegistry,
+} from "../lab_podman.ts";
 import { programLayer } from "../program_images.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
@@ -125,8 +133,7 @@ const postgresDeselected: Scenario = {
         WAIT_MS,
         500,
       );
-    const isEmpty = async () =>
-      JSON.parse(await askPodman(device, "GET /libpod/containers/json?all=true")).length === 0;
+    const isEmpty = async () => JSON.parse(await askPodman(device, LIST_DEPLOYED)).length === 0;
     await withOperator(lab, async (fleetctl) => {
       const label = (site: string) => fleetctl("label", "device", DEVICE_ID, `site=${site}`, "--overwrite");
       await label("lab");
@@ -143,7 +150,8 @@ const postgresDeselected: Scenario = {
       await apply(lab, fleetctl, db, { site: "lab" });
       await untilRows(3);
     });
-    assertEquals(JSON.parse(await askPodman(device, "GET /libpod/volumes/json")).length, 1);
+    const volumes: { Anonymous?: boolean }[] = JSON.parse(await askPodman(device, "GET /libpod/volumes/json"));
+    assertEquals(volumes.filter(({ Anonymous }) => Anonymous).length, 1);
   },
 };
 

@@ -15,7 +15,7 @@ import type { ImageRegistry } from "../../../testing/servers/podman/image_regist
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
 import { GROUP, withOperator } from "../lab_operator.ts";
-import { appLayer, askPodman, startRegistry } from "../lab_podman.ts";
+import { appLayer, askPodman, LIST_DEPLOYED, startRegistry } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { ensureBuckets, WORKLOAD_OPTIONS } from "./workloads.ts";
 
@@ -41,9 +41,9 @@ async function untilServed({ device }: LabFleet, ...names: string[]): Promise<vo
   await waitUntil(`${names} to be served`, async () => `${await served()}` === `${names}`, 120_000, 250);
 }
 
-/** All containers, whether they run or not. */
+/** All deployed containers, whether they run or not. */
 async function names({ device }: LabFleet): Promise<string[]> {
-  const found = JSON.parse(await askPodman(device, "GET /libpod/containers/json?all=true")) as { Names: string[] }[];
+  const found = JSON.parse(await askPodman(device, LIST_DEPLOYED)) as { Names: string[] }[];
   return found.flatMap(({ Names }) => Names).sort();
 }
 

@@ -16,6 +16,8 @@ import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
 const PORT = 8080;
 const PROGRAMS = `${PODMAN_STORAGE}/overlay/*/diff/bin/busybox`;
+/** Lists the data folders of the application's volumes. */
+const LIST_VOLUMES = `ls -d ${PODMAN_STORAGE}/volumes/*/_data | grep -v /fleet-volume-editor/`;
 
 /** Publishes an image of two layers that no other image has. */
 async function publish({ device }: LabFleet, registry: ImageRegistry, name: string): Promise<string> {
@@ -49,7 +51,7 @@ async function deployWithData(lab: LabFleet, image: string): Promise<void> {
   const { device } = lab;
   await deploy(lab, 1, { image });
   await untilStatus(lab, "1 ready");
-  const folders = await device.sh(`ls -d ${PODMAN_STORAGE}/volumes/*/_data`);
+  const folders = await device.sh(LIST_VOLUMES);
   for (const folder of folders.split("\n")) await device.write(`${folder}/data`, "kept\n");
 }
 
@@ -58,7 +60,7 @@ async function untilServed({ device }: LabFleet): Promise<void> {
   const urls = ["data", "named/data"].map((path) => `http://127.0.0.1:${PORT}/${path}`);
   const isServed = async () => (await device.exec(["curl", "-sf", "-m", "5", ...urls])).stdout === "kept\nkept\n";
   await waitUntil("the data to be served", isServed, 90_000, 250);
-  assertEquals(await device.sh(`ls -d ${PODMAN_STORAGE}/volumes/*/_data | wc -l`), "2");
+  assertEquals(await device.sh(`${LIST_VOLUMES} | wc -l`), "2");
 }
 
 async function cutPower({ device }: LabFleet): Promise<void> {
@@ -188,6 +190,8 @@ const cutInRemoval: Scenario = {
     await cutPower(lab);
     await untilStatus(lab, "2 ready");
     await untilServed(lab);
+    // The volume's keeper has no image, and Podman must still be able to measure its files.
+    assertMatch(await askPodman(device, "GET /libpod/system/df"), /"VolumeName":"named"/);
   },
 };
 

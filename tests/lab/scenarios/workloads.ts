@@ -42,7 +42,7 @@ interface Listed {
   readonly startedAt: number;
 }
 
-/** All containers of the agent's user. */
+/** All containers of the agent's user, except those that the agent creates for its own tasks. */
 async function containers({ device }: LabFleet): Promise<Listed[]> {
   const found = JSON.parse(await askPodman(device, "GET /libpod/containers/json?all=true")) as Record<
     string,
@@ -53,7 +53,7 @@ async function containers({ device }: LabFleet): Promise<Listed[]> {
     name: String((Names as unknown[])[0]),
     state: String(State),
     startedAt: Number(StartedAt),
-  })).sort((a, b) => a.name < b.name ? -1 : 1);
+  })).filter(({ name }) => !name.startsWith("fleet-")).sort((a, b) => a.name < b.name ? -1 : 1);
 }
 
 /** The same containers, and none of them was started again. */
