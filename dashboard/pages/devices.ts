@@ -7,6 +7,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { usuallyBackByMs } from "../../fleet/liveness/absences.ts";
 import { withPackageColumn } from "../../fleet/devices/packages.ts";
 import { isUnpatchedSince, UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
+import { DEVICE_STATES, deviceStateAt } from "../../fleet/devices/device_state.ts";
 import { deviceSearch } from "../../fleet/devices/search.ts";
 import { type Column, numberColumn, toned } from "../../fleet/display/blocks.ts";
 import { age, joined, withDetail } from "../../fleet/display/format.ts";
@@ -115,11 +116,13 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   const codes = DEVICE_PROBLEMS.filter((other) => other === code || view.affectedBy(other).size > 0);
   const all = visit.live.devices();
   const matches = deviceSearch(search);
+  const health = visit.query("health");
   const image = visit.query("image");
   const withImage = image === undefined ? undefined : await visit.imageUsers(image);
   const candidates = all.filter((device) =>
     (withImage?.has(device.metadata.name) ?? true) &&
     (!state || agentState(device) === state) && (!liveness || contactOf(device, visit.nowMs) === liveness) &&
+    (!health || (device.spec.retired === undefined && deviceStateAt(device, visit.nowMs) === health)) &&
     matches(device) &&
     (!containers || containersOf(device, failed) === containers) &&
     (Number.isNaN(unpatchedSinceMs) || isUnpatchedSince(device, unpatchedSinceMs)) &&
@@ -150,6 +153,7 @@ export async function devicesPage(visit: Visit): Promise<Page> {
         <input type="text" name="image" value="${image}" placeholder="till:1.4" size="12" autocapitalize="none"></label>
       <label>Package
         <input type="text" name="package" value="${packageQuery}" placeholder="openssl&lt;3.0.15-1" size="16" autocapitalize="none"></label>
+      <label>Health <select name="health">${options(DEVICE_STATES.map((one) => [one, one]), health)}</select></label>
       <label>State <select name="state">${options(AGENT_STATES, state)}</select></label>
       <label>Liveness <select name="liveness">${
     options(CONTACTS.map((one) => [one, one.toLowerCase()]), liveness)
@@ -170,7 +174,7 @@ function options(choices: readonly (readonly string[])[], chosen = ""): MarkupCo
 }
 
 function sitesPage(visit: Visit): Page {
-  const trouble = ({ failed, offAsUsual, silent }: SiteCounts) => failed + silent - offAsUsual;
+  const trouble = ({ failed, states }: SiteCounts) => failed + states.down + states.silent;
   const sites = visit.live.view.counts.sites(visit.nowMs).sort((a, b) => trouble(b) - trouble(a));
   const { pager, rows } = paged(visit, sites);
   const list = table<SiteCounts>(
@@ -178,8 +182,9 @@ function sitesPage(visit: Visit): Page {
     [
       { title: "SITE", cell: ({ site }) => site || '""' },
       numberColumn("DEVICES", ({ devices }) => devices),
-      numberColumn("OFF AS USUAL", ({ offAsUsual }) => offAsUsual),
-      numberColumn("SILENT", ({ offAsUsual, silent }) => silent - offAsUsual, "busy"),
+      numberColumn("EXCUSED", ({ states }) => states.excused),
+      numberColumn("DOWN", ({ states }) => states.down, "bad"),
+      numberColumn("SILENT", ({ states }) => states.silent, "busy"),
       numberColumn("FAILED", ({ failed }) => failed, "bad"),
     ],
     rows,
