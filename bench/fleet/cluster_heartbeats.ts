@@ -10,7 +10,7 @@ import { forEachConcurrently } from "../../lib/async.ts";
 import { bucketStreamConfig } from "../../lib/bus/admin/admin_bus.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { runProgram } from "../../testing/run_program.ts";
-import { startGeneratedCluster } from "../../testing/servers/nats/generated_cluster.ts";
+import { startGeneratedCluster } from "../../testing/fleetctl/generated_cluster.ts";
 import { eventually } from "../../testing/servers/nats/nats_cluster.ts";
 import { cpuS, MIB, nowS, sum } from "./meters.ts";
 import type { FleetRun } from "./processes.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 import { randomInt } from "node:crypto";
-import { succeeds } from "../../fleetctl/run_command.ts";
-import { freePort } from "../../free_port.ts";
-import { eventuallyByCommand, startClusterServer } from "./nats_cluster.ts";
-import type { NatsServer } from "./nats_server.ts";
-import { openTestBus } from "./test_bus.ts";
+import { succeeds } from "./run_command.ts";
+import { freePort } from "../free_port.ts";
+import { eventuallyByCommand, startClusterServer } from "../servers/nats/nats_cluster.ts";
+import type { NatsServer } from "../servers/nats/nats_server.ts";
+import { openTestBus } from "../servers/nats/test_bus.ts";
 
 /** Writes the control plane's files and data to `dir`, and returns once the servers pass `fleetctl nats check`. */
 export async function startGeneratedCluster(dir: string, fleetSize = 1_000) {
