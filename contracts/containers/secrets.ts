@@ -42,7 +42,7 @@ export function registryOf(image: string): string {
   return image.slice(0, image.indexOf("/"));
 }
 
-/** Decodes a version. It is random, so it reveals nothing of the value, and no other value of any secret ever has it. */
+/** Decodes a version. It reveals nothing of the value, and no other value of any secret ever has it. */
 export const secretVersion: Decoder<string> = text({
   what: "a version of a secret",
   maxChars: SECRET_VERSION_CHARS,

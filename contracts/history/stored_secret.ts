@@ -5,7 +5,7 @@
  */
 import { decodeError, type Decoder, flag, integer, list, object, oneOf, optional, refined } from "../core/codec.ts";
 import { canonicalDigest } from "../core/digest.ts";
-import { detail, deviceId, groupName, instant } from "../core/formats.ts";
+import { detail, deviceId, groupName, instant, sha256Hex } from "../core/formats.ts";
 import { type ChangeAuthor, changeAuthor } from "./history_records.ts";
 import {
   registryHost,
@@ -45,6 +45,8 @@ export type SecretVersion = SecretStamp & { readonly version: string; readonly i
 export type StoredSecret = SecretRef & {
   readonly schema: number;
   readonly versions: readonly (SecretVersion & { readonly value: SecretValue })[];
+  /** The random key from which new versions are derived. Earlier releases write none. */
+  readonly versionKey?: string;
   /** The version of a first value that was undone. Unlike a deleted value, it is removed from the devices. */
   readonly undone?: string;
   /** The deletion or undo that has left it without a value, and the versions that it had until then. */
@@ -72,6 +74,7 @@ export const storedSecret: Decoder<StoredSecret> = refined(
     group: optional(groupName),
     device: optional(deviceId),
     versions: list(version, SECRET_VERSIONS_MAX),
+    versionKey: optional(sha256Hex),
     undone: optional(secretVersion),
     removal: optional(object({ ...stamp, versions: list(secretVersion, SECRET_VERSIONS_MAX) })),
   }),

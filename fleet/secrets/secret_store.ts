@@ -121,7 +121,8 @@ export function withValue(secret: StoredSecret, fresh: Version, good: ReadonlySe
   return defined({ ...secret, versions: [latest, ...earlier.filter((one) => one !== dropped)], removal: undefined });
 }
 
-export function deleted(secret: StoredSecret, stamp: SecretStamp): StoredSecret {
+/** The record without values. Its key goes too, so that no later value gets a version that counts as removed. */
+export function deleted({ versionKey: _key, ...secret }: StoredSecret, stamp: SecretStamp): StoredSecret {
   return { ...secret, versions: [], removal: { ...stamp, versions: secret.versions.map(({ version }) => version) } };
 }
 

@@ -3,12 +3,14 @@
  *
  * @module
  */
-import { randomBytes } from "node:crypto";
+import { createHmac, randomBytes } from "node:crypto";
+import { canonicalJson } from "../../contracts/core/canonical_json.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { SECRET_VERSION_CHARS } from "../../contracts/containers/secrets.ts";
 import type { SecretRef, SecretValue, StoredSecret } from "../../contracts/history/stored_secret.ts";
 import { type KnownSecret, secretText } from "../../fleet/secrets/catalog.ts";
+import { withValue } from "../../fleet/secrets/secret_store.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
@@ -17,8 +19,16 @@ export function stampOf({ author, fleet }: CommandContext) {
   return defined({ setAt: new Date(fleet.nowMs()).toISOString(), author });
 }
 
-export function newVersion(value: SecretValue, context: CommandContext): StoredSecret["versions"][number] {
-  return { version: randomBytes(SECRET_VERSION_CHARS / 2).toString("hex"), value, ...stampOf(context) };
+/**
+ * Returns the record with a new value, or the same record if it has that value already. The version is a keyed hash of
+ * the value. So a value that is set again after a restore gets the version that the devices have, and restarts nothing.
+ */
+export async function withNewValue(secret: StoredSecret, value: SecretValue, context: CommandContext) {
+  const { versionKey = randomBytes(32).toString("hex") } = secret;
+  const hash = createHmac("sha256", versionKey).update(canonicalJson(value)).digest("hex");
+  const fresh = { version: hash.slice(0, SECRET_VERSION_CHARS), value, ...stampOf(context) };
+  const next = withValue(secret, fresh, await context.fleet.secrets.goodVersions());
+  return next === secret ? secret : { ...next, versionKey };
 }
 
 /** Warns, and finds none, if the server or the login does not allow secrets. */
@@ -50,7 +60,7 @@ export async function passOn(secret: SecretRef, device: string, context: Command
   const { replace, secret: own } = await secrets.open({ type: secret.type, name: secret.name, device });
   if (latest === undefined) return;
   if (own.versions.length > 0) return await terminal.out(`${secretText(own)} unchanged\n`);
-  await replace({ ...own, versions: [newVersion(latest.value, context)] });
+  await replace(await withNewValue(own, latest.value, context));
   await terminal.out(`${secretText(secret)} passed on to ${device}\n`);
 }
 

@@ -14,7 +14,7 @@ import { type Column, numberColumn, optional } from "../../../fleet/display/bloc
 import { ageOf } from "../../../fleet/display/format.ts";
 import { holdRule } from "../../../fleet/rollout/holds.ts";
 import { secretText, withoutValues } from "../../../fleet/secrets/catalog.ts";
-import { deleted, undone, withValue } from "../../../fleet/secrets/secret_store.ts";
+import { deleted, undone } from "../../../fleet/secrets/secret_store.ts";
 import { printableJson } from "../../../lib/printable.ts";
 import { checked, outputOption, type OutputOptions } from "../../arguments.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange, requireConfirmation } from "../../changes/question.ts";
@@ -23,7 +23,7 @@ import { indentedLines } from "../../render/description.ts";
 import { renderTable } from "../../render/table.ts";
 import { note, say, sayAside, withProgress } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { newVersion, stampOf } from "../../secrets/own_secrets.ts";
+import { stampOf, withNewValue } from "../../secrets/own_secrets.ts";
 import { readValue, type ValueOptions } from "../../secrets/read_value.ts";
 import { delaysOf, type Preview, previewOf, readUses, usersOf } from "../../secrets/usage.ts";
 import { takeTimeout, waitCommand } from "../resources/wait.ts";
@@ -145,7 +145,7 @@ async function setCommand(
 ) {
   const [{ ref, value }, { fleet, terminal }] = [options, context];
   const { replace, secret } = await fleet.secrets.open(ref);
-  const next = withValue(secret, newVersion(value, context), await fleet.secrets.goodVersions());
+  const next = await withNewValue(secret, value, context);
   if (next === secret) {
     await terminal.out(`${secretText(ref)} unchanged\n`);
     if (!options.wait || options.dryRun) return EXIT.ok;
