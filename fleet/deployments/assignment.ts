@@ -52,6 +52,8 @@ type Turn = "open" | "closed" | "undecided";
 export interface Assignment {
   readonly put?: StagedEntry;
   readonly withdraw?: true;
+  /** Set if the device may run the deployment without an entry, so that it must not be told to remove anything. */
+  readonly mayRun?: true;
   /** What a record must still say for this to be right. The operator checks that before it writes. */
   readonly reliesOn?: readonly [Part, Turn];
 }
@@ -121,6 +123,9 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   const { resource, workloadGeneration } = deployment;
   const { entry, isOnline, report, turns } = view;
   if (turns.version !== "open" || entry?.identity === deploymentChange(resource).identity) return undefined;
+  // After a restore, even a device's liveness is the backup's. If this entry were sent to a device that is away, a hold
+  // would replace the entry with what the backup shows.
+  if (view.unknown !== undefined && (!isOnline || view.heartbeatAtMs === undefined)) return undefined;
   const present = workloadEntry(resource, resource.spec, workloadGeneration);
   // A retry would change nothing on an offline device that has the workload.
   if (!isOnline && entry !== undefined && entry.version === present.version && hasAnswered(entry, report)) return;

@@ -174,11 +174,18 @@ Deno.test("a stable secret reaches an offline device too, unless the deployment 
   assertEquals([secretFor(stable, "Stale"), secretFor(stable, "Stale", true)], ["v2", "v1"]);
 });
 
-Deno.test("a lost entry is written again as the device reports it", () => {
-  for (const tag of ["stable", "new"] as const) {
-    const { put } = assigned(WAITING, { report: report(tag), isUncounted: true });
-    assertEquals([put?.version, put?.generation], [entry(tag).version, GENERATIONS[tag]]);
+Deno.test("a lost entry is written again only if the device reports the present workload", () => {
+  const { put } = assigned(WAITING, { report: report("new"), isUncounted: true });
+  assertEquals([put?.version, put?.generation], [entry("new").version, GENERATIONS.new]);
+  // These reports may be the backup's, although the device has sent a heartbeat.
+  for (const tag of ["old", "stable"] as const) {
+    assertEquals(assigned(WAITING, { report: report(tag), isUncounted: true }), {});
+    assertEquals(imageFor(ADMITTED, { report: report(tag), isUncounted: true }), "app:new");
   }
+});
+
+Deno.test("a device that has not been heard since a restore gets nothing, even on its turn", () => {
+  assertEquals(assigned(ADMITTED, { report: report("stable"), isUncounted: true, heartbeatAtMs: undefined }), {});
 });
 
 Deno.test("a device whose workload is unknown keeps it until its turn, and then gets a generation that is new to it", () => {

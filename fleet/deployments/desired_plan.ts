@@ -70,6 +70,8 @@ export interface DesiredPlan<D extends PlacedDeployment = PlacedDeployment> {
   readonly deletes: readonly (EntryFacts & { readonly token: string })[];
   /** The deployments that the device is to run or may retain, and for which it has no entry yet. */
   readonly withheld: readonly PlacedDeployment[];
+  /** Whether the device may run one of those, even if it reports only on others. */
+  readonly mayRunWithheld: boolean;
   /** Number of deployments beyond the device's limit. */
   readonly refused: number;
   /** Number of entries kept because their deployment is unknown. */
@@ -106,10 +108,12 @@ export function planEntries<D extends PlacedDeployment>(
   const stays = new Set([...[...wanted, ...kept].map(({ uid }) => uid), ...unknown.map(([token]) => token)]);
   const puts: EntryPut<D>[] = [];
   const withheld = retained.filter(({ uid }) => !held.entries.has(uid));
+  let mayRunWithheld = false;
   for (const deployment of wanted) {
-    const [{ put, withdraw }, entry] = [assign(deployment), held.entries.get(deployment.uid)];
+    const [{ mayRun, put, withdraw }, entry] = [assign(deployment), held.entries.get(deployment.uid)];
     if (put !== undefined) puts.push({ deployment, entry: put, revision: entry?.revision ?? null });
     else if (withdraw || entry === undefined) withheld.push(deployment);
+    if (mayRun && put === undefined) mayRunWithheld = true;
     if (withdraw) stays.delete(deployment.uid);
   }
   // A deployment that was lost and applied again has a new UID. Its containers stay until their turn comes.
@@ -118,7 +122,7 @@ export function planEntries<D extends PlacedDeployment>(
   const deletes = [...held.entries].flatMap(([token, { name, revision }]) =>
     stays.has(token) ? [] : [{ token, name, revision }]
   );
-  return { puts, deletes, withheld, refused: placed.length - wanted.length, unknown: unknown.length };
+  return { puts, deletes, withheld, mayRunWithheld, refused: placed.length - wanted.length, unknown: unknown.length };
 }
 
 /** Whether the deployment of an entry with an unknown UID is gone for good: a UID is never used again. */

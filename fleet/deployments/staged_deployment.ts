@@ -35,6 +35,8 @@ export interface StagedDeployment {
   readonly records: Readonly<Partial<Record<Part, RolloutRecord | undefined>>>;
   /** Whether any device's entry for it names this version of a secret. By default, every version counts as in use. */
   readonly isSecretInUse?: (version: string) => boolean;
+  /** When the operators last resumed after a restore, if that is on record. */
+  readonly resumedAtMs?: number | undefined;
 }
 
 /** The documents of one device on which the deployment is placed. */

@@ -262,12 +262,18 @@ function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, is
   if (past.some((name) => takesAnyValues ? name.startsWith(version) : name === content)) return "ranWell";
   if (part === "version" && whyUnfit(status?.workloads, deployment.resource.spec.podmanV0)) return "unfit";
   // What is unknown may be this very change, so the device goes first, like one that a change has broken.
-  if (entry === undefined) return unknown ? "broken" : "healthy";
+  if (entry === undefined) return unknown && !reportsKnownVersion(deployment, view) ? "broken" : "healthy";
   const suspect = suspectOf(deployment, entry);
   if (isReached) return suspect === "device" ? "failing" : "healthy";
   const runsUnstable = isUnstable(deployment, view, part);
   if (isFailing(deployment, view)) return suspect === part && runsUnstable ? "broken" : "failing";
   return runsUnstable ? "unstable" : "healthy";
+}
+
+/** Whether a device has been heard since a restore, and its report names the present version or a stable one. */
+function reportsKnownVersion(deployment: StagedDeployment, view: WorkloadView): boolean {
+  const { heartbeatAtMs, report } = view;
+  return heartbeatAtMs !== undefined && report !== undefined && reportedEntry(deployment, view, report) !== undefined;
 }
 
 /** Names a workload together with its values, as an entry's `ranWell` lists them. */

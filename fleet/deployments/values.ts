@@ -42,19 +42,24 @@ export function valuesFor(
   return { latest: latestValues(workload, source, held), stable };
 }
 
-/** The values that a device would get with a workload: its own if they are known, or else the stable ones. */
+/**
+ * The values that a device would get with a workload: its own, or else the stable ones. If a restore has made its own
+ * values unknown, the stable ones may be older than those, so it gets the latest values unless their round is held.
+ */
 export function valuesWith(
-  { isSecretInUse, records }: StagedDeployment,
+  deployment: StagedDeployment,
   { entry, source, unknown }: WorkloadView,
   workload: PodmanV0,
 ): DeviceValues | undefined {
+  const { isSecretInUse, records } = deployment;
+  if (unknown) {
+    const { latest, stable } = valuesFor(deployment, source, workload, undefined);
+    return namesHeldSecret(deployment, latest) ? stable : latest;
+  }
   const { labels, secrets } = namedBy(workload);
-  const held = unknown ? undefined : entry?.document;
   if (labels.length + secrets.length === 0) return undefined;
-  if (source === undefined) return held?.values;
-  // A restore loses the entries, and with them the knowledge of which values are in use.
-  const isInUse = unknown ? undefined : isSecretInUse;
-  return interimValues(workload, source, setOf(stableSecrets(records.values)), held, isInUse);
+  if (source === undefined) return entry?.document.values;
+  return interimValues(workload, source, setOf(stableSecrets(records.values)), entry?.document, isSecretInUse);
 }
 
 /** Whether the values include a secret's version that is not stable, and whose round is held. */

@@ -270,6 +270,7 @@ export class DesiredStateReconciler {
     const { bucket, clock, time } = this.#context;
     const { id } = basis;
     const held = this.#cache.held(id);
+    if (held.generation === null && plan.mayRunWithheld) return;
     if (held.generation === null && !this.#isFirstGenerationDue(basis, held, [...plan.withheld, ...unfit])) return;
     const next = nextGeneration(held, hasChanged, time.nowMs());
     if (next === null) return;

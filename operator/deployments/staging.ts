@@ -16,6 +16,7 @@ import { STABLE_VERSIONS_PREFIX } from "../../contracts/history/stable_versions.
 import { isStable } from "../../contracts/rollouts/rollout_record.ts";
 import { receivedByMs } from "../../fleet/liveness/clock_step.ts";
 import { getHeartbeat } from "../../fleet/access/heartbeat_copies.ts";
+import { readResumeTimeMs } from "../../fleet/access/resume_record.ts";
 import { showsValues, surveyOf } from "../../fleet/deployments/figures.ts";
 import { areValuesHeld, rememberedGeneration } from "../../fleet/deployments/migration.ts";
 import {
@@ -26,6 +27,7 @@ import {
   type StagedDeployment,
   type WorkloadView,
 } from "../../fleet/deployments/staged_deployment.ts";
+import { recover } from "../../fleet/deployments/recovery.ts";
 import { type DeploymentStanding, workloadStanding } from "../../fleet/deployments/standing.ts";
 import { nextRound, valuesChange } from "../../fleet/deployments/values.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
@@ -70,6 +72,7 @@ export class Staging {
   readonly #loaded = new Set<string>();
   /** The deployments whose values were held at their last step, by name. */
   readonly #withHeldValues = new Set<string>();
+  #resumedAtMs: number | undefined;
 
   constructor(context: StagingContext, cache: DeploymentCache) {
     const { onOutcome } = this.#context = context;
@@ -112,6 +115,7 @@ export class Staging {
         values: values?.releaseUid === change.uid ? values : undefined,
       },
       isSecretInUse: (version) => this.#cache.isSecretInUse(change.uid, version),
+      resumedAtMs: this.#resumedAtMs,
     };
   }
 
@@ -122,6 +126,7 @@ export class Staging {
     const view = this.#view(resource, device, groups);
     const mayDownload = this.#downloads.mayBegin(resource, device.metadata.name);
     const assignment = assignInWindow(deployment, view, this.#context.time.nowMs(), mayDownload);
+    if (recover(deployment, view).unknown !== undefined) return { ...assignment, mayRun: true };
     const isStored = view.entry !== undefined && sameJson(assignment.put, view.entry.stored);
     return isStored ? { recheckMs: assignment.recheckMs } : assignment;
   }
@@ -131,6 +136,10 @@ export class Staging {
     const { values, version } = this.rollouts;
     if (!this.#loaded.has(name) && !await migrate(this.#context, resource, this.rollouts)) return LOST_RACE_PAUSE_MS;
     await values.records.load(name);
+    // One read is enough, because the operator starts its controllers anew when a restore hold ends.
+    if (this.#loaded.size === 0) {
+      this.#resumedAtMs = await readResumeTimeMs(await this.#context.bucket(BUCKETS.taskHistory));
+    }
     this.#loaded.add(name);
     return await version.step(resource, async () => {
       const valuesMs = await this.#stageEdits(resource) ? await values.step(resource) : LOST_RACE_PAUSE_MS;

@@ -3,11 +3,13 @@ import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/as
 import { setImmediate } from "node:timers/promises";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
+import { recordResume } from "../../../fleet/access/resume_record.ts";
 import { snapshotMap } from "../../../lib/bus/snapshot_map.ts";
 import { DesiredStateReconciler } from "../../../operator/deployments/desired_state_reconciler.ts";
 import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
+import { deployment } from "../../../testing/samples/operator_samples.ts";
 import { type ContainerFleet, containerTest } from "./container_fleet.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
 
@@ -593,5 +595,69 @@ containerTest(
     await world.add("late", NEW_AGENT);
     await world.run(10);
     assertEquals(world.pasts, { "a+one a+two": 3, "a+two": 1 });
+  },
+);
+
+/** Returns a function that restores the buckets as they are now, and resumes. Devices keep their groups. */
+async function backUp(world: ContainerFleet): Promise<() => Promise<void>> {
+  const kept = [BUCKETS.resources, BUCKETS.releaseRollout, BUCKETS.deploymentStatus, BUCKETS.secrets];
+  const backup = await Promise.all(kept.map((name) => snapshotMap(world.bucket(name), ">")));
+  return async () => {
+    await world.lose(BUCKETS.desiredState, BUCKETS.deviceHeartbeat, BUCKETS.deploymentStatus);
+    for (const [index, name] of kept.entries()) {
+      for (const [key, { value }] of backup[index] ?? []) await world.bucket(name).put(key, value);
+    }
+    await recordResume(world.bucket(BUCKETS.taskHistory));
+  };
+}
+
+for (const [what, tag, value] of [["a version", "b", "one"], ["a secret", "a", "two"], ["both", "b", "two"]] as const) {
+  containerTest(`repeating ${what} after a restore changes no device, even if it returns late`, async (world) => {
+    const { stop } = await running(world, 2, ["c0"]);
+    const restore = await backUp(world);
+    await world.deploy(workload(tag));
+    await settled(world);
+    await set(world, value);
+    await settled(world);
+    await world.add("newer", NEW_AGENT);
+    await settled(world);
+    const [before, late] = [world.pasts, world.devices.slice(-2)];
+    for (const device of late) device.isOnline = false;
+    await stop();
+
+    await restore();
+    await world.deploy({ ...workload(tag), soakSeconds: 20 });
+    await set(world, value);
+    await world.run(2);
+    await world.operator();
+    await world.run(10);
+    for (const device of late) device.isOnline = true;
+    await settled(world);
+    assertEquals(world.pasts, before);
+  });
+}
+
+containerTest(
+  "a device without reports gets no older version and removes nothing, for a day after a restore",
+  async (world) => {
+    const { stop } = await running(world, 1, ["c0"]);
+    const { spec } = deployment({ name: "other", soakSeconds: 600 });
+    await stop();
+    await recordResume(world.bucket(BUCKETS.taskHistory));
+    await world.store.create("FleetDeployment", { name: "other", labels: {}, spec: { ...spec, paused: true } });
+    await world.operator();
+    await world.add("newer", NEW_AGENT);
+    await world.run(8);
+    // It reports on `web` now. A generation would make it remove the containers of `other`.
+    const keys = await snapshotMap(world.bucket(BUCKETS.desiredState), "newer.>");
+    assertEquals([world.pastOf("newer"), keys.size], ["a+one", 1]);
+
+    world.clock.setNowMs(world.clock.nowMs() + 25 * 3_600_000);
+    await world.run(65);
+    await world.deploy({ ...workload("b"), soakSeconds: 600 });
+    await world.run(4);
+    await world.add("new", NEW_AGENT);
+    await world.run(4);
+    assertEquals(world.pastOf("new"), "a+one");
   },
 );
