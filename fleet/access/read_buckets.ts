@@ -337,9 +337,11 @@ export async function readDeviceReports(bus: Bus): Promise<Listing<Map<string, D
     const report = found.get(deviceId);
     if (report === undefined) return;
     const status = decodeEntry(entry, deploymentStatus, documentMaxBytes(BUCKETS.deploymentStatus));
-    const { generation, name } = reportedValue(status) ?? {};
+    const { containers = [], generation, name, values, version } = reportedValue(status) ?? {};
+    const images = containers.flatMap(({ image }) => image ?? []);
+    const facts = defined({ uid, generation, version, values, images, receivedAtMs: entry.receivedAtMs });
     const others = report.deployments.filter((one) => one.uid !== uid);
-    report.deployments = entry.deleted || name === undefined ? others : [...others, { uid, name, generation }];
+    report.deployments = entry.deleted || name === undefined ? others : [...others, { ...facts, name }];
   });
   return { found };
 }

@@ -136,11 +136,15 @@ export interface DeviceReport {
   readonly status: Partial<DeviceStatus>;
   /** When the broker received the device's info. */
   readonly receivedAtMs: number;
-  readonly deployments: readonly {
-    readonly uid: string;
-    readonly name: string;
-    readonly generation?: number | undefined;
-  }[];
+  readonly deployments: readonly ReportedDeployment[];
+}
+
+/** What a device last reported on one deployment. Older agents name no version, no values and no images. */
+export interface ReportedDeployment extends Pick<DeploymentStatus, "generation" | "values" | "version"> {
+  readonly uid: string;
+  readonly name: string;
+  readonly images: readonly string[];
+  readonly receivedAtMs: number;
 }
 
 /** What the history knows about the ticks of schedules. Unlike the other reads, these throw. */

@@ -4,17 +4,17 @@
  *
  * @module
  */
-import { sameContainers } from "../../contracts/containers/container_content.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
-import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
-import { workloadGenerationOf } from "../../fleet/deployments/staged_deployment.ts";
 import { isOnHold } from "../../fleet/devices/holds.ts";
 import type { DeviceReport } from "../../fleet/ports/fleet_access.ts";
 import { continuedRollout } from "../../fleet/kinds/staged.ts";
-import { isAsRegistered, placementSubject } from "../../fleet/resources/placement.ts";
+import { grantedGroups, isAsRegistered, placementSubject } from "../../fleet/resources/placement.ts";
 import { isAccepted, recordedPlacement, retains } from "../../fleet/deployments/removal.ts";
+import type { SecretCatalog } from "../../fleet/secrets/catalog.ts";
+import { sourceOf } from "../../fleet/secrets/device_values.ts";
+import { type ContainerEffect, containerEffects, type Running } from "./container_effects.ts";
 import { comingVersion, obstacle, type Outlook, outlookIn } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { PLACEHOLDER_METADATA } from "./preview.ts";
@@ -31,12 +31,16 @@ export interface Takeover {
   /** Set after a restore, which has also brought back old reports, and has emptied the desired state. */
   readonly restoredAt?: string | undefined;
   readonly reports: ReadonlyMap<string, DeviceReport>;
+  /** The devices whose reports on containers may still be the backup's. */
+  readonly unconfirmed: ReadonlySet<string>;
+  /** Without it, secrets and labels are not compared. */
+  readonly catalog: SecretCatalog | undefined;
   readonly nowMs: number;
 }
 
 /** One thing that happens on one device. */
 export interface Effect {
-  readonly verb: "downgrade" | "upgrade" | "remove" | "replace" | "start";
+  readonly verb: "downgrade" | "upgrade" | ContainerEffect["verb"];
   /** Completes the verb. */
   readonly object: string;
 }
@@ -54,7 +58,7 @@ export interface DeviceEffects {
 
 /** The devices of the fleet afterwards, with the status that the operator is about to give them. */
 export function takeoverEffects(takeover: Takeover): DeviceEffects[] {
-  const { after, before, deleted, deletedDevices, nowMs, reports, restoredAt } = takeover;
+  const { after, before, catalog, deleted, deletedDevices, nowMs, reports, restoredAt, unconfirmed } = takeover;
   // Holds are ignored, because they only delay an effect.
   const [outlookBefore, outlookAfter] = [outlookIn(before, Infinity), outlookIn(after, Infinity)];
   const [former, listed] = [byName(ofKind(before, "Device")), byName(ofKind(after, "Device"))];
@@ -82,9 +86,11 @@ export function takeoverEffects(takeover: Takeover): DeviceEffects[] {
     const mayBeLost = restoredAt !== undefined && !deletedDevices?.has(id);
     const awaitsGroups = mayBeLost && running.size > 0 && isAsRegistered(device);
     if (awaitsGroups) running.clear();
-    const containers = [...containerEffects(running, will, known)]
-      .filter(([, name]) => obstacle({ device, will }, name) === undefined)
-      .map(([verb, name]) => ({ verb, object: `the containers of deployment/${name}` }));
+    const source = catalog && sourceOf(device, grantedGroups(device), catalog);
+    const situation = { source, restoredAt, isUnconfirmed: unconfirmed.has(id) };
+    const containers = [...new Set([...will.deployments.keys(), ...running.keys()])]
+      .filter((name) => known.has(name) && obstacle({ device, will }, name) === undefined)
+      .flatMap((name) => containerEffects(name, running.get(name), will.deployments.get(name), situation));
     const effects = [...agentEffect(device, was, will), ...containers];
     return { device, isUnlisted: !listed.has(id), awaitsGroups, isOnHold: isOnHold(device, nowMs), effects };
   });
@@ -115,32 +121,4 @@ function agentEffect({ status }: Device, was: Outlook | undefined, will: Outlook
   const held = continuedRollout(desired.release)?.hold === undefined ? "" : ", which is held for now";
   const object = `the agent from ${from} to ${upgradeTo} (release/${desired.release.metadata.name}${held})`;
   return [{ verb: downgradeTo === undefined ? "upgrade" : "downgrade", object }];
-}
-
-/**
- * A device does not report its spec. If the spec is unknown, a generation of another workload counts as different
- * containers.
- */
-interface Running {
-  readonly uid: string;
-  readonly generation?: number | undefined;
-  readonly spec?: FleetDeployment["spec"];
-}
-
-function* containerEffects(
-  running: ReadonlyMap<string, Running>,
-  { deployments }: Outlook,
-  known: ReadonlySet<string>,
-): Iterable<readonly [Effect["verb"], string]> {
-  for (const [name, deployment] of deployments) {
-    const { metadata, spec } = deployment;
-    const [now, { generation, uid }] = [running.get(name), resourceIdentity(metadata)];
-    const isPresent = (reported = 0) => reported >= workloadGenerationOf(deployment) && reported <= generation;
-    if (now === undefined) yield ["start", name];
-    else if (now.uid !== uid) yield ["replace", name];
-    else if (now.spec ? !sameContainers(now.spec.podmanV0, spec.podmanV0) : !isPresent(now.generation)) {
-      yield ["replace", name];
-    }
-  }
-  for (const name of running.keys()) if (!deployments.has(name) && known.has(name)) yield ["remove", name];
 }

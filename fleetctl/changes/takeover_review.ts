@@ -8,7 +8,7 @@ import { errorText, FleetError, isFleetError } from "../../contracts/core/errors
 import { isTerminalRun, type TaskRun } from "../../contracts/tasks/task_run.ts";
 import { staleAtMs } from "../../fleet/liveness/liveness.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
-import type { FleetAccess, Listing } from "../../fleet/ports/fleet_access.ts";
+import type { DeviceReport, FleetAccess, Listing } from "../../fleet/ports/fleet_access.ts";
 import { readAndPlan } from "../../fleet/schedules/past_ticks.ts";
 import { runDeadlineMs } from "../../fleet/tasks/run_state.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
@@ -24,6 +24,7 @@ import { startLines } from "./rollout_preview.ts";
 import { readRolloutSources } from "./rollout_targets.ts";
 import { type DeviceEffects, type Takeover, takeoverEffects } from "./takeover.ts";
 import { earlyFailure, previewRun } from "./task_preview.ts";
+import { readCatalog } from "./unset_secrets.ts";
 
 export type Handover = Pick<Takeover, "before" | "after" | "deleted" | "deletedDevices" | "restoredAt">;
 
@@ -76,7 +77,7 @@ interface TakeoverPreview {
 /** Agents spread their rereads after an outage, so that a whole fleet does not ask at once. */
 const RECHECK = "an agent rechecks its containers' reports within 10 minutes of reconnecting";
 
-const VERBS = ["downgrade", "remove", "replace", "upgrade", "start"];
+const VERBS = ["downgrade", "revert", "remove", "replace", "upgrade", "start", "check"];
 
 function named(ids: readonly string[]): string {
   return `${counted(ids.length, "device")} (${someNames(ids.toSorted())})`;
@@ -91,7 +92,10 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   const { restoredAt } = handover;
   const nowMs = fleet.nowMs();
   const reports = required(await fleet.deviceReports());
-  const devices = takeoverEffects({ ...handover, reports, nowMs });
+  const { restarted, silent, unchanged } = await withoutFreshReports(fleet, reports, restoredAt);
+  const unconfirmed = new Set([...silent, ...restarted]);
+  const catalog = restoredAt === undefined ? undefined : await readCatalog(fleet);
+  const devices = takeoverEffects({ ...handover, reports, unconfirmed, catalog, nowMs });
   const affected = devices.filter(({ effects }) => effects.length > 0);
   const runs = await startingRuns(fleet, handover, devices.map(({ device }) => device));
   const idOf = ({ device }: DeviceEffects) => device.metadata.name;
@@ -111,22 +115,46 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
     const offline = affected.filter((one) => nowMs > staleAtMs(heard.get(idOf(one)) ?? { atMs: 0 }));
     remark(offline, "offline, and changed only when they reconnect");
   } else {
-    const restoredAtMs = Date.parse(restoredAt);
-    const unreported = devices.filter((one) => (reports.get(idOf(one))?.receivedAtMs ?? Infinity) < restoredAtMs);
-    // An agent that reconnects rewrites only the reports that differ, so an unchanged device sends just heartbeats.
-    const { found: heard } = await fleet.heartbeatTimes(unreported.map(idOf));
-    const unheard = unreported.filter((one) => (heard.get(idOf(one))?.atMs ?? 0) < restoredAtMs);
-    remark(unheard, "silent since the restore, so their state may differ from what the backup shows");
-    const back = unreported.length - unheard.length;
-    if (back > 0) lines.push(`back, with nothing new to report so far: ${counted(back, "device")}; ${RECHECK}`);
+    const among = (ids: ReadonlySet<string>) => devices.filter((one) => ids.has(idOf(one)));
+    const doubt = "so their state may differ from what the backup shows";
+    remark(among(silent), `silent since the restore, ${doubt}`);
+    const withContainers = among(restarted).filter((one) => reports.get(idOf(one))?.deployments.length);
+    remark(withContainers, `back without a report on their containers, ${doubt}`);
+    if (unchanged.size > 0) {
+      lines.push(`back, with nothing new to report so far: ${counted(unchanged.size, "device")}; ${RECHECK}`);
+    }
   }
   const count = (...verbs: string[]) =>
     affected.filter(({ effects }) => effects.some(({ verb }) => verbs.includes(verb))).length;
-  const impact = { newAttempts: count("upgrade", "downgrade"), workloadsChanged: count("remove", "replace", "start") };
+  const impact = {
+    newAttempts: count("upgrade", "downgrade"),
+    workloadsChanged: count("revert", "remove", "replace", "start"),
+  };
   const reached = (member: keyof TaskRun["spec"]) =>
     new Set(runs.flatMap(({ spec, targets }) => spec[member] ? targets : [])).size;
   const losses = { downgrades: count("downgrade"), removals: count("remove") };
   return { lines, total: impactText({ ...impact, ...losses }, reached("systemUpgradeV1"), reached("rebootV1")) };
+}
+
+/** Sorts the devices that have not reported on any container since a restore, by what else has come from them. */
+async function withoutFreshReports(
+  fleet: FleetAccess,
+  reports: ReadonlyMap<string, DeviceReport>,
+  restoredAt: string | undefined,
+) {
+  const found = { restarted: new Set<string>(), silent: new Set<string>(), unchanged: new Set<string>() };
+  if (restoredAt === undefined) return found;
+  const isFresh = (atMs = 0) => atMs >= Date.parse(restoredAt);
+  const old = [...reports].filter(([, { deployments }]) => !deployments.some((one) => isFresh(one.receivedAtMs)));
+  const { found: heard } = await fleet.heartbeatTimes(old.map(([id]) => id));
+  for (const [id, { receivedAtMs }] of old) {
+    // An agent that has restarted writes its info, but reports on containers only once it has their entries again.
+    if (isFresh(receivedAtMs)) found.restarted.add(id);
+    // An agent that reconnects rewrites only the reports that differ, so an unchanged device sends just heartbeats.
+    else if (isFresh(heard.get(id)?.atMs)) found.unchanged.add(id);
+    else found.silent.add(id);
+  }
+  return found;
 }
 
 /** Who would go first. After a restore the rollouts' records are too old to tell. */

@@ -1,5 +1,8 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
+import { valuesDigest } from "../../contracts/containers/secrets.ts";
+import { workloadIdentity, workloadVersion } from "../../contracts/deployments/deployment_rollout.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { DeviceInfo } from "../../contracts/devices/device.ts";
 import { RESOURCE_KINDS } from "../../contracts/resources/resource.ts";
 import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
@@ -7,9 +10,11 @@ import { MemoryTerminal } from "../../testing/fakes/memory_terminal.ts";
 import { ago, MemoryFleet, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { uuidOf } from "../../testing/samples/agent_samples.ts";
+import { deployment } from "../../testing/samples/operator_samples.ts";
 import { runSpec } from "../../testing/samples/task_samples.ts";
 import { containerOf } from "../../testing/samples/workload_samples.ts";
 import { EXIT } from "../errors.ts";
+import { containerEffects } from "./container_effects.ts";
 import { deletedNames, previewTakeover } from "./takeover_review.ts";
 import { changeFields } from "./write.ts";
 
@@ -35,10 +40,23 @@ async function reports(fleet: MemoryFleet, deviceId: string, changes: Partial<De
   await fleet.report(BUCKETS.deviceHeartbeat, deviceId, sampleHeartbeat(deviceId), agoMs);
 }
 
-function runs(fleet: MemoryFleet, deviceId: string, name: string, deploymentId: string, generation = 1) {
+function runs(
+  fleet: MemoryFleet,
+  deviceId: string,
+  name: string,
+  deploymentId: string,
+  generation = 1,
+  more = {},
+  agoMs = 0,
+) {
   const status = { schema: 1, deviceId, deploymentId, name, generation, phase: "ready", containers: [] };
   const times = { since: ago(0), updatedAt: ago(0) };
-  return fleet.reportAt(BUCKETS.deploymentStatus, `${deviceId}.${deploymentId}`, { ...status, ...times }, 0);
+  return fleet.reportAt(
+    BUCKETS.deploymentStatus,
+    `${deviceId}.${deploymentId}`,
+    { ...status, ...times, ...more },
+    agoMs,
+  );
 }
 
 /** Devices that run release 1.1.0 and the deployment `web`, and an export of that. */
@@ -147,6 +165,7 @@ Deno.test("the preview of a resume shows what has happened since the backup, and
   await reports(fleet, "enrolled");
   await runs(fleet, "enrolled", "web", await fleet.uidOf("web"));
   await reports(fleet, "silent", { hold: HOLD }, 2 * HOUR_MS);
+  await runs(fleet, "silent", "web", await fleet.uidOf("web"), 1, {}, 2 * HOUR_MS);
   await fleet.store.create("TaskRun", { name: "open", labels: {}, spec: runSpec({ deadlineSeconds: 86_400 }) });
   await fleet.store.create("TaskRun", { name: "expired", labels: {}, spec: runSpec({ deadlineSeconds: 3_600 }) });
   const lost = await fleet.store.create("TaskRun", {
@@ -183,9 +202,87 @@ Deno.test("the preview of a resume shows that a deleted device loses its contain
 Deno.test("the preview of a resume tells a silent device from one that is back with nothing new to report", async () => {
   const { fleet } = await settled();
   await reports(fleet, "d1", {}, 2 * HOUR_MS);
+  await runs(fleet, "d1", "web", await fleet.uidOf("web"), 1, {}, 2 * HOUR_MS);
   assertStringIncludes((await resuming(fleet)).join(), "silent since the restore");
   await fleet.report(BUCKETS.deviceHeartbeat, "d1", sampleHeartbeat("d1"), 0);
   assertEquals((await resuming(fleet)).map((line) => line.split(";")[0]), [
     "back, with nothing new to report so far: 1 device",
   ]);
+});
+
+const till = (tag: number) => ({
+  containers: [{ name: "app", image: `registry.example/till:${tag}`, secrets: [{ name: "key" }] }],
+});
+
+/** A fleet whose spec has `till:2` in generation 2, and whose secret has the backup's value. */
+async function restored() {
+  const { fleet } = await settled([]);
+  await fleet.device("d1", ["edge"]);
+  await reports(fleet, "d1", { workloads: { schema: 4, enabled: true } });
+  await changeFields("", fleet.store, "FleetDeployment", "web", () => ({ podmanV0: till(2) }));
+  const versionOf = (digit: string) => digit.repeat(16);
+  const setSecret = async (digit: string, agoMs = 0) => {
+    const { replace, secret } = await fleet.access.secrets.open({ type: "secret", name: "key", group: "edge" });
+    await replace({
+      ...secret,
+      versions: [{ version: versionOf(digit), value: { base64: "eA==" }, setAt: ago(agoMs) }],
+    });
+  };
+  await setSecret("a", 2 * HOUR_MS);
+  const previewWith = async ({ agoMs = 0, generation = 2, secret = "a", tag = 2 }) => {
+    const containers = [{ name: "app", state: "running", image: `registry.example/till:${tag}` }];
+    const digests = {
+      version: workloadVersion(till(tag)),
+      values: valuesDigest({ secrets: { key: versionOf(secret) } }),
+    };
+    await runs(fleet, "d1", "web", await fleet.uidOf("web"), generation, { ...digests, containers }, agoMs);
+    return await resuming(fleet);
+  };
+  return { previewWith, setSecret };
+}
+
+Deno.test("the preview of a resume compares workloads, whatever their generations are", async () => {
+  const { previewWith } = await restored();
+  assertEquals(await previewWith({ generation: 7 }), []);
+  assertEquals(await previewWith({ tag: 3 }), [
+    "replace the containers of deployment/web (from till:3 to till:2) on 1 device (d1)",
+  ]);
+});
+
+Deno.test("the preview of a resume names a secret that would go back, until it is set again", async () => {
+  const { previewWith, setSecret } = await restored();
+  assertEquals(await previewWith({ secret: "b" }), [
+    "revert the secret key of deployment/web to the backup's value on 1 device (d1)",
+  ]);
+  await setSecret("c");
+  assertEquals(await previewWith({ secret: "b" }), [
+    "replace the containers of deployment/web for a new value of the secret key on 1 device (d1)",
+  ]);
+  await setSecret("b");
+  assertEquals(await previewWith({ secret: "b" }), []);
+});
+
+Deno.test("the preview of a resume announces no change on the strength of a report from the backup", async () => {
+  const { previewWith } = await restored();
+  assertEquals(await previewWith({ tag: 1, generation: 1, agoMs: 2 * HOUR_MS }), [
+    "check deployment/web, and update it unless it is current, on 1 device (d1)",
+    "back without a report on their containers, so their state may differ from what the backup shows: 1 device (d1)",
+  ]);
+});
+
+Deno.test("a workload from the backup counts as a revert on a device that has a later one", () => {
+  const web = deployment({ name: "web", podmanV0: till(1) });
+  const wanted = { ...web, status: { rollout: { identity: workloadIdentity(web.spec) } } } as FleetDeployment;
+  const running = {
+    uid: web.metadata.uid,
+    generation: 2,
+    version: workloadVersion(till(2)),
+    images: ["registry.example/till:2"],
+  };
+  assertEquals(
+    containerEffects("web", running, wanted, { source: undefined, restoredAt: ago(0), isUnconfirmed: false }),
+    [
+      { verb: "revert", object: "deployment/web to the backup's older version (from till:2 to till:1)" },
+    ],
+  );
 });

@@ -1,0 +1,103 @@
+/**
+ * Predicts what an import or a resume does to the containers of one deployment on one device. Like the operator, it
+ * compares the digests in the device's report, because a restore reuses generation numbers.
+ *
+ * @module
+ */
+import { sameContainers } from "../../contracts/containers/container_content.ts";
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
+import { areLatestValues } from "../../fleet/deployments/recovery.ts";
+import { deploymentChange, workloadGenerationOf } from "../../fleet/deployments/staged_deployment.ts";
+import { imagesOf, shortImage } from "../../fleet/display/images.ts";
+import type { ReportedDeployment } from "../../fleet/ports/fleet_access.ts";
+import { namedBy, type ValueSource } from "../../fleet/secrets/device_values.ts";
+
+export interface ContainerEffect {
+  /** `revert` goes back to what the backup has. `check` may change nothing, because the device has not reported. */
+  readonly verb: "revert" | "remove" | "replace" | "start" | "check";
+  /** Completes the verb. */
+  readonly object: string;
+}
+
+/** What a device runs: by its report, or by the spec that operators have been working towards. */
+export interface Running extends Partial<ReportedDeployment> {
+  readonly uid: string;
+  readonly spec?: FleetDeployment["spec"];
+}
+
+interface Situation {
+  /** Without it, secrets and labels are not compared. */
+  readonly source: ValueSource | undefined;
+  readonly restoredAt: string | undefined;
+  /** Whether the device's reports may still be the backup's. */
+  readonly isUnconfirmed: boolean;
+}
+
+/** @param wanted Undefined if the device is no target afterwards */
+export function containerEffects(
+  name: string,
+  running: Running | undefined,
+  wanted: FleetDeployment | undefined,
+  situation: Situation,
+): ContainerEffect[] {
+  const object = `the containers of deployment/${name}`;
+  if (wanted === undefined) return [{ verb: "remove", object }];
+  if (running !== undefined && running.uid !== deploymentChange(wanted).uid) return [{ verb: "replace", object }];
+  const effects = running === undefined
+    ? [{ verb: "start", object } as const]
+    : [...workloadEffect(running, wanted, situation), ...valuesEffect(running, wanted, situation)];
+  if (effects.length === 0 || !situation.isUnconfirmed) return effects;
+  return [{ verb: "check", object: `deployment/${name}, and update it unless it is current,` }];
+}
+
+function runsWorkload({ generation = 0, spec, version }: Running, wanted: FleetDeployment): boolean {
+  if (spec !== undefined) return sameContainers(spec.podmanV0, wanted.spec.podmanV0);
+  if (version !== undefined) return version === deploymentChange(wanted).content;
+  // An older agent reports only the generation.
+  return generation >= workloadGenerationOf(wanted) && generation <= resourceIdentity(wanted.metadata).generation;
+}
+
+function workloadEffect(running: Running, wanted: FleetDeployment, { restoredAt }: Situation): ContainerEffect[] {
+  if (runsWorkload(running, wanted)) return [];
+  const { metadata: { name }, spec, status } = wanted;
+  const images = imageChangeText(running.images ?? [], imagesOf(spec.podmanV0));
+  // No operator writes under a restore hold, so the status still describes the backup's workload.
+  const isFromBackup = restoredAt !== undefined && status?.rollout?.identity === deploymentChange(wanted).identity;
+  if (isFromBackup && (running.generation ?? 0) > workloadGenerationOf(wanted)) {
+    return [{ verb: "revert", object: `deployment/${name} to the backup's older version${images}` }];
+  }
+  return [{ verb: "replace", object: `the containers of deployment/${name}${images}` }];
+}
+
+/** Returns a text such as ` (from app:2 to app:1)`, or an empty one if no image takes the place of another. */
+function imageChangeText(from: readonly string[], to: readonly string[]): string {
+  const only = (some: readonly string[], others: readonly string[]) =>
+    Array.from(new Set(some).difference(new Set(others)), (image) => shortImage(image, others)).join(", ");
+  const [leaving, coming] = [only(from, to), only(to, from)];
+  return leaving === "" || coming === "" ? "" : ` (from ${leaving} to ${coming})`;
+}
+
+/** A report has one digest for all secrets and labels, so the effect names each of them that could be the cause. */
+function valuesEffect(running: Running, wanted: FleetDeployment, { restoredAt, source }: Situation): ContainerEffect[] {
+  const { metadata: { name }, spec: { podmanV0 } } = wanted;
+  if (source === undefined || restoredAt === undefined || areLatestValues(running.values, podmanV0, source)) return [];
+  const { labels, secrets } = namedBy(podmanV0);
+  const isFromBackup = (secret: string) => {
+    const latest = source.catalog.candidates("secret", secret, source)[0]?.versions[0];
+    return latest === undefined || Date.parse(latest.setAt) < Date.parse(restoredAt);
+  };
+  const named = (some: readonly string[]) =>
+    [...some.map((secret) => `the secret ${secret}`), ...labels.map((label) => `the label ${label}`)].join(" or ");
+  const restored = named(secrets.filter(isFromBackup));
+  const hasNewerValues = running.values !== undefined && (running.receivedAtMs ?? 0) >= Date.parse(restoredAt);
+  const isSameWorkload = runsWorkload(running, wanted);
+  if (hasNewerValues && restored !== "") {
+    // The digests also differ if the device's workload names other secrets, or a secret has been given a new value.
+    const isCertain = isSameWorkload && secrets.every(isFromBackup);
+    const condition = isCertain ? "" : ", if it has changed since,";
+    return [{ verb: "revert", object: `${restored} of deployment/${name} to the backup's value${condition}` }];
+  }
+  if (!isSameWorkload) return [];
+  return [{ verb: "replace", object: `the containers of deployment/${name} for a new value of ${named(secrets)}` }];
+}
