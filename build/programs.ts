@@ -86,7 +86,7 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
       "--allow-write",
       "--allow-net",
       EXEC_PLUGINS,
-      `--allow-env=SSL_CERT_FILE,SSL_CERT_DIR,KUBERNETES_SERVICE_*,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
+      `--allow-env=FLEET_BACKUP_STAMP,SSL_CERT_FILE,SSL_CERT_DIR,KUBERNETES_SERVICE_*,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
     ],
     // What a batch of reconciles allocates must die young, or the old space takes it.
     v8Flags: ["--max-semi-space-size=32"],
@@ -100,6 +100,8 @@ export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
       "--allow-write",
       "--allow-net",
       EXEC_PLUGINS,
+      // A backup checks the free space.
+      "--allow-sys=statfs",
       `--allow-env=FLEETCTL_*,KUBECONFIG,HOME,SSL_CERT_FILE,SSL_CERT_DIR,TERM,USER,LOG_TOKENS,LOG_STREAM,${PROXY_VARIABLES}`,
     ],
     v8Flags: [],

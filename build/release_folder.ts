@@ -204,7 +204,7 @@ async function copyRuntimes({ runtimePaths }: BuildRequest, { write }: ReleaseTo
 async function copySupport(folder: string): Promise<void> {
   await Deno.mkdir(join(folder, "systemd"));
   const units = [...Deno.readDirSync(join(REPOSITORY_ROOT, "deploy", "systemd"))].map(({ name }) => name)
-    .filter((name) => name.endsWith(".service"));
+    .filter((name) => name.endsWith(".service") || name.endsWith(".timer"));
   for (const name of units) {
     await Deno.copyFile(join(REPOSITORY_ROOT, "deploy", "systemd", name), join(folder, "systemd", name));
     await Deno.chmod(join(folder, "systemd", name), 0o644);

@@ -73,7 +73,7 @@ export type BucketName = (typeof BUCKETS)[keyof typeof BUCKETS];
 export interface BucketSpec {
   /** The bucket. */
   readonly name: BucketName;
-  /** Where the server keeps it. */
+  /** Where a single server keeps it. A cluster keeps every bucket on disk. */
   readonly storage: "file" | "memory";
   /** The server's size limit for one value: the largest document plus its headers. */
   readonly maxValueBytes: number;

@@ -14,9 +14,20 @@ FLEETCTL=/usr/local/bin/fleetctl
 SERVICES='fleet-nats fleet-callout fleet-operator fleet-dashboard'
 # A server with a large store takes a while to open it.
 CONTROL_READY_SECONDS=60
+DEFAULT_BACKUP_DIR=/var/backups/harmony-control
+# fleet-backup.service reads the first of these files, and touches the second.
+BACKUP_SETTINGS=$CONFIG/backup.env
+BACKUP_STAMP=$STATE/last-backup
+# Exists while --restore is unfinished, and allows the next run to replace what this run has restored. It is
+# empty if the server has kept its own keys.
+RESTORE_MARK=$STATE/restoring
 
 control_install() {
   check_systemd
+  # The folder with the keys and the remembered options. A restore reads a copy until it has checked everything.
+  keys=$root$CONFIG
+  [ -z "$restore_from" ] || open_backup
+  choose_backup_dir
   choose_nats
   choose_form fleetctl "$LIBRARY/fleetctl" "$root$LIBRARY/fleetctl"
   stage_control_programs
@@ -32,6 +43,7 @@ control_install() {
   check_websocket_port
   put_directory "$CONFIG" 755 root:root
   put_directory "$STATE" 755 root:root
+  [ -z "$restore_from" ] || restore_keys
   [ "$dry" = yes ] || nats_init
   while read -r init_line; do changed "${init_line#* }"; done <"$work/init"
   # Said now in case a later step fails, because fleetctl recognises a restored folder only once.
@@ -44,13 +56,20 @@ control_install() {
   [ ! -f "$root$UNITS/fleet-dashboard.service" ] || services="$services fleet-dashboard"
   for service in $services; do put_service "$service"; done
   put_directory "$STATE/nats-1" 700 fleet-nats:fleet-nats
-  if may_start; then start_services; fi
+  [ -z "$restore_from" ] || restore_data
+  if may_start; then start_services "$services"; fi
+  remember_backup_dir
+  if [ "$backup_dir" = none ]; then remove_backup_timer; else put_backup_timer; fi
   if [ "$changes" = 0 ]; then say 'Nothing to change'; else say "$changes changes"; fi
-  if may_start; then wait_for_control_plane; fi
+  note_backups
+  may_start || return 0
+  rm -f -- "$root$RESTORE_MARK"
+  wait_for_control_plane
+  [ -z "$restore_from" ] || note_restore
 }
 
 is_too_old_for_callout() { matches "$nats_version" 'nats-server: v2\.10\.[0-3]([^0-9].*)?'; }
-has_callout() { [ -f "$root$CONFIG/callout/callout.json" ] || grep -q callout.json "$work/init"; }
+has_callout() { [ -f "$keys/callout/callout.json" ] || grep -q callout.json "$work/init"; }
 
 # A web server often has port 443, and NATS does not start at all if one of its ports is taken.
 check_websocket_port() {
@@ -104,7 +123,7 @@ nats_init() {
 $init_options
 EOF
   init_code=0
-  FLEET_DENO=$(current_deno) "$fleetctl_now" nats init "$@" --dir "$root$CONFIG" --target-dir "$CONFIG" --data-dir "$STATE" \
+  FLEET_DENO=$(current_deno) "$fleetctl_now" nats init "$@" --dir "$keys" --target-dir "$CONFIG" --data-dir "$STATE" \
     </dev/null >"$work/init" 2>"$work/output" || init_code=$?
   case $init_code in
     0) ;;
@@ -145,12 +164,13 @@ put_service() {
   flush "$root$UNITS/multi-user.target.wants"
 }
 
-# Restarts only services whose files differ from those at their last start: restarting NATS disconnects every device.
+# start_services NAMES: restarts only those whose files have changed since their last start, because restarting NATS
+# disconnects every device.
 start_services() {
   "$root$LIBRARY/nats-server" -t --config "$root$CONFIG/nats-1/nats.conf" >"$work/output" 2>&1 ||
     die "nats-server rejects its configuration, so nothing was restarted: $(first_output_line)"
   reload
-  for service in $services; do
+  for service in $1; do
     if [ "$service" = fleet-nats ]; then set -- "$root$LIBRARY/nats-server"; else set -- "$root$LIBRARY/fleet-operator" "$root$DENO"; fi
     # A compiled build has no Deno.
     start_digest=$(cat -- "$@" "$root$UNITS/$service.service" "$root$(folder_of "$service")"/* 2>/dev/null | sha256sum)
@@ -161,10 +181,13 @@ start_services() {
   done
 }
 
-control_plane_works() {
+nats_works() {
   # The wss:// address may depend on a reverse proxy that is not set up yet.
-  "$root$FLEETCTL" nats check --dir "$root$CONFIG" >"$work/output" 2>&1 || grep -q '^tls://.*: no differences$' "$work/output" ||
-    return 1
+  "$root$FLEETCTL" nats check --dir "$root$CONFIG" >"$work/output" 2>&1 || grep -q '^tls://.*: no differences$' "$work/output"
+}
+
+control_plane_works() {
+  nats_works || return 1
   websocket_problem=$(sed -n '/: no differences$/d; /^wss:/p' "$work/output" | printable)
   env -i "$root$FLEETCTL" --config "$root$CONFIG/dashboard/fleetctl.json" get releases >"$work/output" 2>&1 || return 1
   for service in $services; do
@@ -173,9 +196,10 @@ control_plane_works() {
   done
 }
 
-wait_for_control_plane() {
+# wait_until CHECK
+wait_until() {
   wait_end=$(($(date +%s) + CONTROL_READY_SECONDS))
-  until with_progress 'checking the control plane' control_plane_works; do
+  until with_progress 'checking the control plane' "$1"; do
     if [ "$(date +%s)" -ge "$wait_end" ]; then
       for service in $services; do show_log "$service.service"; done
       die "the control plane is installed, but not ready: $(first_output_line)"
@@ -183,16 +207,142 @@ wait_for_control_plane() {
     say "  ... waiting: $(first_output_line)"
     sleep 2
   done
+}
+
+wait_for_control_plane() {
+  wait_until control_plane_works
   [ -z "$websocket_problem" ] || warn "$websocket_problem; test it again with: fleetctl nats check"
   set -- "$root$CONFIG"/admins/*/fleetctl.json
   say "The control plane is ready. To manage the fleet: export FLEETCTL_CONFIG=$1"
 }
+
+# ---- Daily backups ----
+
+choose_backup_dir() {
+  [ -n "$backup_dir" ] || [ ! -f "$keys/backup.env" ] ||
+    backup_dir=$(sed -n 's/^BACKUP_DIR=//p' "$keys/backup.env" | tr -d '"\r')
+  backup_dir=${backup_dir:-$DEFAULT_BACKUP_DIR}
+  case $backup_dir/ in
+    "$CONFIG"/* | "$STATE"/* | /usr/* | /boot/*) usage_error "--backup-dir: must not be in $CONFIG, $STATE, /usr or /boot" ;;
+    /*) [ ! -e "$root$backup_dir" ] || [ -d "$root$backup_dir" ] || usage_error "--backup-dir: $backup_dir is not a directory" ;;
+  esac
+}
+
+remember_backup_dir() {
+  printf 'BACKUP_DIR="%s"\n' "$backup_dir" >"$work/backup.env"
+  put_file "$work/backup.env" "$BACKUP_SETTINGS" 640 root:root ''
+}
+
+put_backup_timer() {
+  # An existing folder may be shared, so it keeps its mode. Each backup in it admits only root.
+  put_parent "${backup_dir%/*}/"
+  [ -d "$root$backup_dir" ] || put_directory "$backup_dir" 700 root:root
+  [ -f "$root$BACKUP_STAMP" ] || put_file /dev/null "$BACKUP_STAMP" 644 root:root ''
+  for unit in fleet-backup.service fleet-backup.timer; do put_release "systemd/$unit" "$UNITS/$unit" 644 reload; done
+  put_parent "$UNITS/timers.target.wants"
+  put_link "$UNITS/fleet-backup.timer" "$UNITS/timers.target.wants/fleet-backup.timer" reload
+  may_start || return 0
+  reload
+  systemctl start fleet-backup.timer
+}
+
+# The backups themselves stay.
+remove_backup_timer() {
+  remove "$BACKUP_STAMP"
+  [ -f "$root$UNITS/fleet-backup.service" ] || return 0
+  [ "$dry" = yes ] || systemctl stop fleet-backup.timer fleet-backup.service || :
+  for unit in timers.target.wants/fleet-backup.timer fleet-backup.timer fleet-backup.service; do remove "$UNITS/$unit"; done
+  [ "$dry" = yes ] || systemctl daemon-reload
+}
+
+note_backups() {
+  if [ "$backup_dir" = none ]; then
+    say 'Note: daily backups are OFF; --backup-dir DIR turns them on'
+  else
+    say "Note: daily backups go to $backup_dir. Copy that folder off this machine, and keep it secret: it has the keys"
+  fi
+}
+
+# ---- Restoring a backup ----
+
+# Checks the backup and this server, and unpacks the keys into the work folder. Changes nothing.
+open_backup() {
+  [ ! -d "$root$STATE/nats-1" ] || [ -e "$root$RESTORE_MARK" ] ||
+    die "refused: this server has a fleet's data; use 'fleetctl nats restore --replace', or first run --uninstall --purge"
+  # The timer's backups are named by date, so the last one is the newest.
+  for manifest in "$restore_from"/[0-9]*/backup.json "$restore_from/backup.json"; do
+    [ ! -f "$manifest" ] || restore_from=$(readlink -f -- "${manifest%/*}")
+  done
+  [ -f "$restore_from/backup.json" ] || die "cannot use $restore_from: it has no backup.json, so it is not a complete backup"
+  keys=$work/harmony-control
+  if [ -d "$restore_from/keys" ]; then
+    (cd -- "$restore_from/keys" && sha256sum --quiet --check ../keys.sha256) >"$work/output" 2>&1 ||
+      die "cannot use $restore_from: its keys are damaged: $(first_output_line)"
+    cp -R --preserve=timestamps -- "$restore_from/keys" "$keys"
+  elif [ -f "$restore_from/keys.tar" ]; then
+    tar -C "$work" -xf "$restore_from/keys.tar" --no-same-owner harmony-control >"$work/output" 2>&1 ||
+      die "cannot use $restore_from/keys.tar: $(first_output_line)"
+  else
+    keys=$root$CONFIG
+  fi
+  [ -f "$keys/ca/key.pem" ] ||
+    die "cannot use $restore_from: it has no keys, so no device would trust this server; first copy the old $CONFIG here"
+  [ ! -d "$keys/nats-2" ] || die "cannot use $restore_from: it has the keys of a cluster; use 'fleetctl nats restore'"
+  [ -f "$root$CONFIG/ca/key.pem" ] && [ ! -s "$root$RESTORE_MARK" ] || return 0
+  cmp -s -- "$keys/ca/key.pem" "$root$CONFIG/ca/key.pem" || die "refused: $CONFIG has the keys of another fleet; move that folder away"
+  # Only the data was lost. The backup's logins may be older than this server's.
+  keys=$root$CONFIG
+}
+
+restore_keys() {
+  [ "$keys" = "$root$CONFIG" ] || changed "restore $CONFIG from $restore_from"
+  [ "$dry" = no ] || return 0
+  { [ "$keys" = "$root$CONFIG" ] || echo keys; } >"$root$RESTORE_MARK"
+  sync -f "$root$STATE"
+  [ "$keys" != "$root$CONFIG" ] || return 0
+  # These are the modes that fleetctl gives, whatever became of them while the backup was copied.
+  find "$keys" -mindepth 1 -type d -exec chmod 700 {} + -o -type f -exec chmod 640 {} +
+  chmod 755 "$keys"
+  cp -R --remove-destination --preserve=mode,timestamps -- "$keys/." "$root$CONFIG"
+  sync -f "$root$CONFIG"
+  keys=$root$CONFIG
+}
+
+# Only NATS runs meanwhile, so that no operator acts on an empty fleet, and no callout admits a device to it.
+restore_data() {
+  changed "restore the data of $restore_from"
+  [ "$dry" = no ] || return 0
+  for service in $services; do is_stopped "$service.service" || systemctl stop "$service.service"; done
+  # This is what an interrupted run has left. --replace would be dangerous: the name may still lead to the old server.
+  rm -rf -- "$root$STATE/nats-1/jetstream"
+  start_services fleet-nats
+  wait_until nats_works
+  with_progress 'restoring the data' run_restore || die "$(init_failure)"
+  cp -- "$work/output" "$work/restored"
+  # Devices with a password may have connected already. They report their state when NATS starts again.
+  systemctl stop fleet-nats.service
+}
+
+run_restore() {
+  set -- "$root$CONFIG"/admins/*/fleetctl.json
+  env -i "$root$FLEETCTL" --config "$1" nats restore "$restore_from" </dev/null >"$work/output" 2>&1
+}
+
+note_restore() {
+  say "The backup is restored. The operator changes nothing until you run 'fleetctl nats resume'."
+  say "$(sed -n '/^fleetctl: warning/p; /^Everything since/,$p' "$work/restored")"
+}
+
+# ---- Uninstalling ----
 
 control_uninstall() {
   if [ "$dry" = no ]; then
     for service in $SERVICES; do stop_service "$service.service"; done
     undo=:
   fi
+  keys=$root$CONFIG
+  choose_backup_dir
+  remove_backup_timer
   for service in $SERVICES; do
     remove "$UNITS/multi-user.target.wants/$service.service"
     remove "$UNITS/$service.service"
@@ -201,6 +351,7 @@ control_uninstall() {
   ! grep -qsx "export FLEET_DENO=$DENO" "$root$FLEETCTL" || remove "$FLEETCTL"
   remove "$LIBRARY"
   if [ "$purge" = yes ]; then purge_control_data; else say "Kept: $CONFIG, $STATE and the users (--purge removes them)"; fi
+  [ "$backup_dir" = none ] || [ ! -d "$root$backup_dir" ] || say "Kept: the backups in $backup_dir, which have the keys"
   if [ "$changes" = 0 ]; then say 'Nothing to remove'; else say "$changes changes"; fi
 }
 

@@ -101,6 +101,7 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
     EXIT.unreachable,
     "the NATS cluster is electing a leader, or this server is cut off from the others; try again in a minute",
     "if it fails again, check that most servers run and reach each other, and that fleetctl has all their URLs",
+    "if only device-heartbeat has no leader, start all servers, and then run 'fleetctl nats heartbeats disk'",
   ],
   E_BUS_FULL: [
     EXIT.error,

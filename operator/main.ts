@@ -95,6 +95,7 @@ async function run(configPath: string, observe: boolean, startLog: Logger, signa
       config,
       cluster,
       observe: observe ? (line) => print(`${line}\n`) : undefined,
+      backupStamp: Deno.env.get("FLEET_BACKUP_STAMP"),
       observeOnHold: (line) => print(`${line}\n`),
       connect: (ending) => connect(config, log, ending),
       log,

@@ -24,7 +24,14 @@ import type { Logger } from "../lib/log.ts";
 import { BucketGroupSource, deviceSpecGroups } from "./cache/group_source.ts";
 import type { OperatorConfig } from "./config.ts";
 import { type AlarmContext, ignoreOutage, keepAlarm } from "./control_plane/alarms.ts";
-import { calloutCheck, certificateCheck, diskCheck, lossCheck, replicaCheck } from "./control_plane/checks.ts";
+import {
+  backupCheck,
+  calloutCheck,
+  certificateCheck,
+  diskCheck,
+  lossCheck,
+  replicaCheck,
+} from "./control_plane/checks.ts";
 import { type Role, takeRole, untilHeld, waitOutHold } from "./control_plane/role.ts";
 import { SettingsClaim } from "./control_plane/shared_settings.ts";
 import { Joins } from "./devices/joins.ts";
@@ -47,6 +54,8 @@ export interface RunOptions {
   readonly observe?: ((line: string) => void) | undefined;
   /** Receives each write while a restore keeps the operator in observe mode. */
   readonly observeOnHold?: (line: string) => void;
+  /** The file that each backup touches. */
+  readonly backupStamp?: string | undefined;
   /** Connects, however long that takes. Rejects with the signal's reason when it aborts. */
   readonly connect: (signal: AbortSignal) => Promise<Bus & BusAdmin>;
   readonly log: Logger;
@@ -136,7 +145,7 @@ async function startDuties(
   const role = await untilDone("create the buckets", () => takeRole(bus, admin, store, claim), log, signal);
   const outdated = untilOutdated(role, signal);
   if (role.standby === undefined) {
-    return [outdated, ...checkServers(alarms, bus, monitor, signal), serve(bus, admin, process, signal)];
+    return [outdated, ...checkServers(alarms, bus, process, signal), serve(bus, admin, process, signal)];
   }
   monitor.bus = bus;
   log.warn(`standing by: ${role.standby.reason}`, { remedy: role.standby.remedy });
@@ -152,12 +161,15 @@ async function untilOutdated(role: Role, signal: AbortSignal): Promise<void> {
   }
 }
 
-function* checkServers(alarms: AlarmContext, admin: BusAdmin, monitor: Monitor, signal: AbortSignal) {
+function* checkServers(alarms: AlarmContext, admin: BusAdmin, { backupStamp, monitor }: Process, signal: AbortSignal) {
   const { bus, clock } = alarms;
   const { servers, unavailable } = admin;
   yield keepAlarm(alarms, "buckets", () => unavailable?.size ? { unavailable: [...unavailable] } : undefined, signal);
   yield keepAlarm(alarms, "disk", diskCheck(bus, clock), signal);
+  if (backupStamp !== undefined) yield keepAlarm(alarms, "backup", backupCheck(backupStamp, clock), signal);
   if (servers === undefined) return;
+  const heartbeatsCheck = async () => await servers.isReplicatedInMemory(BUCKETS.deviceHeartbeat) ? {} : undefined;
+  yield keepAlarm(alarms, "heartbeats", heartbeatsCheck, signal);
   yield keepAlarm(alarms, "replicas", replicaCheck(servers, clock), signal);
   const expectsCallout = () => servers.expectsCallout && !unavailable?.has(BUCKETS.logins);
   yield keepAlarm(alarms, "callout", calloutCheck(bus, clock, expectsCallout), signal);

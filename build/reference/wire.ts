@@ -101,7 +101,7 @@ export function wireBlocks(): Record<string, string> {
 
 function bucketTable(): string {
   const rows = BUCKET_SPECS.map(({ name, storage, maxAgeS, optional, confidential }) => {
-    const traits: string[] = [storage];
+    const traits: string[] = [storage === "memory" ? "memory (file in a cluster)" : storage];
     if (maxAgeS !== undefined) traits.push(`expires after ${maxAgeS / 86_400} days`);
     if (optional) traits.push("optional");
     if (confidential) traits.push("confidential");

@@ -8,7 +8,7 @@ parse() {
   oidc_key='' oidc_issuer='' oidc_scopes='' join_file='' join_ca=''
   allowed_devices='' keep_devices=yes lowest_port=''
   proxy='' proxy_exceptions='' apt_repository='' apt_key=''
-  control=no nats_binary='' init_options=''
+  control=no nats_binary='' init_options='' backup_dir='' restore_from=''
   while [ $# -gt 0 ]; do
     case $1 in
       --dry-run) dry=yes ;;
@@ -23,6 +23,7 @@ parse() {
       --uninstall) action=uninstall ;;
       --control-plane) control=yes ;;
       --allow-lockout | --no-viewers) init_options=$(printf '%s\n' "$init_options" "$1") ;;
+      --no-backups) backup_dir=none ;;
       --purge) purge=yes ;;
       -h | --help) usage && exit 0 ;;
       --*=*)
@@ -37,7 +38,7 @@ parse() {
         --updater-config | --zitadel-key | --zitadel-url | --zitadel-project | --nats-binary | --host | --fleet-size | \
         --admin | --viewer | --listen | --port | --tls-cert | --tls-key | --tls-ca | --oidc-key | --oidc-issuer | --oidc-scope | \
         --proxy | --proxy-file | --no-proxy | --websocket-port | --websocket-url | --apt-repository | --apt-key | \
-        --oidc-audience | --oidc-claim | --oidc-device-claim | --join | --allow-device | --lowest-port)
+        --oidc-audience | --oidc-claim | --oidc-device-claim | --join | --allow-device | --lowest-port | --backup-dir | --restore)
         if [ $# -lt 2 ] || [ -z "$2" ]; then usage_error "$1 needs a value"; fi
         parse_value "$1" "$2"
         shift
@@ -102,6 +103,12 @@ parse_value() {
       apt_repository=$2
       ;;
     --apt-key) apt_key=$2 ;;
+    --backup-dir)
+      matches "$2" 'none|(/[A-Za-z0-9._@+ -]+)+/?' ||
+        usage_error '--backup-dir: must be an absolute path of A-Z a-z 0-9 . _ @ + - and spaces'
+      backup_dir=${2%/}
+      ;;
+    --restore) restore_from=$2 ;;
     --nats-binary) nats_binary=$2 ;;
     *) for_init "$1" "$2" ;;
   esac
@@ -174,13 +181,15 @@ check_command_line() {
     usage_error '--apt-repository and --apt-key cannot be combined with --control-plane or --uninstall'
   if [ "$control" = yes ]; then
     [ "$configured/$switch_agent/$live" = no/no/yes ] || usage_error "--control-plane cannot be combined with --root or a device's options"
+    [ -z "$restore_from" ] || [ "$action/$start" = install/yes ] ||
+      usage_error '--restore cannot be combined with --no-start or --uninstall'
     for_init --zitadel-url "$zitadel_url"
     for_init --zitadel-project "$zitadel_project"
     for_init --oidc-issuer "$oidc_issuer"
     for check_scope in $oidc_scopes; do for_init --oidc-scope "$check_scope"; done
     return 0
   fi
-  [ -z "$nats_binary$init_options" ] || usage_error "the control plane's options require --control-plane"
+  [ -z "$nats_binary$init_options$backup_dir$restore_from" ] || usage_error "the control plane's options require --control-plane"
   choose_login
   [ -z "$login" ] || configured=yes
   [ "$configured" = no ] || check_configuration

@@ -7,6 +7,7 @@ usage: install.sh [--from DIR|URL] --join FILE --podman [OPTIONS]               
        install.sh [--from DIR|URL] [OPTIONS]                                      change settings, or upgrade the updater
        install.sh --uninstall [--purge]                                           remove programs and units
        install.sh --control-plane --host NAME [OPTIONS]                           set up or upgrade the control plane
+       install.sh --control-plane --restore DIR [OPTIONS]                         set it up from a backup
 
 Verifies a release against its SHA256SUMS, creates the fleet-agent user, directories, configuration, units and links,
 starts the updater and the agent, and waits until the agent is READY. It is safe to run again.
@@ -54,6 +55,9 @@ updater upgrades (remembered for later runs; these options change no other setti
 control plane (NATS, operator and auth callout on this machine; options are remembered):
   --host NAME                name or address at which devices reach this machine
   --nats-binary FILE         nats-server 2.10 or newer, 2.10.4 with an issuer (default: the installed server, then PATH)
+  --backup-dir DIR           where a daily timer keeps the last seven backups (default: /var/backups/harmony-control)
+  --no-backups               turn that timer off; --backup-dir turns it on again
+  --restore DIR              on an empty server, restore this backup, or the newest backup in this folder
   --zitadel-url URL          admit devices with tokens from this issuer, with --zitadel-project ID
   --oidc-issuer URL          the same for another OpenID issuer, with --oidc-audience NAME and --oidc-claim NAME=VALUE
   --websocket-port N         also accept wss:// on this port, such as 443; --websocket-url URL names a reverse proxy for it

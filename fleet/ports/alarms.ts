@@ -1,7 +1,7 @@
 /**
- * What operators tell `fleetctl status` about the control plane. Alarms are stored in the heartbeat bucket: it is in
- * memory, so it accepts writes when the server's disk is full, and every viewer may read it. Operators repeat an alarm
- * while its cause lasts, so the alarms of a stopped operator expire (docs/design/monitoring.md).
+ * What operators tell `fleetctl status` about the control plane. Alarms are stored in the heartbeat bucket: a single
+ * server keeps it in memory, so it accepts writes when the disk is full, and every viewer may read it. Operators repeat
+ * an alarm while its cause lasts, so the alarms of a stopped operator expire (docs/design/monitoring.md).
  *
  * @module
  */
@@ -60,6 +60,10 @@ const SHAPES = {
    */
   callout: object({ lastSeenAt: optional(instant) }),
   certificate: object({ server: shortText, expiresAt: instant }),
+  /** `since` is when the timer last took a backup, or else when it was set up. */
+  backup: object({ since: instant }),
+  /** A cluster keeps its heartbeats in memory. */
+  heartbeats: object({}),
   replicas: object({
     servers: list(
       object({ name: shortText, isOffline: flag, buckets: integer(1), bucket: shortText, since: instant }),

@@ -21,7 +21,13 @@ export const NOTHING_STARTS = "Devices keep running, but nothing new starts and 
 
 /** Adds the control plane's findings to the others, and drops those that are only their symptoms. */
 export function withControlPlane(others: readonly Finding[], plane: ControlPlane, nowMs: number): Finding[] {
-  const servers = [...certificate(plane, nowMs), ...replicas(plane), ...unavailableBuckets(plane)];
+  const servers = [
+    ...certificate(plane, nowMs),
+    ...replicas(plane),
+    ...unavailableBuckets(plane),
+    ...oldBackup(plane, nowMs),
+    ...heartbeatsInMemory(plane),
+  ];
   // The resources of a store that is not in use say nothing about the fleet.
   if (plane.wrongStore !== undefined) return [wrongStore(plane.wrongStore), ...servers];
   const down = others.find(({ code }) => code === "OperatorDown");
@@ -149,6 +155,34 @@ function* unavailableBuckets({ buckets }: ControlPlane): Iterable<Finding> {
     since: undefined,
     next: "The fleet works, but without what those buckets hold, such as secrets, join tokens or package lists",
     command: shell`fleetctl nats check`,
+  };
+}
+
+function* oldBackup({ backup }: ControlPlane, nowMs: number): Iterable<Finding> {
+  if (backup === undefined) return;
+  yield {
+    code: "BackupOld",
+    urgent: false,
+    subject: "nats",
+    what: `The daily backup has not succeeded for ${age(nowMs - Date.parse(backup.since))}`,
+    why: ["Its log says why; after the repair, run 'systemctl restart fleet-backup.timer fleet-backup'"],
+    since: backup.since,
+    next: "If the server is lost, so is everything since the last backup",
+    command: shell`journalctl -u fleet-backup`,
+  };
+}
+
+function* heartbeatsInMemory({ heartbeats }: ControlPlane): Iterable<Finding> {
+  if (heartbeats === undefined) return;
+  yield {
+    code: "HeartbeatsInMemory",
+    urgent: false,
+    subject: "nats",
+    what: "The cluster keeps its heartbeats in memory",
+    why: ["Move them to disk once all operators run this release, and while all servers are running"],
+    since: undefined,
+    next: "If a server restarts while another is down, every device looks offline until all servers are back",
+    command: shell`fleetctl nats heartbeats disk`,
   };
 }
 

@@ -91,3 +91,10 @@ Deno.test("a callout's silence is urgent if it has reported before, unless a ful
   await raise(fleet, "disk", { problem: "no space left on device", since });
   assertEquals(await findings(fleet), ["ServerDiskFull!"]);
 });
+
+Deno.test("an old backup and a cluster's heartbeats in memory can both wait", async () => {
+  const fleet = await MemoryFleet.open();
+  await raise(fleet, "backup", { since });
+  await raise(fleet, "heartbeats", {});
+  assertEquals((await findings(fleet)).sort(), ["BackupOld", "HeartbeatsInMemory"]);
+});

@@ -88,6 +88,8 @@ export const FINDING_CODES = [
   "LoginInClear",
   "CannotMeter",
   "BucketsUnavailable",
+  "BackupOld",
+  "HeartbeatsInMemory",
 ] as const;
 export type FindingCode = (typeof FINDING_CODES)[number];
 

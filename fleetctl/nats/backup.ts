@@ -1,6 +1,6 @@
 /**
- * Backs up and restores all buckets. A backup is a folder with one archive per bucket, and a manifest that is written
- * last.
+ * Backs up and restores all buckets. A backup is a folder with one archive per bucket, a copy of the keys, and a manifest
+ * that is written last.
  *
  * @module
  */
@@ -29,6 +29,7 @@ import { busError } from "../../lib/bus/bus_error.ts";
 import { NatsBus } from "../../lib/bus/client/nats_bus.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { isFollowed } from "../../lib/bus/buckets/republish.ts";
+import { heartbeatStorage } from "../../lib/bus/admin/heartbeat_storage.ts";
 import { readRestoreHold, setRestoreHold } from "../../lib/bus/admin/restore_hold.ts";
 import {
   BACKUP_CHUNK_BYTES,
@@ -42,7 +43,7 @@ import { replaceFileWith } from "../../lib/durable/replace_file.ts";
 import type { Folder } from "./folder.ts";
 import { rehearse } from "./rehearsal.ts";
 
-const MANIFEST_FILE = "backup.json";
+export const MANIFEST_FILE = "backup.json";
 
 /** Only the server interprets these. */
 const serverFields = map(shortText, (value) => value, Infinity);
@@ -51,7 +52,7 @@ const savedBucket = object({
   name: oneOf(Object.values(BUCKETS)),
   config: serverFields,
   state: serverFields,
-  /** Absent for a bucket in memory, which has no archive. */
+  /** Absent for the heartbeats, which have no archive. */
   sha256: optional(sha256Hex),
 });
 const manifest = object({ schema: oneOf([1]), createdAt: instant, buckets: list(savedBucket, Infinity, 1) });
@@ -68,7 +69,15 @@ export async function requireWholeData(core: BusCore, what: string): Promise<voi
   throw conflict(`Cannot ${what}: a restore has not finished; run 'fleetctl nats restore --replace' again`);
 }
 
-export async function backUp(core: BusCore, folder: Folder, onBucket: OnBucket): Promise<void> {
+interface BackupSteps {
+  readonly onBucket: OnBucket;
+  /** Ends the backup by throwing, if there is no room for this many more bytes. */
+  readonly beforeWrite: (bytes: number) => void;
+  readonly saveKeys: () => Promise<void>;
+}
+
+export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps): Promise<void> {
+  const { beforeWrite, onBucket, saveKeys } = steps;
   if (folder.list("").length > 0) throw folder.unusable("", "it is not empty; each backup needs a new folder");
   await requireWholeData(core, "back up");
   await Deno.mkdir(folder.path, { recursive: true, mode: 0o700 }).catch((error) =>
@@ -80,9 +89,10 @@ export async function backUp(core: BusCore, folder: Folder, onBucket: OnBucket):
   // are saved earlier, so that a device whose key is in the backup also has its groups there.
   for (const name of new Set([BUCKETS.logins, BUCKETS.resources, ...BUCKET_SPECS.map((spec) => spec.name)])) {
     const found = await streamFacts(core, streamName(name));
-    if (found?.config.storage !== "file") {
-      if (found !== null) buckets.push({ name, ...found });
-      await onBucket(name, found === null ? "does not exist" : "settings only: it is kept in memory");
+    if (found?.config.storage !== "file" || name === BUCKETS.deviceHeartbeat) {
+      // An earlier release restores these settings as they are, and its operator accepts heartbeats only in memory.
+      if (found !== null) buckets.push({ name, ...found, config: { ...found.config, storage: "memory" } });
+      await onBucket(name, found === null ? "does not exist" : "settings only: devices send new heartbeats");
       continue;
     }
     const hash = createHash("sha256");
@@ -92,6 +102,7 @@ export async function backUp(core: BusCore, folder: Folder, onBucket: OnBucket):
       { mode: 0o600 },
       (file) =>
         readArchive(core, streamName(name), (chunk) => {
+          beforeWrite(chunk.length);
           hash.update(chunk);
           return file.write(chunk);
         }),
@@ -102,8 +113,9 @@ export async function backUp(core: BusCore, folder: Folder, onBucket: OnBucket):
     await onBucket(name, entries(state.messages));
   }
   if (buckets.length === 0) throw busError("E_BUS_NO_BUCKET", "Cannot back up: the server has no buckets");
+  await saveKeys();
   folder.write(MANIFEST_FILE, `${JSON.stringify({ schema: 1, createdAt, buckets }, null, 2)}\n`);
-  await folder.save();
+  await folder.save(0o600);
 }
 
 export interface RestoreOptions {
@@ -137,7 +149,12 @@ export async function restore(
   const replicas = core.clustered ? 3 : 1;
   const streams = buckets.map(({ config, name, sha256, state }) => ({
     bucket: name,
-    config: { ...config, name: streamName(name), num_replicas: replicas },
+    config: {
+      ...config,
+      name: streamName(name),
+      num_replicas: replicas,
+      ...name === BUCKETS.deviceHeartbeat && { storage: heartbeatStorage(replicas) },
+    },
     state,
     archive: sha256 === undefined || (isFollowed(name) && !options.withIntents)
       ? undefined

@@ -17,7 +17,7 @@ import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import { passwordDevices, SERVER_CONFIG } from "./control_files.ts";
 import { Folder, makeFolder } from "./folder.ts";
 
-const LOCK_FILE = ".lock";
+export const LOCK_FILE = ".lock";
 const PENDING_FILE = ".pending.json";
 const LOCK_POLL_MS = 25;
 /**
@@ -48,7 +48,7 @@ export async function commitChange<T>(path: string, change: Change<T>, { termina
   const lock = await withProgress(
     terminal,
     `waiting for another command in ${folder.path}`,
-    () => turn(folder, signal),
+    () => lockFolder(folder, signal),
   );
   try {
     const restored = restoreNotice(folder);
@@ -65,7 +65,8 @@ export async function commitChange<T>(path: string, change: Change<T>, { termina
   }
 }
 
-async function turn(folder: Folder, signal: AbortSignal): Promise<ProcessLock> {
+/** Creates the folder if it is missing, and waits until no other command works in it. */
+export async function lockFolder(folder: Folder, signal: AbortSignal): Promise<ProcessLock> {
   const unusable = (error: unknown) => Promise.reject(folder.unusable("", error));
   await makeFolder(folder.path).catch(unusable);
   while (true) {

@@ -221,6 +221,8 @@ export interface ServerFacts {
   readonly expectsCallout: boolean;
   /** The copies other than the leader's. None outside a cluster, or while the bucket has no leader. */
   replicas(bucket: BucketName): Promise<readonly Replica[]>;
+  /** Whether the bucket has several copies, and the servers keep them only in memory. */
+  isReplicatedInMemory(bucket: BucketName): Promise<boolean>;
   /** When each server's certificate chain ends, in ms since the epoch, by URL. Omits servers that show none. */
   certificates(signal: AbortSignal): Promise<ReadonlyMap<string, number>>;
 }

@@ -1,6 +1,6 @@
 /**
  * What a working operator checks besides the fleet: the store's completeness, and the NATS servers' disks, certificates,
- * replicas and auth callout. Each check remembers what it saw before, so that a passing glitch raises no alarm.
+ * replicas, backups and auth callout. A check may remember what it saw before, so that a passing glitch raises no alarm.
  *
  * @module
  */
@@ -29,6 +29,9 @@ const DISK_PROBE = documentBytes({ padding: " ".repeat(4_096) });
 const UNANSWERED_PROBES_MIN = 3;
 
 const CERTIFICATE_INTERVAL_MS = 60_000;
+
+/** The daily backup may fail twice before anybody needs to know. */
+const BACKUP_OLD_AFTER_MS = 3 * 24 * 3_600_000;
 
 /** A restart of the callout misses one heartbeat. */
 const CALLOUT_DOWN_AFTER_MS = 3 * CALLOUT_HEARTBEAT_MS;
@@ -117,6 +120,15 @@ export function calloutCheck(bus: Pick<Bus, "bucket">, clock: Clock, isExpected:
     last = before !== undefined && before.revision === revision ? before : { revision, sinceMs: clock.monotonicMs() };
     if (clock.monotonicMs() - last.sinceMs < CALLOUT_DOWN_AFTER_MS) return undefined;
     return heartbeat === null ? {} : { lastSeenAt: new Date(heartbeat.receivedAtMs).toISOString() };
+  };
+}
+
+/** Checks the age of the file that each backup touches. The file exists only where the backup timer is set up. */
+export function backupCheck(stampFile: string, clock: Clock): Check<"backup"> {
+  return async () => {
+    const touched = await Deno.stat(stampFile).then(({ mtime }) => mtime, () => null);
+    if (touched === null || clock.nowMs() - touched.getTime() <= BACKUP_OLD_AFTER_MS) return undefined;
+    return { since: touched.toISOString() };
   };
 }
 

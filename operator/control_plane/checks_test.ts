@@ -7,10 +7,11 @@ import type { KvBucket } from "../../lib/bus/port.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { deployment } from "../../testing/samples/operator_samples.ts";
+import { tempFolder } from "../../testing/temp_files.ts";
 import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";
 import type { OperatorState } from "../metrics/monitor.ts";
-import { calloutCheck, diskCheck, lossCheck, replicaCheck } from "./checks.ts";
+import { backupCheck, calloutCheck, diskCheck, lossCheck, replicaCheck } from "./checks.ts";
 
 /**
  * @param lagAt The lag of one replica at each check; 0 is current
@@ -142,4 +143,17 @@ Deno.test("the callout is down after three missed heartbeats, not counting an ou
   assertEquals(typeof (await after(silenceMs))?.lastSeenAt, "string");
   world.isExpected = false;
   assertEquals(await after(silenceMs), undefined);
+});
+
+Deno.test("a backup is old after three days, and only where the timer is set up", async () => {
+  await using folder = await tempFolder();
+  const [stamp, clock, taken] = [`${folder.dir}/last-backup`, new FakeClock(), new Date("2026-01-01T00:00:00Z")];
+  const check = backupCheck(stamp, clock);
+  assertEquals(await check(), undefined);
+  await Deno.writeTextFile(stamp, "");
+  await Deno.utime(stamp, taken, taken);
+  clock.setNowMs(Date.parse("2026-01-04T00:00:00Z"));
+  assertEquals(await check(), undefined);
+  clock.setNowMs(clock.nowMs() + 1);
+  assertEquals(await check(), { since: taken.toISOString() });
 });

@@ -1,32 +1,34 @@
 /**
- * `fleetctl nats init|check|move|backup|restore|resume`
+ * `fleetctl nats init|check|move|heartbeats|backup|restore|resume`
  *
  * @module
  */
-import type { Command } from "commander";
+import { Argument, type Command } from "commander";
 import { join } from "node:path";
-import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
+import { BUCKETS } from "../../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { NATS_CONNECT_TIMEOUT_MS } from "../../../contracts/core/limits.ts";
 import { RESOURCE_KINDS } from "../../../contracts/resources/resource.ts";
 import { isWebSocketUrl } from "../../../contracts/devices/server_url.ts";
 import { readActiveStore } from "../../../fleet/access/open_store.ts";
+import { recordResume } from "../../../fleet/access/resume_record.ts";
 import { recordRestore } from "../../../fleet/schedules/past_ticks.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { EncryptionKey } from "../../../lib/bus/admin/callout_keys.ts";
 import { connectBus } from "../../../lib/bus/client/connect.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
+import { moveHeartbeats } from "../../../lib/bus/admin/heartbeat_storage.ts";
 import { endRestoreHold, restoreHoldSince } from "../../../lib/bus/admin/restore_hold.ts";
 import { certificateExpiryMs } from "../../../lib/bus/admin/server_certificate.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
 import { printable } from "../../../lib/printable.ts";
+import { inputError } from "../../../lib/program.ts";
 import { readFleet, warnOfGroupSource } from "../../changes/confirm.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence, willAsk } from "../../changes/question.ts";
 import { deletedNames, previewTakeover, reviewTakeover } from "../../changes/takeover_review.ts";
 import { parseServers } from "../../connection/settings.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import {
-  backUp,
   isAnybodyWatching,
   requireNobodyWatching,
   requireWholeData,
@@ -43,6 +45,7 @@ import { deviceUrls } from "../../nats/plan.ts";
 import { serverConfig } from "../../nats/server_config.ts";
 import { note, type Terminal, withProgress } from "../../render/terminal.ts";
 import { type CommandRunner, type FleetctlWorld, requireActiveStore } from "../../runner.ts";
+import { addBackup, bucketPrinter } from "./nats_backup.ts";
 import { addInit, folderOption, INIT_HELP } from "./nats_init.ts";
 import { addMove } from "./nats_move.ts";
 
@@ -63,9 +66,8 @@ export function addNats(root: Command, runner: CommandRunner): void {
   addInit(nats, runner);
   addCheck(nats, runner);
   addMove(nats, runner);
-  nats.command("backup").description("save all buckets while the fleet keeps running")
-    .argument("<folder>", "a new or empty folder").addHelpText("after", BACKUP_HELP)
-    .action((folder) => runner.onServer((core) => backupCommand(core, new Folder(folder), terminal)));
+  addHeartbeats(nats, runner);
+  addBackup(nats, runner);
   addChangeOptions(nats.command("restore")).description("restore a backup, and put the operators in observe mode")
     .argument("<folder>", "a folder that 'fleetctl nats backup' wrote")
     .option("--replace", "delete the server's current data before restoring")
@@ -79,14 +81,27 @@ export function addNats(root: Command, runner: CommandRunner): void {
     .action((options) => runner.onServer((core) => resumeCommand(core, options, runner)));
 }
 
-function bucketPrinter(terminal: Terminal) {
-  const width = Math.max(...BUCKET_SPECS.map(({ name }) => name.length));
-  return (bucket: string, outcome: string) => terminal.out(`${bucket.padEnd(width)}  ${printable(outcome)}\n`);
+const HEARTBEATS_HELP = `
+Examples:
+  fleetctl nats heartbeats disk
+
+A cluster needs its heartbeats on disk to work with two of its three servers after a restart. An operator that
+is older than this command accepts them only in memory. All servers must be running. The bucket starts empty,
+and devices fill it with their next heartbeats.`;
+
+function addHeartbeats(nats: Command, runner: CommandRunner): void {
+  nats.command("heartbeats").description("move a cluster's heartbeat bucket to disk, or back to memory")
+    .addArgument(new Argument("<storage>", "where the servers keep the bucket").choices(["disk", "memory"]))
+    .addHelpText("after", HEARTBEATS_HELP)
+    .action((storage) => runner.onServer((core) => heartbeatsCommand(core, storage === "disk", runner.world.terminal)));
 }
 
-async function backupCommand(core: BusCore, folder: Folder, terminal: Terminal): Promise<void> {
-  await backUp(core, folder, bucketPrinter(terminal));
-  await terminal.out(`Saved to ${folder.path}\n`);
+async function heartbeatsCommand(core: BusCore, toDisk: boolean, terminal: Terminal): Promise<void> {
+  if (toDisk && !core.clustered) {
+    throw inputError("Cannot move the heartbeats to disk: only a cluster keeps them there");
+  }
+  const isMoved = await moveHeartbeats(core, toDisk ? "file" : "memory");
+  await terminal.out(`The heartbeats are ${isMoved ? "now" : "already"} ${toDisk ? "on disk" : "in memory"}\n`);
 }
 
 async function restoreCommand(
@@ -116,6 +131,7 @@ Everything since ${createdAt} is forgotten. Before you resume, repeat:
   - Revocations of devices that 'fleetctl device revoke' does not list: those can log in again.
   - Revocations of join tokens. Then run 'fleetctl token confirm', or joins need approval.
   - Changes since: apply your current manifests, and repeat deletions, pauses, holds and retirements.
+  - Secrets changed since: set their current values again, or devices go back to the older values.
 If you have restored the control plane's folder too, also repeat:
   - Enrollments: those devices are locked out until 'fleetctl device enroll ID --readmit FILE'.
   - Revocations and removals: revoked devices and removed administrators can log in again.
@@ -188,12 +204,15 @@ async function resumeCommand(
   if (options.dryRun) return await terminal.out("The restore hold stays (dry run)\n");
   try {
     const bus = new NatsBus(core);
+    const history = await bus.bucket(BUCKETS.taskHistory);
+    await recordResume(history);
     // Schedules in a cluster were not restored, and still know their ticks.
     const isEmbedded = (await readActiveStore(bus))?.namespace === undefined;
-    if (isEmbedded) await recordRestore(await bus.bucket(BUCKETS.taskHistory), restoredAt);
+    if (isEmbedded) await recordRestore(history, restoredAt);
   } catch (error) {
     if (!isFleetError(error)) throw error;
-    await note(terminal, `warning: a schedule may repeat a tick from before the restore: ${errorText(error)}`);
+    const risks = "a schedule may repeat a tick from before the restore, and a newer device may get an older version";
+    await note(terminal, `warning: ${risks}: ${errorText(error)}`);
   }
   await endRestoreHold(core);
   await terminal.out("The operators resume within seconds\n");

@@ -10,7 +10,7 @@ import {
   type StreamAPI,
   type StreamConfig,
 } from "@nats-io/jetstream";
-import { bucketMaxBytes, type BucketName, type BucketSpec } from "../../../contracts/buckets.ts";
+import { bucketMaxBytes, type BucketName, BUCKETS, type BucketSpec } from "../../../contracts/buckets.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { keySubject, streamName } from "../../../contracts/subjects.ts";
 import { NatsBucketSpace } from "./bucket_space.ts";
@@ -20,6 +20,7 @@ import { NatsBus } from "../client/nats_bus.ts";
 import type { BusOptions } from "../nats_settings.ts";
 import type { BucketSpace, BusAdmin, RestoreHold, ServerFacts } from "../port.ts";
 import { republishSettings } from "../buckets/republish.ts";
+import { heartbeatStorage } from "./heartbeat_storage.ts";
 import { readRestoreHold } from "./restore_hold.ts";
 import { NatsServerFacts } from "./server_facts.ts";
 
@@ -71,6 +72,8 @@ export class AdminBus extends NatsBus implements BusAdmin {
       }
       this.unavailable.delete(spec.name);
       const have = info.config;
+      // Heartbeats work in either storage, and only an administrator may replace their bucket.
+      if (spec.name === BUCKETS.deviceHeartbeat) want.storage = have.storage;
       // The server would drop the oldest values to fit a smaller size. The margin is for writes that are under way.
       const maxBytes = bucketMaxBytes(spec, fleetSize);
       if (100 * info.state.bytes >= BUCKET_CROWDED_PERCENT * maxBytes) {
@@ -95,7 +98,9 @@ export class AdminBus extends NatsBus implements BusAdmin {
         this.unavailable.delete(spec.name);
       } catch (error) {
         if (!(error instanceof ServerStorageError) || error.isDiskFull) throw error;
-        if (!spec.optional) throw busError("E_BUS_FULL", `${error.message}; ${spaceAdvice(specs, fleetSize)}`);
+        if (!spec.optional) {
+          throw busError("E_BUS_FULL", `${error.message}; ${spaceAdvice(specs, fleetSize, replicas)}`);
+        }
         // One that exists stays in use at its present size, and `status` says when it fills up.
         if (isNew) this.unavailable.add(spec.name);
       }
@@ -127,9 +132,16 @@ export class AdminBus extends NatsBus implements BusAdmin {
   }
 }
 
-function spaceAdvice(specs: readonly BucketSpec[], fleetSize: number): string {
+function storageOf({ name, storage }: BucketSpec, replicas: number): BucketSpec["storage"] {
+  return name === BUCKETS.deviceHeartbeat ? heartbeatStorage(replicas) : storage;
+}
+
+function spaceAdvice(specs: readonly BucketSpec[], fleetSize: number, replicas: number): string {
   const [disk, memory] = ["file", "memory"].map((kind) => {
-    const bytes = specs.reduce((sum, spec) => sum + (spec.storage === kind ? bucketMaxBytes(spec, fleetSize) : 0), 0);
+    const bytes = specs.reduce(
+      (sum, spec) => sum + (storageOf(spec, replicas) === kind ? bucketMaxBytes(spec, fleetSize) : 0),
+      0,
+    );
     return Math.ceil(bytes / 2 ** 20);
   });
   return `the buckets reserve ${disk} MiB of disk and ${memory} MiB of memory per replica: ` +
@@ -154,7 +166,7 @@ export function bucketStreamConfig(
     name: streamName(spec.name),
     subjects: [keySubject(spec.name, ">")],
     retention: "limits",
-    storage: spec.storage,
+    storage: storageOf(spec, replicas),
     num_replicas: replicas,
     max_msgs_per_subject: 1,
     max_bytes: bucketMaxBytes(spec, fleetSize),

@@ -12,7 +12,7 @@ Deno.test({
       const config = bucketStreamConfig(spec, FLEET_SIZE, 3);
       assertEquals(config.name, `KV_${spec.name}`);
       assertEquals(config.subjects, [`$KV.${spec.name}.>`]);
-      assertEquals(config.storage, spec.storage);
+      assertEquals([config.storage, bucketStreamConfig(spec, 1, 1).storage], ["file", spec.storage]);
       assertEquals(config.num_replicas, 3);
       assertEquals(config.max_msgs_per_subject, 1);
       assertEquals(config.max_bytes, bucketMaxBytes(spec, FLEET_SIZE));

@@ -8,6 +8,7 @@ import { API_PREFIX, streamName } from "../../../contracts/subjects.ts";
 import type { BusCore } from "../messaging/bus_core.ts";
 import type { Replica, ServerFacts } from "../port.ts";
 import { certificateExpiryMs } from "./server_certificate.ts";
+import { streamFacts } from "./stream_archive.ts";
 
 /** A leader hears from its replicas every second, and gives its own quorum up after this long, in ns. */
 const SILENT_AFTER_NS = 10e9;
@@ -18,7 +19,7 @@ const SILENT_AFTER_NS = 10e9;
 const MARKED_WITHIN_NS = 300e9;
 
 /** In the server's own format. It omits what is false or 0. */
-interface StreamInfo {
+export interface StreamInfo {
   /** The time of the answer. */
   readonly ts?: string;
   readonly cluster?: {
@@ -72,6 +73,12 @@ export class NatsServerFacts implements ServerFacts {
     return replicasIn(
       await this.#core.apiCall(subject, null, `look up the replicas of bucket ${bucket}`) as StreamInfo,
     );
+  }
+
+  async isReplicatedInMemory(bucket: BucketName): Promise<boolean> {
+    if (!this.#core.clustered) return false;
+    const found = await streamFacts(this.#core, streamName(bucket));
+    return found?.config.storage === "memory" && Number(found.config.num_replicas) > 1;
   }
 
   async certificates(signal: AbortSignal): Promise<Map<string, number>> {

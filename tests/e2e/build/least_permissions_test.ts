@@ -280,6 +280,8 @@ Deno.test("fleetctl needs each of its permissions to get, apply, help and fetch"
       return err.includes(text) ? null : err;
     };
     const newFolder = () => `${tls.directory}/${crypto.randomUUID()}`;
+    const keys = newFolder();
+    await world.command(["nats", "init", "--host", "localhost", "--dir", keys, "--data-dir", world.directory]);
     const inHome = { HOME: world.directory, KUBECONFIG: "" };
     const trusting = { SSL_CERT_FILE: tls.caFile };
     await assertLeast("fleetctl", [
@@ -288,6 +290,7 @@ Deno.test("fleetctl needs each of its permissions to get, apply, help and fetch"
       [prints(() => ["--help"])],
       [prints(() => ["artifact", "inspect", url]), /SSL_|TERM|proxy/i],
       [prints(() => ["nats", "init", "--host", "localhost", "--dir", newFolder()]), /write/],
+      [prints(() => ["nats", "backup", newFolder(), "--keep", "1", "--dir", keys]), /statfs/],
       [complains(PLUGIN_RAN, ["-n", "fleet", "get", "devices"], inHome), /run|KUBECONFIG|HOME|USER|LOG_/],
       // Connected: what is missing there is the fleet.
       [complains("fleet-operator creates the buckets", ["--server", tls.url, "get", "devices"], trusting)],

@@ -76,7 +76,37 @@ Deno.test("--oidc-key configures a client that signs its own assertions", () =>
     assertEquals((await world.tree(world.device("/etc/harmony-fleet")))["/oidc-key.json"], '640 {"userId":"d"}');
   }));
 
-// The lab's `production-guide` scenario starts the services.
+async function assertBackupOptions(world: InstallSandbox, control: readonly string[]): Promise<void> {
+  const timerFiles = async () =>
+    Object.keys(await world.tree()).filter((path) => /fleet-backup|last-backup/.test(path));
+  assertEquals([(await timerFiles()).length, (await world.tree())["/var/backups/harmony-control"]], [4, "700 folder"]);
+  await refuses(world, [...control, "--backup-dir", "backups"], 64, "must be an absolute path");
+  await refuses(world, [...control, "--backup-dir", "/etc/harmony-control/old"], 64, "must not be in");
+  await world.live([...control, "--no-backups"]);
+  assertStringIncludes((await world.live(control)).out, "Nothing to change\nNote: daily backups are OFF");
+  assertEquals(await timerFiles(), []);
+  await world.live([...control, "--backup-dir", "/mnt/my disk/"]);
+  assertStringIncludes((await world.live(control)).out, "go to /mnt/my disk. Copy that folder off this machine");
+  assertEquals((await timerFiles()).length, 4);
+}
+
+/** Expects an empty server, and a copy of the control plane's folder in the sandbox. */
+async function assertBackupIsChecked(world: InstallSandbox, restore: readonly string[]): Promise<void> {
+  const before = await world.tree();
+  await refuses(world, [...restore, "--no-start"], 64, "cannot be combined");
+  await refuses(world, restore, 1, "not a complete backup");
+  for (const day of ["2026-01-01", "2026-01-02"]) await world.write(world.path(`backups/${day}/backup.json`), "{}");
+  await refuses(world, restore, 1, "2026-01-02: it has no keys");
+  const newest = world.path("backups/2026-01-02");
+  await runProgram("tar", ["-C", world.path(""), "-cf", `${newest}/keys.tar`, "harmony-control"]);
+  assertStringIncludes((await world.live([...restore, "--dry-run"])).out, `would restore the data of ${newest}`);
+  await Deno.rename(world.path("harmony-control"), `${newest}/keys`);
+  await world.write(`${newest}/keys.sha256`, `${"0".repeat(64)}  ca/key.pem\n`);
+  await refuses(world, restore, 1, "its keys are damaged");
+  assertEquals(await world.tree(), before);
+}
+
+// The lab's scenarios `production-guide` and `lost-server` start the services.
 Deno.test("--control-plane refuses bad input, installs once and uninstalls", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
@@ -86,7 +116,8 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     for (
       const name of [
         "control-plane.sh",
-        ...["nats", "operator", "callout", "dashboard"].map((name) => `systemd/fleet-${name}.service`),
+        ...["nats", "operator", "callout", "dashboard", "backup"].map((name) => `systemd/fleet-${name}.service`),
+        "systemd/fleet-backup.timer",
       ]
     ) {
       await Deno.copyFile(new URL(name, DEPLOY), `${release}/${name}`);
@@ -147,8 +178,17 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     assertStringIncludes((await world.live(control)).out, "the user fleet-dashboard");
     assertEquals((await world.tree())["/etc/harmony-control/dashboard"], "2750 folder");
 
+    await assertBackupOptions(world, control);
+    await runProgram("cp", ["-R", world.device("/etc/harmony-control"), world.path("harmony-control")]);
+    const restore = ["--from", release, "--control-plane", "--restore", world.path("backups")];
+    await refuses(world, restore, 1, "this server has a fleet's data");
+
     await world.live([...control, "--uninstall"]);
     assert("/etc/harmony-control/ca/key.pem" in await world.tree());
     await world.live([...control, "--uninstall", "--purge"]);
-    assertEquals(Object.keys(await world.tree()).filter((path) => /harmony-control|fleetctl|\.service/.test(path)), []);
+    const left = Object.keys(await world.tree()).filter((path) =>
+      /harmony-control|fleetctl|\.service|\.timer/.test(path)
+    );
+    assertEquals(left, ["/var/backups/harmony-control"]);
+    await assertBackupIsChecked(world, restore);
   }));

@@ -1,5 +1,6 @@
 import { assert, assertEquals, assertStringIncludes } from "@std/assert";
-import { randomBytes, randomInt } from "node:crypto";
+import { randomBytes } from "node:crypto";
+import { existsSync } from "node:fs";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { setRestoreHold } from "../../../lib/bus/admin/restore_hold.ts";
@@ -9,11 +10,11 @@ import { loadDashboardConfig } from "../../../operator/dashboard.ts";
 import { bytes } from "../../../testing/bytes.ts";
 import { asAdmin, fails, fleetctl, succeeds } from "../../../testing/fleetctl/run_command.ts";
 import { teamPage } from "../../../testing/fleetctl/team_page.ts";
-import { freePort } from "../../../testing/free_port.ts";
 import { InProcessFleet } from "../../../testing/operator/in_process_fleet.ts";
 import { startOperator } from "../../../testing/operator/start_operator.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
 import { type ControlPlane, startControlPlane } from "../../../testing/servers/nats/control_plane.ts";
+import { startGeneratedCluster } from "../../../testing/fleetctl/generated_cluster.ts";
 import {
   eventually,
   eventuallyByCommand,
@@ -97,6 +98,49 @@ Deno.test("a damaged backup changes nothing, and an unfinished restore cannot be
   await fails(`${nats} backup ${folder}2`, 4, "has not finished");
 });
 
+const namesIn = (path: string) => Array.from(Deno.readDirSync(path), ({ name }) => name).sort();
+
+Deno.test("a backup has the keys for its owner alone, or says that they are missing", async () => {
+  await using plane = await startControlPlane();
+  await using elsewhere = await tempFolder();
+  await fill(plane);
+  await succeeds(`${asAdmin(plane)} nats backup ${plane.dir}/earlier`);
+  const backup = `${elsewhere.dir}/whole`;
+  assertStringIncludes(await succeeds(`${asAdmin(plane)} nats backup ${backup}`), "everything that a new server needs");
+  const [original, copy] = [`${plane.dir}/ca/key.pem`, `${backup}/keys/ca/key.pem`];
+  assertEquals(await Deno.readTextFile(copy), await Deno.readTextFile(original));
+  assertEquals([backup, copy].map((path) => Number(Deno.statSync(path).mode) & 0o777), [0o700, 0o600]);
+  assertEquals(namesIn(plane.dir).filter((name) => !existsSync(`${backup}/keys/${name}`)), [
+    ".lock",
+    "data",
+    "earlier",
+  ]);
+
+  await Deno.rename(`${backup}/keys/admins/admin`, `${elsewhere.dir}/login`);
+  const remote = `--config ${elsewhere.dir}/login/fleetctl.json nats backup`;
+  const { code, err, out } = await fleetctl(`${remote} ${elsewhere.dir}/partial`);
+  assertEquals([code, out.includes("everything")], [0, false]);
+  assertStringIncludes(err, "the keys are missing");
+  await fails(`${remote} ${elsewhere.dir}/named --dir ${elsewhere.dir}`, 2, "no plan.json");
+  assertStringIncludes(await succeeds(`${remote} ${elsewhere.dir}/named --dir ${plane.dir}`), "including the keys");
+});
+
+Deno.test("--keep deletes only its own oldest and unfinished backups, and none when the new backup fails", async () => {
+  await using plane = await startControlPlane();
+  await using parent = await tempFolder();
+  const command = `${asAdmin(plane)} nats backup ${parent.dir} --keep`;
+  // They are from the future, as after the clock was set back.
+  const [older, newer, unfinished] = [1, 2, 3].map((day) => `2999-01-0${day}T000000.000Z`);
+  for (const name of [older, newer, unfinished, "mine"]) await Deno.mkdir(`${parent.dir}/${name}`);
+  for (const name of [older, newer, "mine"]) await Deno.writeTextFile(`${parent.dir}/${name}/backup.json`, "{}");
+  await fails(`${command} 0`, 2, "at least 1");
+  await fails(`${command} 1`, 5, "no buckets");
+  assertEquals(namesIn(parent.dir), [".lock", older, newer, "mine"]);
+  await fill(plane);
+  const saved = (await succeeds(`${command} 2`)).trim().split("/").at(-1);
+  assertEquals(namesIn(parent.dir), [".lock", saved, newer, "mine"]);
+});
+
 async function operatorOf(plane: ControlPlane) {
   const config = await loadConfig(`${plane.dir}/operator/operator.json`);
   return startOperator({ config, connect: () => plane.connect("operator", STEADY_WATCH) });
@@ -166,31 +210,19 @@ Deno.test("after a restore, new and reconnecting operators only observe until so
 
 testWithCluster("a generated cluster passes the check, and takes over a single server's backup", async () => {
   await using single = await startControlPlane({ start: startClusterServer });
-  await using cluster = await tempFolder();
-  await using servers = new AsyncDisposableStack();
+  await using folder = await tempFolder();
+  await using cluster = await startGeneratedCluster(folder.dir);
   const { dir } = cluster;
   await fill(single);
   await succeeds(`${asAdmin(single)} nats backup ${dir}/before`);
-  // All three need the same ports, so each gets a loopback address that no other test uses.
-  const network = `127.${randomInt(1, 255)}.${randomInt(255)}`;
-  const hosts = [1, 2, 3].map((node) => `--host ${network}.${node} --listen ${network}.${node}`).join(" ");
-  const port = freePort();
-  await succeeds(
-    `nats init --dir ${dir} --data-dir ${dir}/data ${hosts} --port ${port} --route-port ${freePort(port)}`,
-  );
-  for (const node of [1, 2, 3]) {
-    const server = await startClusterServer({
-      directory: `${dir}/nats-${node}`,
-      jetStream: false,
-      config: "include nats.conf",
-    });
-    servers.defer(() => server.stop());
-  }
   assertEquals((await loadConfig(`${dir}/operator/operator.json`)).replicas, 3);
-  await eventuallyByCommand("the routes", () => succeeds(`nats check --dir ${dir}`));
   await eventuallyByCommand("the restore", () => succeeds(`${asAdmin(cluster)} nats restore ${dir}/before --replace`));
   await succeeds(`${asAdmin(cluster)} nats resume`);
   await succeeds(`--config ${dir}/dashboard/fleetctl.json get devices`);
   assert(/fleet-resources +2 entries/.test(await succeeds(`${asAdmin(cluster)} nats backup ${dir}/after`)));
   await succeeds(`${asAdmin(single)} nats restore ${dir}/after --replace`);
+  assertStringIncludes(await succeeds(`${asAdmin(cluster)} nats heartbeats disk`), "already on disk");
+  assert(!existsSync(`${dir}/after/device-heartbeat.tar.s2`));
+  assertStringIncludes(await succeeds(`${asAdmin(single)} nats heartbeats memory`), "already in memory");
+  await fails(`${asAdmin(single)} nats heartbeats disk`, 2, "only a cluster");
 });

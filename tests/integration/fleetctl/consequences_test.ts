@@ -154,6 +154,8 @@ const COMMANDS: Readonly<Record<string, Row>> = {
     },
     says: /lock out 2 devices/,
   }],
+  // It drops only heartbeats, as the restart of a single server does.
+  "nats heartbeats": "reads",
   "nats backup": "reads",
   "nats restore": [
     { args: async (shop) => `${await shop.backup()} --replace`, says: /delete the server's data and lock out/ },

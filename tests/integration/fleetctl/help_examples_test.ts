@@ -160,6 +160,8 @@ async function openUser(plane: ControlPlane, { authority, caFile, directory, reg
       .replace("registry.example/fleet", `${registry.host}/${repository}`)
       .replace(/https:\/\/(?:artifacts\.example|id\.example\.com)/, host.origin)
       .replace(/tls:\/\/\S+/, plane.url).replace("nats.example.com", "127.0.0.1")
+      // This fleet has a single server.
+      .replace("nats heartbeats disk", "nats heartbeats memory")
       .replace("nats check --dir fleet", "nats check");
     const usesControlFolder = /^fleetctl (?:token create|nats check|device (?:enroll|revoke|replace .* --keep-name))/
       .test(line);

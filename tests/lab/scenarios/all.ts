@@ -23,6 +23,7 @@ import { INSTALLATION } from "./installation.ts";
 import { INTERRUPTIONS } from "./interruptions.ts";
 import { NOT_READY } from "./not_ready.ts";
 import { ONE_IMAGE } from "./one_image.ts";
+import { LOST_SERVER } from "./lost_server.ts";
 import { PODMAN } from "./podman.ts";
 import { PODMAN_ENGINE } from "./podman_engine.ts";
 import { PODMAN_UPGRADES } from "./podman_upgrades.ts";
@@ -51,6 +52,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...AGES,
   ...INSTALLATION,
   PRODUCTION_GUIDE,
+  LOST_SERVER,
   ...FLEET_UPGRADES,
   BEHIND_A_PROXY,
   BAD_LINK,

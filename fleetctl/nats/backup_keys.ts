@@ -1,0 +1,102 @@
+/**
+ * Copies the control plane's folder into a backup. That folder has the CA, without which no device trusts a new server.
+ *
+ * @module
+ */
+import { createHash } from "node:crypto";
+import { existsSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { isFleetError } from "../../contracts/core/errors.ts";
+import { osFileSystem } from "../../lib/durable/os_file_system.ts";
+import { replaceFile } from "../../lib/durable/replace_file.ts";
+import { MANIFEST_FILE } from "./backup.ts";
+import { AUTHORITY, ownFolder, readPlan } from "./control_files.ts";
+import { type Folder, makeFolder } from "./folder.ts";
+import { LOCK_FILE, lockFolder } from "./folder_change.ts";
+import { DEFAULT_FOLDER } from "./plan.ts";
+
+/** The subfolder of a backup in which `install.sh --restore` expects the copy. */
+const KEYS_FOLDER = "keys";
+
+interface KeyFile {
+  /** Relative to the control plane's folder. */
+  readonly name: string;
+  readonly bytes: Uint8Array;
+  readonly modifiedAt: Date;
+}
+
+/** The content of the control plane's folder. */
+export interface Keys {
+  readonly path: string;
+  /** Where NATS stores its data, according to the folder's plan. */
+  readonly dataDir: string;
+  readonly files: readonly KeyFile[];
+}
+
+/**
+ * Reads the named folder, or else the folder that holds the administrator's login, or else the installer's folder.
+ *
+ * @returns undefined if no folder is named, and this user can read none that belongs to these servers
+ */
+export async function readKeys(
+  named: string | undefined,
+  login: { readonly servers: readonly string[]; readonly secretFile: string | undefined },
+  signal: AbortSignal,
+): Promise<Keys | undefined> {
+  const isDirGiven = named !== undefined;
+  // An administrator's password is the file admins/NAME/password.
+  const aroundLogin = resolve(login.secretFile ?? "/", "../../..");
+  for (const dir of isDirGiven ? [named] : [aroundLogin, DEFAULT_FOLDER]) {
+    try {
+      const folder = ownFolder({ dir, isDirGiven }, login);
+      if (folder !== undefined) return await readFolder(folder, signal);
+    } catch (error) {
+      if (isDirGiven || !isFleetError(error)) throw error;
+    }
+  }
+  return undefined;
+}
+
+async function readFolder(folder: Folder, signal: AbortSignal): Promise<Keys> {
+  if (folder.read(AUTHORITY.key) === null) throw folder.unusable(AUTHORITY.key, "it is missing");
+  const { dataDir } = readPlan(folder);
+  const lock = await lockFolder(folder, signal);
+  try {
+    return { path: folder.path, dataDir, files: [...filesIn(folder, "", dataDir)] };
+  } catch (error) {
+    throw isFleetError(error) ? error : folder.unusable("", error);
+  } finally {
+    lock.release();
+  }
+}
+
+/** Lists the files below a subfolder. It leaves out the server's data and earlier backups, which people may keep there. */
+function* filesIn(folder: Folder, parent: string, dataDir: string): Iterable<KeyFile> {
+  for (const entry of folder.list(parent)) {
+    const name = join(parent, entry);
+    const path = join(folder.path, name);
+    const isData = path === dataDir || entry === "jetstream" || existsSync(join(path, MANIFEST_FILE));
+    const isBrokenLink = !existsSync(path);
+    if (isData || isBrokenLink || name === LOCK_FILE) continue;
+    const { isDirectory, isFile, mtime } = Deno.statSync(path);
+    if (isDirectory) yield* filesIn(folder, name, dataDir);
+    if (isFile) yield { name, bytes: Deno.readFileSync(path), modifiedAt: mtime ?? new Date() };
+  }
+}
+
+/** Writes the files with their modification times, by which `nats init` later tells how old the restored logins are. */
+export async function saveKeys({ files }: Keys, backup: Folder): Promise<void> {
+  for (const { bytes, modifiedAt, name } of files) {
+    const path = join(backup.path, KEYS_FOLDER, name);
+    try {
+      await makeFolder(dirname(path));
+      await replaceFile(osFileSystem, path, bytes, { mode: 0o600 });
+      await Deno.utime(path, modifiedAt, modifiedAt);
+    } catch (error) {
+      throw backup.unusable(KEYS_FOLDER, error);
+    }
+  }
+  // The installer checks this list, because `nats init` would silently replace a key that a bad copy has lost.
+  const sums = files.map(({ bytes, name }) => `${createHash("sha256").update(bytes).digest("hex")}  ${name}\n`);
+  backup.write(`${KEYS_FOLDER}.sha256`, sums.join(""));
+}

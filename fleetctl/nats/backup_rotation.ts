@@ -1,0 +1,87 @@
+/**
+ * Keeps a folder of dated backups, as the daily timer makes them, and limits the disk space that they take.
+ *
+ * @module
+ */
+import { existsSync, statfsSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { BUCKET_SPECS } from "../../contracts/buckets.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { streamName } from "../../contracts/subjects.ts";
+import { streamFacts } from "../../lib/bus/admin/stream_archive.ts";
+import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
+import { MANIFEST_FILE } from "./backup.ts";
+import { Folder } from "./folder.ts";
+import { lockFolder } from "./folder_change.ts";
+import { serverName } from "./plan.ts";
+
+/** Only subfolders with such a name are ever deleted. The name has no colon, which `scp` would take for a host's. */
+const DATED_NAME = /^\d{4}-\d\d-\d\dT\d{6}\.\d{3}Z$/;
+const MIB = 1_024 ** 2;
+
+/**
+ * Takes a backup in a new subfolder, and then deletes all but the newest `keep` backups. A backup that fails leaves
+ * nothing behind, and costs no earlier backup.
+ *
+ * @returns the new subfolder
+ */
+export async function rotateBackups(
+  parent: Folder,
+  keep: number,
+  takeBackup: (folder: Folder) => Promise<unknown>,
+  signal: AbortSignal,
+): Promise<Folder> {
+  const lock = await lockFolder(parent, signal);
+  const dated = () => parent.list("").filter((name) => DATED_NAME.test(name));
+  const removeUnfinished = () =>
+    remove(parent, dated().filter((name) => !existsSync(join(parent.path, name, MANIFEST_FILE))));
+  try {
+    await removeUnfinished();
+    // These are listed first, so that the new backup stays even if the clock has been set back.
+    const outdated = dated().reverse().slice(keep - 1);
+    const folder = new Folder(join(parent.path, new Date().toISOString().replaceAll(":", "")));
+    await takeBackup(folder).finally(removeUnfinished);
+    await remove(parent, outdated);
+    return folder;
+  } finally {
+    lock.release();
+  }
+}
+
+async function remove({ path }: Folder, names: readonly string[]): Promise<void> {
+  const parent = new Folder(path);
+  for (const name of names) parent.remove(name);
+  await parent.save();
+}
+
+/** Returns how many bytes the buckets may still add to the disk of a folder: none if NATS stores its data elsewhere. */
+export async function bytesReservedOn(folder: Folder, dataDir: string | undefined, core: BusCore): Promise<number> {
+  if (dataDir === undefined || !existsSync(dataDir)) return 0;
+  // The data of one server may be on a disk of its own, below the data folder.
+  const stores = [dataDir, join(dataDir, serverName(0))].filter((path) => existsSync(path));
+  if (!stores.some((path) => isSameDisk(path, folder.path))) return 0;
+  let bytes = 0;
+  for (const { name } of BUCKET_SPECS) {
+    const found = await streamFacts(core, streamName(name));
+    if (found?.config.storage === "file") {
+      bytes += Math.max(0, Number(found.config.max_bytes) - Number(found.state.bytes));
+    }
+  }
+  return bytes;
+}
+
+/** The subvolumes of one btrfs file system have different device numbers, but report the same size. */
+function isSameDisk(a: string, b: string): boolean {
+  return statSync(a).dev === statSync(b).dev || statfsSync(a).blocks === statfsSync(b).blocks;
+}
+
+/** @throws {FleetError} `E_STATE` if writing `bytes` to the folder would leave less than `reservedBytes` free */
+export function requireRoom({ path }: Folder, bytes: number, reservedBytes: number): void {
+  if (reservedBytes === 0) return;
+  const { bavail, bsize } = statfsSync(path);
+  if (bavail * bsize - bytes >= reservedBytes) return;
+  const problem = `the backup would leave less than the ${Math.ceil(reservedBytes / MIB)} MiB that NATS may still need`;
+  throw new FleetError(`Cannot back up to ${path}: ${problem}; free some space, or use another disk`, {
+    code: "E_STATE",
+  });
+}
