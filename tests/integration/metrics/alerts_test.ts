@@ -210,6 +210,19 @@ fires("ReleaseStuck", 61, "an online device never starts", async (fleet) => {
   });
 });
 
+fires("SiteDown", 16, "containers fail on the devices of one site, which are a tenth of the fleet", async (fleet) => {
+  for (const { id } of await fleet.addIdleDevices(27)) fleet.world.workloads(id);
+  await fleet.world.deployment("web", { soakSeconds: 0 });
+  await fleet.startOperator({
+    bounds: { heartbeatIntervalMs: 600_000, staleAfterMs: 1_200_000, lostAfterMs: 1_800_000 },
+  });
+  await fleet.world.untilDeployment("web", { ready: 27 });
+  for (const { id } of await fleet.addIdleDevices(3, { site: "harbour" })) {
+    fleet.world.workloads(id, { outcome: () => "failed" });
+  }
+  await fleet.until({ 'device_states{state="down"}': 3, 'device_states{state="up"}': 27 });
+});
+
 fires("DeploymentFailing", 16, "containers do not start", async (fleet) => {
   // One device runs them, because a first wave that fails everywhere is held, which has an alert of its own.
   for (const [index, { id }] of (await fleet.addIdleDevices(4)).entries()) {
