@@ -1,5 +1,5 @@
 import { assertEquals, assertMatch } from "@std/assert";
-import { BUILDS, type Flaw, type Kind, specOf } from "./changes.ts";
+import { BUILDS, commandFor, type Flaw, type Kind, specOf } from "./changes.ts";
 import { World } from "./world.ts";
 
 const HOUR_MS = 3_600_000;
@@ -104,3 +104,35 @@ Deno.test("status still names a crashing workload after a mistyped secret has be
   await world.run(300);
   assertMatch((await world.fleetctl("status")).out, /app:2 \(workload/);
 });
+
+for (const kind of ["deployment", "release"] as const) {
+  Deno.test(`a ${kind} that cuts devices off stays held through a power cycle, and its undo does not wait`, async () => {
+    await using world = await shops();
+    const tills = [...world.machines.values()];
+    const harmed = () => tills.filter(({ runs }) => runs[kind]?.content === 2);
+    const restartHarmed = async () => {
+      for (const till of harmed()) till.reboot();
+      await world.run(90);
+    };
+    world.flaws.set(2, { symptom: "silences", afterS: 120 });
+    await world.command("apply -f -", await world.edited(kind, { ...specOf(kind, 2), soakSeconds: 150 }));
+    await world.run(360);
+    await world.skip(2 * HOUR_MS);
+    await world.startOperator();
+
+    await restartHarmed();
+    assertEquals(tills.filter(({ isOnline }) => isOnline).length, 16);
+    assertEquals(await standing(world, kind), ["Waves", "DevicesSilent"]);
+    await world.run(240);
+    assertEquals([harmed().length, ...await standing(world, kind)], [10, "Waves", "DevicesSilent"]);
+    assertMatch(
+      (await world.fleetctl(`describe device ${harmed()[0]?.id}`)).out,
+      /ChangedBeforeSilence.*(app:2|1\.2\.0)/,
+    );
+
+    await restartHarmed();
+    await world.command(commandFor(kind, "undo"));
+    await world.run(60);
+    assertEquals([harmed().length, (await standing(world, kind))[1]], [0, undefined]);
+  });
+}
