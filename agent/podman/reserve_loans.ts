@@ -16,10 +16,12 @@ import { isFull, type Room, STEP_ROOM } from "./disk_space.ts";
 import { isOtherRefusal } from "./engine_error.ts";
 
 /**
- * The longest time for which a step keeps the containers frozen, in ms. The step may be waiting for one of them: a health
+ * How long a step's first try may keep the containers frozen, in ms. The step may be waiting for one of them: a health
  * check that begins in a frozen container holds Podman's lock on that container.
  */
-export const FREEZE_MAX_MS = 10_000;
+export const FREEZE_MAX_MS = 5_000;
+/** How often a step is tried if the thawed containers take its room. Each try keeps them frozen for longer. */
+const TRIES_MAX = 3;
 const HALF_RESERVE: Room = { bytes: RESERVE.bytes / 2, inodes: RESERVE.inodes / 2 };
 
 export interface LoanTerms {
@@ -69,18 +71,21 @@ export class ReserveLoans {
 
   /** Runs a step, with a loan if the disk is full. The step also runs if nothing is left to lend. */
   async withRoom<T>(step: () => Promise<T>, terms: LoanTerms = {}): Promise<T> {
-    if (!await this.#mutex.hold(() => this.#lend(terms))) return await step();
-    const ended = new AbortController();
-    const thaw = () => this.#mutex.hold(() => this.#thaw());
-    this.#options.clock.sleep(FREEZE_MAX_MS, ended.signal).then(thaw, () => {});
-    try {
-      return await step();
-    } catch (error) {
-      if (terms.leavesRoom === "on-failure") this.#leftFree = STEP_ROOM;
-      throw error;
-    } finally {
-      ended.abort();
-      await this.#mutex.hold(() => this.#takeBack());
+    for (let tries = 1;; tries++) {
+      if (!await this.#mutex.hold(() => this.#lend(terms))) return await step();
+      const ended = new AbortController();
+      const thaw = () => this.#mutex.hold(() => this.#thaw());
+      this.#options.clock.sleep(tries * FREEZE_MAX_MS, ended.signal).then(thaw, () => {});
+      try {
+        return await step();
+      } catch (error) {
+        if (terms.leavesRoom === "on-failure") this.#leftFree = STEP_ROOM;
+        const hasLostRoom = !this.#mayBeFrozen && isOtherRefusal(error);
+        if (!hasLostRoom || tries === TRIES_MAX) throw error;
+      } finally {
+        ended.abort();
+        await this.#mutex.hold(() => this.#takeBack());
+      }
     }
   }
 
@@ -116,7 +121,8 @@ export class ReserveLoans {
   }
 
   async #thaw(): Promise<void> {
-    if (this.#mayBeFrozen) await this.#options.freezer.thaw();
+    if (!this.#mayBeFrozen) return;
     this.#mayBeFrozen = false;
+    await this.#options.freezer.thaw();
   }
 }

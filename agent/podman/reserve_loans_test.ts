@@ -5,6 +5,7 @@ import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { inTempDir } from "../../testing/temp_files.ts";
 import { DiskReserve, NO_ROOM, RESERVE } from "./disk_reserve.ts";
 import { type Room, STEP_ROOM } from "./disk_space.ts";
+import { DiskFullError } from "./engine_error.ts";
 import { FREEZE_MAX_MS, ReserveLoans } from "./reserve_loans.ts";
 
 /** A simulated disk that holds a real reserve, and an application that can take all free room unless it is frozen. */
@@ -102,4 +103,16 @@ diskTest(
       await disk.clock.advance(1);
       assertEquals(disk.isFrozen, false);
     }),
+);
+
+diskTest(
+  "a step is tried again if it has waited for a frozen container, which has then taken its room",
+  async (disk) => {
+    let tries = 0;
+    await disk.loans.withRoom(async () => {
+      if (++tries === 1) await disk.clock.advance(FREEZE_MAX_MS);
+      if (disk.free().bytes === 0) throw new DiskFullError("Cannot create app: no space left on device");
+    });
+    assertEquals(tries, 2);
+  },
 );

@@ -48,5 +48,7 @@ storyTest("an unhealthy container is not restarted while the disk is full", asyn
   await world.clock.advance(600_000);
   assertEquals([runs(world), startedAtS()], [["ui 2"], before]);
   engine.free = 1e9;
-  await world.until("the restart", () => startedAtS() !== before, 61_000);
+  await world.clock.advance(60_000);
+  assertEquals(startedAtS(), before, "the check has yet to run on a disk with room");
+  await world.until("the restart", () => startedAtS() !== before, 121_000);
 }, [app("ui", "1")]);

@@ -9,7 +9,9 @@
  *
  * @module
  */
+import { containerContent } from "../../../contracts/containers/container_content.ts";
 import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import type { MutationGate } from "../mutation_gate.ts";
@@ -18,6 +20,7 @@ import type { SlotPlan } from "../plan/plan_slots.ts";
 
 interface CrashLoopsOptions {
   readonly engine: Pick<ContainerEngine, "isDiskFull" | "start" | "stop">;
+  readonly clock: Pick<Clock, "monotonicMs">;
   readonly gate: MutationGate;
   readonly log: Logger;
   readonly onProgress: () => void;
@@ -26,6 +29,8 @@ interface CrashLoopsOptions {
 export class CrashLoops {
   readonly #options: CrashLoopsOptions;
   readonly #restarts: Pick<RestartCounts, "beginBackoff">;
+  /** When the disk was first seen to have room again, on the monotonic clock. Infinity while it is full. */
+  #roomSinceMs = -Infinity;
 
   constructor(options: CrashLoopsOptions, restarts: Pick<RestartCounts, "beginBackoff">) {
     this.#options = options;
@@ -34,14 +39,24 @@ export class CrashLoops {
 
   /** @returns whether it changed a container, which makes the listing stale */
   async tend(slots: readonly SlotPlan[]): Promise<boolean> {
-    // On a full disk every health check fails, and a container that still serves might not start again.
-    const trustsHealth = !this.#options.engine.isDiskFull();
+    const { clock, engine } = this.#options;
+    this.#roomSinceMs = engine.isDiskFull() ? Infinity : Math.min(this.#roomSinceMs, clock.monotonicMs());
     let changed = false;
     for (const slot of slots) {
-      const backoff = this.#restarts.beginBackoff(slot, trustsHealth);
+      const backoff = this.#restarts.beginBackoff(slot, this.#trustsHealth(slot));
       if (backoff !== undefined && await this.#backOff(slot, backoff)) changed = true;
     }
     return changed;
+  }
+
+  /**
+   * Whether the disk has had room for long enough that a slot's health check has run since. On a full disk every check fails,
+   * and a container that still serves might not start again.
+   */
+  #trustsHealth({ wanted }: SlotPlan): boolean {
+    const check = wanted?.healthCheck && containerContent(wanted).healthCheck;
+    if (check === undefined) return false;
+    return this.#options.clock.monotonicMs() - this.#roomSinceMs > (check.intervalS + check.timeoutS) * 1_000;
   }
 
   async #backOff(slot: SlotPlan, { backoffMs, id, isLooping }: ContainerBackoff): Promise<boolean> {
