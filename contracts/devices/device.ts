@@ -257,7 +257,7 @@ export type Heartbeat = {
   readonly intervalMs?: number;
   /** The health of the agent and its machine. */
   readonly vitals: {
-    /** Free bytes by mount point: `/usr`, `/var`, `/boot`, `/boot/firmware`; absent ones are not mounted or not readable. */
+    /** Free bytes by mount point: `/usr`, `/var`, `/boot`, `/boot/firmware`, and Podman's folder if that has its own disk. 0 without free inodes. */
     readonly freeBytes: Record<string, number>;
     /** Bytes of all managed binaries. */
     readonly binariesBytes?: number;
@@ -271,7 +271,7 @@ export type Heartbeat = {
     readonly rssBytes?: number;
     /** Whether the agent's password or token goes to NATS over the network without encryption. */
     readonly loginInClear?: boolean;
-    /** The share in use of the fuller of the disks of `/usr` and `/var`, in percent, as `df` counts it. */
+    /** The share in use of the fullest of the disks of `/usr`, `/var` and Podman, in percent, as `df` or `df -i` counts it. */
     readonly diskPct?: number;
     /** What takes the space of a disk that is over 90% full. Only an occasional heartbeat has it. */
     readonly diskUse?: DiskUse;

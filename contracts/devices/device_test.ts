@@ -34,7 +34,17 @@ pure("a device info validates every field", () => {
 });
 
 pure("a heartbeat validates every field", () => {
-  const diskUse = { mount: "/var", images: 1, volumes: 2, containers: 3, logs: 4, agents: 5, other: 6 };
+  const diskUse = {
+    mount: "/var",
+    podmanDisk: true,
+    inodesPct: 95,
+    images: 1,
+    volumes: 2,
+    containers: 3,
+    logs: 4,
+    agents: 5,
+    other: 6,
+  };
   const machine = { diskPct: 91, diskUse, upS: 60, memMiB: 50, tempC: 81, lowMiB: 50, hotC: 81 };
   const vitals = { ...beat.vitals, ...machine, loginInClear: true };
   assertStrictDecoder(heartbeat, { ...beat, intervalMs: 900_000, vitals });

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { type Decoder, integer, object, oneOf, optional } from "../core/codec.ts";
+import { type Decoder, flag, integer, object, oneOf, optional } from "../core/codec.ts";
 import { described } from "../core/schema.ts";
 
 /** A disk that is fuller than this is a finding, and its device measures what takes the space. */
@@ -46,6 +46,11 @@ export type DiskPart = (typeof DISK_PARTS)[number];
 /** Decodes what takes the space of a disk. */
 export const diskUse: Decoder<DiskUse> = object({
   mount: described("The folder whose disk was measured.", oneOf(["/usr", "/var"])),
+  podmanDisk: described("Whether Podman's own file system was measured instead of that folder's.", optional(flag)),
+  inodesPct: described(
+    "The share of the disk's inodes in use, in percent, if it is over 90.",
+    optional(integer(0, 100)),
+  ),
   images: described("Container images, in MiB.", optional(integer(0))),
   volumes: described("Podman's volumes, in MiB.", optional(integer(0))),
   containers: described("What containers have written outside their volumes, in MiB.", optional(integer(0))),
@@ -56,6 +61,8 @@ export const diskUse: Decoder<DiskUse> = object({
 /** What takes the space of a disk, in MiB. A part that is empty or could not be measured is absent. */
 export type DiskUse = {
   readonly mount: "/usr" | "/var";
+  readonly podmanDisk?: boolean;
+  readonly inodesPct?: number;
   readonly images?: number;
   readonly volumes?: number;
   readonly containers?: number;

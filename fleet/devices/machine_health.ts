@@ -38,7 +38,9 @@ function largestFirst(use: DiskUse): DiskPart[] {
 
 /** `volumes 18.6 GiB, images 4.0 GiB, other 2.9 GiB` */
 export function diskUseText(use: DiskUse): string | undefined {
-  return joined(largestFirst(use).map((part) => `${part} ${byteSize(MIB * (use[part] ?? 0))}`));
+  const parts = largestFirst(use).map((part) => `${part} ${byteSize(MIB * (use[part] ?? 0))}`);
+  if (use.inodesPct !== undefined) parts.unshift(`too many files (${use.inodesPct}% of the inodes)`);
+  return joined([joined(parts), use.podmanDisk ? "on Podman's own disk" : undefined]);
 }
 
 /** The heartbeat's verdicts count too, because the operator may be older than the agent. */
@@ -94,7 +96,7 @@ export function absencesSection({ status }: Device): Block {
 /** What to do about the largest part. */
 const REMEDIES: Readonly<Record<Exclude<DiskPart, "other">, (device: string) => Step>> = {
   images: () => "use smaller images, or images that share their layers",
-  volumes: () => "have the application delete old data from its volumes",
+  volumes: () => "deploy a job that deletes old data from the volumes, or a version of the application that does",
   containers: (device) =>
     commandStep(
       "delete what a container wrote outside its volumes",
@@ -105,12 +107,21 @@ const REMEDIES: Readonly<Record<Exclude<DiskPart, "other">, (device: string) => 
     commandStep("the updater deletes old agents when it starts", shell`fleetctl device reboot ${device}`),
 };
 
+function mainCause(use: DiskUse): string {
+  if (use.inodesPct !== undefined) return "it is running out of inodes";
+  return `the largest part is ${largestFirst(use)[0] ?? "other"}`;
+}
+
 export function* machineAdvice(details: MachineDetails): Iterable<Advice> {
   const { name } = details.device.metadata;
   const { diskUse, freeBytes, isHot, isNearlyFull, isShort } = machineOf(details);
   const diskSteps = (mount: string) => {
+    if (diskUse?.inodesPct !== undefined) {
+      return ["find the application that leaves many small files, and deploy a job that deletes them"];
+    }
     const [largest = "other"] = diskUse ? largestFirst(diskUse) : [];
     if (largest !== "other") return [REMEDIES[largest](name)];
+    if (diskUse?.podmanDisk) return ["on the device, see what else uses the disk of Podman's storage"];
     return [commandStep("on the device, see what uses the space", shell`du -xh ${mount} | sort -h | tail`)];
   };
   const full = fullDisks({ freeBytes });
@@ -121,7 +132,7 @@ export function* machineAdvice(details: MachineDetails): Iterable<Advice> {
     yield { code: "DiskFull", problem, steps: diskSteps(mount) };
   }
   if (isNearlyFull && full.length === 0) {
-    const cause = diskUse && `the largest part is ${largestFirst(diskUse)[0] ?? "other"}`;
+    const cause = diskUse && mainCause(diskUse);
     const problem = `The disk is over ${DISK_NEARLY_FULL_PERCENT}% full; ${
       cause ?? "what takes the space is not reported yet"
     }`;

@@ -160,5 +160,6 @@ function nextDiskUse(stored: DiskUse | undefined, measured: DiskUse | undefined)
   if (stored === undefined || measured === undefined) return measured ?? stored;
   const stepMiB = DISK_USE_STEP * DISK_PARTS.reduce((sum, part) => sum + (measured[part] ?? 0), 0);
   const hasChanged = DISK_PARTS.some((part) => Math.abs((measured[part] ?? 0) - (stored[part] ?? 0)) > stepMiB);
-  return hasChanged || measured.mount !== stored.mount ? measured : stored;
+  const isOtherDisk = measured.mount !== stored.mount || measured.podmanDisk !== stored.podmanDisk;
+  return hasChanged || isOtherDisk || measured.inodesPct !== stored.inodesPct ? measured : stored;
 }

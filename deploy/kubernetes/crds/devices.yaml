@@ -542,6 +542,15 @@ spec:
                       enum:
                         - /usr
                         - /var
+                    podmanDisk:
+                      description: Whether Podman's own file system was measured instead of that folder's.
+                      type: boolean
+                    inodesPct:
+                      description: The share of the disk's inodes in use, in percent, if it is over 90. From 0 to 100.
+                      type: integer
+                      format: int64
+                      minimum: 0
+                      maximum: 100
                     images:
                       description: Container images, in MiB.
                       type: integer

@@ -1,4 +1,4 @@
-import { assert, assertEquals } from "@std/assert";
+import { assert, assertEquals, assertMatch } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import {
   ago,
@@ -209,4 +209,13 @@ Deno.test("describe shows a machine's health by the server's clock, what fills i
   const beat = sampleHeartbeat("device-2", { at: "1970-01-01T02:00:00.000Z", vitals });
   await fleet.report(BUCKETS.deviceHeartbeat, "device-2", beat, 12_000);
   await assertGolden("fleetctl/describe_device_strained.txt", (await describe(fleet, "Device", ["device-2"])).out);
+});
+
+Deno.test("describe says when Podman's own disk runs out of inodes", async () => {
+  const fleet = await MemoryFleet.open();
+  const diskUse = { mount: "/var", podmanDisk: true, inodesPct: 97, images: 900, other: 0 } as const;
+  await fleet.device("device-2", ["edge"], sampleDeviceStatus({ diskNearlyFull: true, diskUse }));
+  const { out } = await describe(fleet, "Device", ["device-2"]);
+  assertMatch(out, /Taken by: +too many files \(97% of the inodes\), images 900.* MiB, on Podman's own disk/);
+  assertMatch(out, /running out of inodes\s+- find the application that leaves many small files/);
 });

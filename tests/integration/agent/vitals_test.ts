@@ -1,9 +1,10 @@
 import { assert, assertEquals } from "@std/assert";
 import { randomBytes } from "node:crypto";
-import { fullerDisk, measureDiskUse } from "../../../agent/reporting/disk_use.ts";
+import { fullerDisk, measureDiskUse, separateStorage } from "../../../agent/reporting/disk_use.ts";
 import { BINARIES_LISTED_MAX, binariesBytes, freeBytes, gatherVitals } from "../../../agent/reporting/vitals.ts";
 import { managedPaths } from "../../../contracts/core/managed_paths.ts";
 import { silentLogger } from "../../../lib/log.ts";
+import { runProgram } from "../../../testing/run_program.ts";
 import { inTempDir } from "../../../testing/temp_files.ts";
 
 Deno.test("binariesBytes() sums only files, up to its limit", () =>
@@ -33,7 +34,7 @@ Deno.test("gatherVitals() leaves out what cannot be read", () =>
   }));
 
 Deno.test("fullerDisk() counts the share in use as df does", async () => {
-  const { stdout } = await new Deno.Command("df", { args: ["--output=pcent", "/usr", "/var"] }).output();
+  const { stdout } = await new Deno.Command("df", { args: ["--output=pcent,ipcent", "/usr", "/var"] }).output();
   const percents = new TextDecoder().decode(stdout).match(/\d+/g)?.map(Number) ?? [];
   assert(Math.abs((fullerDisk("")?.percent ?? NaN) - Math.max(...percents)) <= 1);
   assertEquals(fullerDisk("/nonexistent"), null);
@@ -66,3 +67,32 @@ Deno.test("measureDiskUse() counts as other what Podman cannot tell, or keeps on
       assertEquals(await measure(podman), { mount: "/var", logs: 3, agents: 2, other: 95 });
     }
   }));
+
+const cannotMount = Deno.uid() !== 0 ||
+  !new Deno.Command("unshare", { args: ["--mount", "true"] }).outputSync().success;
+
+Deno.test({
+  name: `a file system of Podman's own is reported as full without inodes${
+    cannotMount ? " (skipped: needs root)" : ""
+  }`,
+  ignore: cannotMount,
+  fn: () =>
+    inTempDir(async (podmanFolder) => {
+      await runProgram("mount", ["-t", "tmpfs", "-o", "size=500m,nr_inodes=100", "tmpfs", podmanFolder]);
+      try {
+        assertEquals([separateStorage("", podmanFolder), separateStorage("", "/var")], [podmanFolder, undefined]);
+        const unknown = { clockSkewMs: null, restarts: undefined, credentialsExpireAt: undefined, loginInClear: false };
+        const reported = () =>
+          Object.values(gatherVitals({ root: "/none", paths: managedPaths(""), podmanFolder, ...unknown }).freeBytes);
+        assertEquals(reported(), [500 * 1_024 * 1_024]);
+        for (let name = 1; name < 100; name++) await Deno.writeTextFile(`${podmanFolder}/${name}`, "");
+        assertEquals(reported(), [0]);
+        const disk = fullerDisk("/none", podmanFolder);
+        assert(disk?.percent === 100);
+        const use = await measureDiskUse(disk, { root: "", binariesDirectory: "/usr", log: silentLogger });
+        assertEquals(use, { mount: "/var", podmanDisk: true, inodesPct: 100, other: 0 });
+      } finally {
+        await runProgram("umount", [podmanFolder]);
+      }
+    }),
+});
