@@ -7,6 +7,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { type RecentChange, SYSTEM_SUBJECT } from "../devices/recent_changes.ts";
 import { age, counted } from "../display/format.ts";
 import { versionOf } from "../history/content.ts";
+import type { Tally } from "../rollout/tally.ts";
 import type { FleetView } from "./fleet_view.ts";
 
 /**
@@ -56,6 +57,17 @@ export function otherChangeLines(view: FleetView, subject: string, example?: str
   const isOwn = (change: RecentChange) =>
     change.subject === subject && !isReplaced(change, view) && !(isAboutValues && change.version !== undefined);
   return titles.size === 1 && titles.values().every(isOwn) ? [] : lines;
+}
+
+/**
+ * Lists the changes of the devices that a tally counts as failed, if a system upgrade is among them. A deployment's own
+ * changes need no such lines, because its rollout reports them.
+ */
+export function systemUpgradeLines(view: FleetView, tally: Tally | undefined): string[] {
+  const sampled = new Set(tally?.failedDevices().map(([name]) => name).filter((name) => view.recentChanges.has(name)));
+  const changes = [...sampled].flatMap((name) => view.recentChanges.get(name) ?? []);
+  const wasUpgraded = changes.some(({ subject }) => subject === SYSTEM_SUBJECT);
+  return wasUpgraded ? changeLines(view, ({ metadata }) => sampled.has(metadata.name)) : [];
 }
 
 /** How long before their trouble the sampled devices typically installed something of a release or deployment, in ms. */

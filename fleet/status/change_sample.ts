@@ -8,6 +8,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import { foundReport, hasCrashed } from "../deployments/reports.ts";
+import { timedState } from "../devices/device_state.ts";
 import { isSilent } from "../devices/health.ts";
 import { DeploymentPasts, readRecentChanges, type RecentChange } from "../devices/recent_changes.ts";
 import type { DeploymentOnDevice, FleetAccess } from "../ports/fleet_access.ts";
@@ -42,7 +43,7 @@ export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): 
     const changes = new Map<string, readonly RecentChange[]>();
     for (const [device, found] of sampled) {
       const suspects = suspectsOf(resource, device, found);
-      const crashedAtMs = resource && heldAtMs(resource);
+      const crashedAtMs = resource === undefined ? timedState(device).fromMs : heldAtMs(resource);
       changes.set(device.metadata.name, await readRecentChanges(device, suspects, pasts, nowMs, crashedAtMs));
     }
     return changes;
@@ -92,6 +93,7 @@ function* sample(view: FleetView, nowMs: number): Generator<string> {
   const { burst, silentSites } = view.counts.outages(nowMs);
   if (burst !== undefined) yield* silent(burst.firstMs, burst.lastMs);
   yield* silent(0, nowMs);
+  yield* view.down.failedDevices().take(PER_FINDING_MAX).map(([name]) => name);
   const latestFirst = silentSites.toSorted((a, b) => b.together.firstMs - a.together.firstMs);
   for (const { site, together } of latestFirst.slice(0, SAMPLED_DEVICES_MAX / PER_FINDING_MAX)) {
     yield* silent(together.firstMs, together.lastMs, (device) => isSilentAt(device, site));

@@ -10,7 +10,7 @@ import { age, counted, NAMED_DEVICES_MAX, partialList, someNames } from "../disp
 import { describeAction } from "../display/suggestions.ts";
 import { INTERMITTENT_LABEL, INTERMITTENT_VALUE } from "../liveness/intermittent.ts";
 import { SITE_LABEL } from "../rollout/target.ts";
-import { changeLines } from "./change_lines.ts";
+import { changeLines, systemUpgradeLines } from "./change_lines.ts";
 import { failureLines, type Finding, instantOf, silenceLines, suggest } from "./finding.ts";
 import { bySite } from "./fleet_counts.ts";
 import type { FleetView } from "./fleet_view.ts";
@@ -148,7 +148,8 @@ function downSitesFinding(sites: readonly DownSite[], view: FleetView): Finding 
 }
 
 /** Lists the devices that are down if their deployments do not count them all, as when a device on hold has lost its group. */
-function otherDownFinding({ counts, deployments, down }: FleetView, nowMs: number): Finding | undefined {
+function otherDownFinding(view: FleetView, nowMs: number): Finding | undefined {
+  const { counts, deployments, down } = view;
   const reported = deployments.values().reduce((sum, { status }) => sum + (status?.unhealthy ?? 0), 0);
   if (down.failed.countUntil(nowMs - DOWN_URGENT_AFTER_MS) <= reported) return undefined;
   const names = Array.from(down.failedDevices(), ([name]) => name).sort();
@@ -157,7 +158,7 @@ function otherDownFinding({ counts, deployments, down }: FleetView, nowMs: numbe
     urgent: false,
     subject: "fleet",
     what: `An application is down on ${down.size} of ${counted(counts.devices, "device")}: ${someNames(names)}`,
-    why: failureLines(down, undefined),
+    why: [...failureLines(down, undefined), ...systemUpgradeLines(view, down)],
     since: instantOf(down.failed.firstMs),
     next: STAYS_DOWN,
     ...suggest(describeAction("device", names[0])),

@@ -17,6 +17,7 @@ import { isRolledBack, upText } from "../deployments/rolled_back.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import { type Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import { valueChangeText } from "../secrets/catalog.ts";
+import { systemUpgradeLines } from "./change_lines.ts";
 import {
   areDownloadsFailing,
   failureLines,
@@ -176,7 +177,11 @@ function unhealthyFinding(
     urgent: isOut && nowMs - Date.parse(since ?? "") >= DOWN_URGENT_AFTER_MS,
     subject: `deployment/${name}`,
     what: `It is unhealthy on ${unhealthy} of ${counted(status.targets, "device")}`,
-    why: [...failureLines(causes, status.lastError), ...areDownloadsFailing(causes) ? [NONE_SERVE] : []],
+    why: [
+      ...failureLines(causes, status.lastError),
+      ...areDownloadsFailing(causes) ? [NONE_SERVE] : [],
+      ...systemUpgradeLines(view, tally?.unhealthy),
+    ],
     since,
     ...suggestWithNext(devicesAction("deployment", name, "unhealthy"), hint`${RETRIES}${remedy}`),
   }, exampleLogs(name, causes));
