@@ -49,6 +49,7 @@ fi
 install() {
   check_systemd
   check_selinux
+  check_unattended_upgrades
   [ "$configured" = no ] || plan_configuration
   check_apt_repository
   complete_proxy

@@ -7,6 +7,8 @@ UNITS=/etc/systemd/system
 AGENT_LINK=/usr/local/bin/fleet-agent
 UPDATER_LINK=/usr/local/sbin/fleet-updater
 DENO=$LIBRARY/deno
+# The SHA-256 and path of each agent that install.sh has installed. They tell a damaged file from another build.
+AGENT_DIGESTS=$STATE/installed-agents.sha256
 # The Debian package, which replaces the updater at boot.
 PACKAGE=harmony-fleet-updater
 ACCOUNT=fleet-agent

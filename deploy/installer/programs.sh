@@ -26,10 +26,19 @@ choose_agent() {
   fi
   [ "$agent_new" = yes ] || agent_path=$agent_before
   if [ "$agent_before" = "$agent_path" ] && [ "$agent_new" = yes ] && [ -f "$root$agent_path" ]; then
-    # The selected binary is never changed in place.
-    [ "$(digest_of "$root$agent_path")" = "$(release_digest "$programs/fleet-agent")" ] ||
-      die "refused: the device runs a different build of fleet-agent $version; give this build a new version"
+    has_content "$programs/fleet-agent" "$root$agent_path" || require_damaged_agent
   fi
+}
+
+agent_record() { printf '%s  %s\n' "$(release_digest "$programs/fleet-agent")" "$agent_path"; }
+is_agent_recorded() { grep -Fqsx -- "$(agent_record)" "$root$AGENT_DIGESTS"; }
+
+# Exits unless the selected agent was installed from this very build. Another build would leave nothing to roll back to.
+require_damaged_agent() {
+  is_agent_recorded ||
+    die "refused: the device runs a different build of fleet-agent $version; give this build a new version," \
+      "or delete $agent_path first if that file is damaged"
+  warn "$agent_path is damaged, so it is installed again"
 }
 
 # Stages and verifies the programs that changed, and runs Deno and the updater once, so that a working program is never
@@ -140,8 +149,20 @@ put_programs() {
     [ -z "$deno_path" ] || put_release "$deno_path" "$DENO" 755 'updater agent'
     deno_now=''
   fi
-  [ "$agent_new" = no ] || put_release "$programs/fleet-agent" "$agent_path" 755 ''
+  [ "$agent_new" = no ] || put_agent_file
   # The same version may have been rebuilt.
   keep "$updater_path" "$updater_now"
   put_release "$programs/fleet-updater" "$updater_path" 755 updater
+}
+
+# Installs this release's agent and records its digest. Restoring the selected agent also restarts it.
+put_agent_file() {
+  agent_marks=''
+  [ "$agent_before" != "$agent_path" ] || has_content "$programs/fleet-agent" "$root$agent_path" || agent_marks=agent
+  put_release "$programs/fleet-agent" "$agent_path" 755 "$agent_marks"
+  ! is_agent_recorded || return 0
+  agent_record >"$work/agent-digests"
+  # The lines of other versions stay, because the device returns to an earlier agent if this one fails.
+  [ ! -f "$root$AGENT_DIGESTS" ] || awk -v path="$agent_path" '$2 != path' "$root$AGENT_DIGESTS" >>"$work/agent-digests"
+  put_file "$work/agent-digests" "$AGENT_DIGESTS" 644 root:root ''
 }

@@ -58,6 +58,16 @@ check_selinux() {
     'To make it permissive, set SELINUX=permissive in /etc/selinux/config and reboot'
 }
 
+# Warns if unattended-upgrades is on. apt reads its files in this order, and the last setting wins.
+check_unattended_upgrades() {
+  [ -e "$root/usr/bin/unattended-upgrade" ] || return 0
+  check_interval=$(grep -his '^[[:space:]]*APT::Periodic::Unattended-Upgrade[[:space:]]' \
+    "$root"/etc/apt/apt.conf.d/* "$root/etc/apt/apt.conf" | tail -n 1 | cut -d '"' -f 2)
+  [ "${check_interval:-0}" != 0 ] || return 0
+  warn 'unattended-upgrades is on, and bypasses the canaries and holds of system upgrades.' \
+    'Once a schedule patches this device, turn it off with: apt-get remove unattended-upgrades'
+}
+
 take_lock() {
   [ "$live" = yes ] && [ "$dry" = no ] || return 0
   has flock || return 0

@@ -20,6 +20,7 @@ uninstall() {
   remove_apt_source
   [ "$live" = no ] || [ "$dry" = yes ] || systemctl daemon-reload
   remove "$AGENT_LINK"
+  remove "$AGENT_DIGESTS"
   remove /usr/lib/sysusers.d/harmony-fleet.conf
   remove /usr/lib/tmpfiles.d/harmony-fleet.conf
   remove /usr/lib/tmpfiles.d/harmony-fleet-podman.conf

@@ -52,6 +52,7 @@ for (const shell of await shells()) {
         "/var/lib/harmony-fleet": "755",
         "/var/lib/harmony-fleet/agent": "700",
         "/var/lib/harmony-fleet/home": "700",
+        "/var/lib/harmony-fleet/installed-agents.sha256": "644",
         "/var/lib/harmony-fleet/updater": "700",
       };
       const ours = Object.entries(tree).filter(([path]) => path.includes("fleet") && !/\/(systemd|run)\//.test(path));

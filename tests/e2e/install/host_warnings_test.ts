@@ -2,7 +2,7 @@ import { assertEquals } from "@std/assert";
 import { firstInstall, InstallSandbox } from "./install_sandbox.ts";
 
 const CMDLINE = "/boot/firmware/cmdline.txt";
-const TOPICS_REGEXP = /SELinux is enforcing|Podman is older than 4|cgroup_enable=memory .*/g;
+const TOPICS_REGEXP = /unattended-upgrades is on|SELinux is enforcing|Podman is older than 4|cgroup_enable=memory .*/g;
 const MEMORY_ADVICE = `cgroup_enable=memory to the end of the kernel's command line in ${CMDLINE}, and reboot`;
 
 /** Installs with these files on the device, and returns what the installer warns of. */
@@ -45,4 +45,15 @@ Deno.test("install.sh --root reads from an image's files whether it will boot wi
       MEMORY_ADVICE,
     ]);
     assertEquals(await warnings(world, args, image("permissive", "rootwait cgroup_enable=memory\n")), []);
+  }));
+
+Deno.test("install.sh warns of unattended-upgrades only while it is installed and turned on", () =>
+  InstallSandbox.use(async (world) => {
+    const args = firstInstall(world, await world.release("1.0.0"));
+    const setting = (file: string, days: number) => ({
+      [`/etc/apt/apt.conf.d/${file}`]: `APT::Periodic::Unattended-Upgrade "${days}";\n`,
+    });
+    assertEquals(await warnings(world, args, setting("20auto-upgrades", 1)), []);
+    assertEquals(await warnings(world, args, { "/usr/bin/unattended-upgrade": "" }), ["unattended-upgrades is on"]);
+    assertEquals(await warnings(world, args, setting("99site", 0)), []);
   }));

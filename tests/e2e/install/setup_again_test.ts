@@ -31,6 +31,19 @@ Deno.test("install.sh selects an agent when the link is dangling", () =>
     assertEquals(await link(world, AGENT_LINK), `${LIBRARY}/fleet-agent-v1.1.0`);
   }));
 
+Deno.test("install.sh restores and restarts the agent that it installed, if that file is damaged", () =>
+  InstallSandbox.use(async (world) => {
+    await installed(world);
+    const path = world.device(`${LIBRARY}/fleet-agent-v1.0.0`);
+    const intact = await Deno.readTextFile(path);
+    // This damage still lets the file print its version.
+    await Deno.writeTextFile(path, `${intact}#`);
+    const { code, err } = await world.live(["--from", world.path("release-1.0.0")]);
+    assertEquals([code, await Deno.readTextFile(path)], [0, intact], err);
+    assertStringIncludes(err, "fleet-agent-v1.0.0 is damaged");
+    assertEquals(await actions(world), ["systemctl restart --no-block fleet-agent.service"]);
+  }));
+
 Deno.test("install.sh restarts only the agent when its configuration has changed", () =>
   InstallSandbox.use(async (world) => {
     await installed(world);
