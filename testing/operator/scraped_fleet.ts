@@ -5,7 +5,7 @@
  */
 import { assert } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import type { SystemUpgradePhase } from "../../contracts/updater/system_upgrade.ts";
+import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
 import { alarmKey, type AlarmOf, type AlarmTopic } from "../../fleet/ports/alarms.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { silentLogger } from "../../lib/log.ts";
@@ -82,17 +82,17 @@ export class ScrapedFleet implements AsyncDisposable {
   async startRun(
     name: string,
     released: number,
-  ): Promise<(deviceId: string, phase: SystemUpgradePhase) => Promise<void>> {
+  ): Promise<(deviceId: string, phase: SystemUpgradePhase, more?: Partial<SystemUpgradeStatus>) => Promise<void>> {
     await this.world.store.create("TaskRun", { name, labels: {}, spec: runSpec() });
     const { metadata: { uid } } = await this.world.until(
       "TaskRun",
       name,
       ({ status }) => status?.released === released,
     );
-    return (deviceId, phase) => {
+    return (deviceId, phase, more) => {
       const changes = phase === "succeeded" ? { firstHeartbeat: FIRST_HEARTBEAT } : {};
       return new ScriptedSystem(this.world.bus, deviceId).publish(
-        systemStatus({ attemptId: uid, runId: uid, deviceId }, phase, changes),
+        systemStatus({ attemptId: uid, runId: uid, deviceId }, phase, { ...changes, ...more }),
       );
     };
   }

@@ -280,6 +280,15 @@ fires("DevicesUnhealthy", 60, "a disk is full", async (fleet) => {
   await fleet.until({ 'unhealthy_devices{finding="DisksFull"}': 1, 'devices{liveness="online"}': 2 });
 }, "DisksFull");
 
+fires("DevicesUnhealthy", 60, "a system upgrade keeps packages back", async (fleet) => {
+  await fleet.addIdleDevices(1);
+  await fleet.startOperator();
+  const report = await fleet.startRun("patch", 1);
+  await report("device-0", "succeeded", { summary: { kept: { count: 1, names: ["openssl"] } } });
+  await fleet.world.until("TaskRun", "patch", ({ status }) => status?.phase === "Complete");
+  await fleet.until({ 'unhealthy_devices{finding="DevicesUnpatched"}': 1 });
+}, "DevicesUnpatched");
+
 fires("ResourceUnhealthy", 60, "a run leaves out a device with an old updater", async (fleet) => {
   const [, old] = await fleet.addIdleDevices(2);
   await old?.publishInfo({ updater: { version: "0.0.1", capabilities: ["https"] } });
