@@ -19,16 +19,19 @@ const FORMS: readonly BuildForm[] = ["compiled", "script"];
 /** What `--help` prints. */
 export const BUILD_USAGE = `usage: ./dev build [PROGRAM...] [OPTIONS]
 
-Makes a release folder: programs, SHA256SUMS, an OCI layout, systemd units and install.sh.
+Makes a release folder: programs, SHA256SUMS, an OCI layout, systemd units, nats-server and install.sh.
+An agent and an updater that are compiled for this machine must become READY against that nats-server.
 
   PROGRAM          ${Object.keys(PROGRAMS).join(", ")}; default: all of them
   --version V      the version that is compiled in; default: the one in deno.json
   --arch LIST      architectures to compile for; default: ${ARCHITECTURES.join(",")}
   --format LIST    build types; default: ${FORMS.join(",")}
   --out DIR        the release folder, replaced whole; default: dist/release
-  --runtime FILE   a deno to put into the release for script builds; may be repeated, once per architecture
-  --deb            also pack the updater, and each --runtime, as Debian packages in deb/; needs dpkg-deb
+  --runtime FILE   a deno to put into the release for script builds; may be repeated, once per architecture;
+                   without --format, the release also gets this machine's deno
+  --deb            also pack the updater, and each deno, as Debian packages in deb/; needs dpkg-deb
   --deno PATH      the deno that runs script builds; default: ${DEVICE_DENO_PATH}, where install.sh puts it
+  --test-upgrade   also test a rollback and an upgrade with the programs that are compiled for this machine
   --prelude FILE   JavaScript that runs before every program: for labs
 
 environment:
@@ -45,11 +48,12 @@ export interface BuildRequest {
   readonly architectures: readonly Architecture[];
   readonly forms: readonly BuildForm[];
   readonly outDir: string;
-  /** Each is a deno; its header says the architecture. */
+  /** Each is a deno; its header says the architecture. The last one of an architecture counts. */
   readonly runtimePaths: readonly string[];
   readonly scriptDenoPath: string;
   readonly preludePath?: string;
   readonly deb?: boolean;
+  readonly testsUpgrade?: boolean;
 }
 
 function listOf<T extends string>(text: string, known: readonly T[], option: string): T[] {
@@ -77,12 +81,13 @@ export function parseBuildArgs(
       options: {
         version: { type: "string", default: defaults.version },
         arch: { type: "string", default: ARCHITECTURES.join(",") },
-        format: { type: "string", default: FORMS.join(",") },
+        format: { type: "string" },
         out: { type: "string", default: defaults.outDir },
         runtime: { type: "string", multiple: true, default: [] },
         deno: { type: "string", default: DEVICE_DENO_PATH },
         prelude: { type: "string" },
         deb: { type: "boolean" },
+        "test-upgrade": { type: "boolean" },
       },
     });
     const unknown = positionals.find((name) => !isProgramName(name));
@@ -90,15 +95,17 @@ export function parseBuildArgs(
     const programs = positionals.filter(isProgramName);
     if (values.deb && programs.length > 0 && !programs.includes("fleet-updater")) return "--deb needs fleet-updater";
     if (values.deb && values.deno !== DEVICE_DENO_PATH) return "--deb cannot be combined with --deno";
+    const ownRuntime = values.format === undefined ? [Deno.execPath()] : [];
     return {
       programs: programs.length > 0 ? programs : Object.keys(PROGRAMS).filter(isProgramName),
       version: versionText(values.version, "--version"),
       architectures: listOf(values.arch, ARCHITECTURES, "--arch"),
-      forms: listOf(values.format, FORMS, "--format"),
+      forms: listOf(values.format ?? FORMS.join(","), FORMS, "--format"),
       outDir: resolve(values.out),
-      runtimePaths: values.runtime.map((path) => resolve(path)),
+      runtimePaths: [...ownRuntime, ...values.runtime.map((path) => resolve(path))],
       scriptDenoPath: resolve(values.deno),
       ...values.deb && { deb: true },
+      ...values["test-upgrade"] && { testsUpgrade: true },
       ...(values.prelude === undefined ? {} : { preludePath: resolve(values.prelude) }),
     };
   } catch (error) {

@@ -8,7 +8,7 @@ const EVERYTHING: BuildRequest = {
   architectures: ["x86_64", "aarch64"],
   forms: ["compiled", "script"],
   outDir: "/dist",
-  runtimePaths: [],
+  runtimePaths: [Deno.execPath()],
   scriptDenoPath: "/usr/lib/harmony-fleet/deno",
 };
 

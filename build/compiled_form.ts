@@ -16,6 +16,9 @@ import { largePageProblem, padForLargePages } from "./large_pages.ts";
 import { type Program, type ProgramName, PROGRAMS } from "./programs.ts";
 import { stampBundle } from "./stamp_bundle.ts";
 
+/** The code that goes in front of every compiled program, for base runtimes that are older than the pinned Deno. */
+export const POLYFILLS_URL: URL = new URL("./old_runtime_polyfills.js", import.meta.url);
+
 /** What compiles. */
 export interface Compiler {
   /** The deno that compiles; of the same version as the base runtimes. */
@@ -88,11 +91,12 @@ export async function compileProgram(options: CompileOptions): Promise<void> {
   const program = PROGRAMS[options.program];
   const bundle = await bundleProgram({ name: program.name, entryPoint: program.entryPoint });
   const prelude = options.prelude === undefined ? "" : `${options.prelude}\n`;
+  const polyfills = await Deno.readTextFile(POLYFILLS_URL);
   // A folder of its own: whatever lies beside the bundle may be compiled in too.
   const folder = await Deno.makeTempDir({ prefix: "compile-" });
   try {
     const source = join(folder, "main.js");
-    await Deno.writeTextFile(source, prelude + stampBundle(bundle, version, "compiled"));
+    await Deno.writeTextFile(source, polyfills + prelude + stampBundle(bundle, version, "compiled"));
     // The file's time is compiled in too.
     await Deno.utime(source, 0, 0);
     if (arch === "aarch64") await compileForLargePages(options, source);

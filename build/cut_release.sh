@@ -16,7 +16,7 @@ notes=$(awk -v heading="## $version" '/^## / { inside = $0 == heading; next } in
 [[ -n $notes ]] || refuse "CHANGELOG.md has no section \"## $version\"; remove \"(unreleased)\" from its heading"
 [[ -z $(git status --porcelain) ]] || refuse "the tree has changes that are not committed"
 
-./dev build --deb "${@:2}"
+./dev build --deb --test-upgrade "${@:2}"
 # ./dev build only warns of these, because a developer can do without them.
 for arch in x86_64 aarch64; do
   [[ -x dist/release/bin/$arch/fleet-agent ]] || refuse "the programs for $arch were not compiled"

@@ -5,7 +5,7 @@ import { runProgram, tryProgram } from "../testing/run_program.ts";
 import { inTempDir } from "../testing/temp_files.ts";
 
 /** Stands in for `./dev build`, which leaves out an architecture whose base runtime it lacks. */
-const DEV = "#!/bin/sh\ninstall -D /dev/null dist/release/bin/x86_64/fleet-agent\n";
+const DEV = "#!/bin/sh\necho $* >arguments\ninstall -D /dev/null dist/release/bin/x86_64/fleet-agent\n";
 
 Deno.test("a release is not cut with a wrong version, an open changelog, changes, or an architecture missing", () =>
   inTempDir(async (dir) => {
@@ -28,4 +28,5 @@ Deno.test("a release is not cut with a wrong version, an open changelog, changes
     await refuses("1.4.0", "not committed");
     await write(".git/info/exclude", "*\n");
     await refuses("1.4.0", "the programs for aarch64 were not compiled");
+    assertEquals(await Deno.readTextFile(join(dir, "arguments")), "build --deb --test-upgrade\n");
   }));

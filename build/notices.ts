@@ -5,7 +5,7 @@
  */
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
-import { runDeno } from "./bundle.ts";
+import { REPOSITORY_ROOT, runDeno } from "./bundle.ts";
 import type { Program } from "./programs.ts";
 
 export const NOTICES_FILE = "THIRD-PARTY-NOTICES.txt";
@@ -14,6 +14,17 @@ const INTRODUCTION = `The programs of Harmony Fleet include code from the npm pa
 Deno, which runs them and is part of compiled programs, has its own license:
 https://github.com/denoland/deno/blob/main/LICENSE.md
 `;
+
+const NATS_SERVER_NOTICE =
+  `nats-server is Copyright The NATS Authors, and is distributed unchanged under the license below.
+Its source is at https://github.com/nats-io/nats-server, where DEPENDENCIES.md lists the licenses of its Go modules.
+`;
+
+/** The license of the nats-server in a release folder. Its terms are those of Apache 2.0, like our own. */
+export async function natsServerLicense(): Promise<string> {
+  const ours = await Deno.readTextFile(join(REPOSITORY_ROOT, "LICENSE"));
+  return NATS_SERVER_NOTICE + ours.replace(/(?<=END OF TERMS AND CONDITIONS\n).*/s, "");
+}
 
 /** From `deno info --json`. `npmPackages` has the whole lock file, including what only tests use. */
 interface Graph {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { cpSync } from "node:fs";
+import { cpSync, existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { type Architecture, ARCHITECTURES } from "../contracts/core/formats.ts";
 import { ARTIFACT_MAX_BYTES } from "../contracts/core/limits.ts";
@@ -12,6 +12,7 @@ import { digestFile } from "../lib/durable/sha256_stream.ts";
 import { osFileSystem } from "../lib/durable/os_file_system.ts";
 import { BLOCK_INDEX_SUFFIX, encodeBlockIndex } from "../lib/fetch/block_index.ts";
 import npmPackage from "../package.json" with { type: "json" };
+import { findNatsServer } from "../testing/servers/nats/find_nats_server.ts";
 import type { BuildRequest } from "./build_request.ts";
 import { REPOSITORY_ROOT } from "./bundle.ts";
 import { compileProgram, type Compiler, NoBaseRuntimeError } from "./compiled_form.ts";
@@ -20,12 +21,13 @@ import { buildDebianPackages } from "./debian_packages.ts";
 import { elfArchitecture } from "./elf_architecture.ts";
 import { writeInstaller } from "./installer.ts";
 import { LARGE_PAGES_MARK } from "./large_pages.ts";
-import { NOTICES_FILE, thirdPartyNotices } from "./notices.ts";
+import { natsServerLicense, NOTICES_FILE, thirdPartyNotices } from "./notices.ts";
 import { type AgentArtifact, writeOciLayout } from "./oci_layout.ts";
 import { type ProgramName, PROGRAMS } from "./programs.ts";
 import { withProgress, type WriteLine } from "./progress.ts";
 import { replaceFolder } from "./replace_folder.ts";
 import { type ArtifactRun, type Emulator, runArtifact } from "./run_artifact.ts";
+import { tryRuntime } from "./runtime_trial.ts";
 import { buildScript } from "./script_form.ts";
 import type { BuildForm } from "./stamp_bundle.ts";
 import { sourcePaths } from "./source_tree.ts";
@@ -70,7 +72,7 @@ export interface BuiltRelease {
  *
  * @param request What to build
  * @param tools What with
- * @throws {Error} when a program does not build or does not say what it is, or the agent is too large; the place of
+ * @throws {Error} when a program does not build or does not run, or the agent is too large; the place of
  * the release is then as before
  */
 export async function buildRelease(request: BuildRequest, tools: ReleaseTools): Promise<BuiltRelease> {
@@ -78,7 +80,9 @@ export async function buildRelease(request: BuildRequest, tools: ReleaseTools): 
   await replaceFolder(request.outDir, { mark: MARK }, async (folder) => {
     built = await buildPrograms(request, tools, folder);
     if (built.artifacts.length === 0) throw new Error(built.leftOut.join("\n") || "nothing to build");
+    await tryCompiledPrograms(request, tools, folder);
     await copyRuntimes(request, tools, folder);
+    if (request.programs.includes("fleet-operator")) await copyNatsServer(tools, folder);
     await copySupport(folder);
     await addManual(request, folder);
     if (request.deb) await buildPackages(request, tools, folder);
@@ -191,14 +195,37 @@ async function finish(
   }
 }
 
-async function copyRuntimes({ runtimePaths }: BuildRequest, { write }: ReleaseTools, folder: string): Promise<void> {
-  for (const source of runtimePaths) {
-    const path = join("runtime", await elfArchitecture(source), "deno");
-    await Deno.mkdir(join(folder, dirname(path)), { recursive: true });
-    await Deno.copyFile(source, join(folder, path));
-    await Deno.chmod(join(folder, path), 0o755);
-    write(`${path.padEnd(28)} from ${source}`);
+async function tryCompiledPrograms(request: BuildRequest, tools: ReleaseTools, folder: string): Promise<void> {
+  const { testsUpgrade = false, version } = request;
+  const binFolder = join(folder, "bin", Deno.build.arch);
+  if (["fleet-agent", "fleet-updater"].every((program) => existsSync(join(binFolder, program)))) {
+    await tryRuntime({ ...tools, binFolder, testsUpgrade, version });
+  } else if (testsUpgrade) {
+    throw new Error(`Cannot test an upgrade: the agent and the updater were not both compiled for ${Deno.build.arch}`);
   }
+}
+
+async function copyRuntimes({ runtimePaths }: BuildRequest, { write }: ReleaseTools, folder: string): Promise<void> {
+  const sources = new Map<Architecture, string>();
+  for (const source of runtimePaths) sources.set(await elfArchitecture(source), source);
+  for (const [arch, source] of sources) await copyProgram(source, folder, join("runtime", arch, "deno"), write);
+}
+
+async function copyNatsServer({ write }: ReleaseTools, folder: string): Promise<void> {
+  const source = await findNatsServer();
+  // A version manager's shim or another wrapper script would not work on a server.
+  const arch = await elfArchitecture(source).catch(() => null);
+  if (arch === null) return write(`nats-server is left out: ${source} is not a binary; set HARMONY_NATS_SERVER to one`);
+  const path = join("runtime", arch, "nats-server");
+  await copyProgram(source, folder, path, write);
+  await Deno.writeTextFile(join(folder, `${path}.LICENSE`), await natsServerLicense());
+}
+
+async function copyProgram(source: string, folder: string, path: string, write: WriteLine): Promise<void> {
+  await Deno.mkdir(join(folder, dirname(path)), { recursive: true });
+  await Deno.copyFile(source, join(folder, path));
+  await Deno.chmod(join(folder, path), 0o755);
+  write(`${path.padEnd(28)} from ${source}`);
 }
 
 async function copySupport(folder: string): Promise<void> {

@@ -1,6 +1,6 @@
 /**
  * Programs for devices of the lab, in the form and for the architecture that a scenario asks for, from the product's own
- * sources. Compiled ones have the base runtime of package registries, and in front what that lacks.
+ * sources. Compiled ones have the base runtime of package registries.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import { compileProgram, type Compiler } from "../../build/compiled_form.ts";
 import type { ProgramName } from "../../build/programs.ts";
 import { buildScript } from "../../build/script_form.ts";
 import { type Architecture, ARCHITECTURES, type BinaryForm } from "../../contracts/core/formats.ts";
-import { LAB_PRELUDE_PATH, labToolchain } from "./lab_toolchain.ts";
+import { labToolchain } from "./lab_toolchain.ts";
 
 /** Which program. */
 export interface LabProgram {
@@ -58,6 +58,6 @@ export async function buildLabProgram(
     arch,
     outPath,
     compiler: await compiler,
-    prelude: `${await Deno.readTextFile(LAB_PRELUDE_PATH)}\n${prelude}`,
+    prelude,
   });
 }

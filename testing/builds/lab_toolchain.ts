@@ -5,7 +5,7 @@
  *
  * ```sh
  * eval "$(./dev deno run --allow-all testing/builds/lab_toolchain.ts)"
- * ./dev build --prelude testing/builds/old_runtime_prelude.js
+ * ./dev build
  * ```
  *
  * @module
@@ -13,16 +13,12 @@
 
 import { createHash } from "node:crypto";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { DEB_ARCHITECTURES } from "../../build/debian_packages.ts";
 import { type Architecture, ARCHITECTURES } from "../../contracts/core/formats.ts";
 import { runProgram, shellQuote } from "../run_program.ts";
 
 /** The deno of the base runtimes. */
 export const LAB_DENO_VERSION = "2.6.8";
-
-/** What has to run before programs that this deno compiles. */
-export const LAB_PRELUDE_PATH: string = fileURLToPath(new URL("./old_runtime_prelude.js", import.meta.url));
 
 /** Runs programs of the foreign architecture. */
 export interface LabEmulator {
@@ -86,6 +82,13 @@ export function buildEnvironment({ baseRuntimes, denoPath, emulator }: LabToolch
       PATH: `${emulator.binFolder}:${Deno.env.get("PATH") ?? ""}`,
     }),
   };
+}
+
+/** Writes a stand-in for a deno that cannot download its base runtime, and returns the variables that select it. */
+export async function offlineCompiler(folder: string): Promise<Record<string, string>> {
+  const path = join(folder, "offline-deno");
+  await Deno.writeTextFile(path, "#!/bin/sh\necho 'Setting up base binary: dns error' >&2\nexit 1\n", { mode: 0o755 });
+  return { HARMONY_DENO: path, DENORT_BIN: "" };
 }
 
 function defaultCacheDir(): string {

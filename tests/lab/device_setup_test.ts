@@ -14,7 +14,7 @@ import { GATEWAY } from "./lab_network.ts";
 import { LAB_SYSTEMS, type LabSystem } from "./lab_image.ts";
 import { deviceTest, labProblem } from "./lab_machine.ts";
 import { reportResult } from "./lab_report.ts";
-import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../testing/builds/lab_toolchain.ts";
+import { buildEnvironment, labToolchain } from "../../testing/builds/lab_toolchain.ts";
 
 const BUILD = new URL("../../build/main.ts", import.meta.url).pathname;
 const DEVICE_ID = "lab-setup";
@@ -38,7 +38,7 @@ async function buildCompiled(directory: string, version: string): Promise<void> 
   const { code, stderr } = await new Deno.Command(Deno.execPath(), {
     args: [
       ...["run", "--quiet", "--allow-all", BUILD, "fleet-agent", "fleet-updater", "--format=compiled"],
-      ...[`--arch=${Deno.build.arch}`, "--version", version, "--prelude", LAB_PRELUDE_PATH, "--out", directory],
+      ...[`--arch=${Deno.build.arch}`, "--version", version, "--out", directory],
     ],
     env: buildEnvironment(toolchain),
     stdin: "null",
@@ -92,6 +92,7 @@ async function setUp(story: Story): Promise<void> {
     "root:fleet-agent 640 /etc/harmony-fleet/updater.json",
     "fleet-agent:fleet-agent 700 /var/lib/harmony-fleet/agent",
     "fleet-agent:fleet-agent 700 /var/lib/harmony-fleet/home",
+    "root:root 644 /var/lib/harmony-fleet/installed-agents.sha256",
     "root:root 700 /var/lib/harmony-fleet/updater",
   ]);
 }

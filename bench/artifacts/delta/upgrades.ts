@@ -5,7 +5,7 @@
  */
 import { buildRelease, missingHistory, nameOf } from "../../../testing/builds/earlier_release.ts";
 import { buildLabProgram } from "../../../testing/builds/lab_program.ts";
-import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../../testing/builds/lab_toolchain.ts";
+import { buildEnvironment, labToolchain } from "../../../testing/builds/lab_toolchain.ts";
 import { runProgram } from "../../../testing/run_program.ts";
 
 const LAST_RELEASE = "e81a09f43153b90888276cc91ed54d6284258a8f";
@@ -30,7 +30,7 @@ async function compileToday(folder: string, version: string, prelude = ""): Prom
 async function compileLastRelease(folder: string): Promise<string> {
   const { source } = await buildRelease(LAST_RELEASE);
   const build = ["run", "--quiet", "--allow-all", "build/main.ts", "fleet-agent"];
-  const options = ["--format=compiled", `--arch=${Deno.build.arch}`, "--prelude", LAB_PRELUDE_PATH, "--out", folder];
+  const options = ["--format=compiled", `--arch=${Deno.build.arch}`, "--out", folder];
   const env = buildEnvironment(await labToolchain(() => {}));
   await runProgram(Deno.execPath(), [...build, ...options], { cwd: source, env });
   return `${folder}/bin/${Deno.build.arch}/fleet-agent`;

@@ -7,6 +7,7 @@
  */
 import { assert, assertEquals, assertLess, assertMatch } from "@std/assert";
 import { join } from "node:path";
+import { POLYFILLS_URL } from "../../../build/compiled_form.ts";
 import type { ReleaseArtifact } from "../../../build/release_folder.ts";
 import { buildScript } from "../../../build/script_form.ts";
 import { BUCKETS, deviceKey } from "../../../contracts/buckets.ts";
@@ -16,7 +17,7 @@ import { decodeBlockIndex } from "../../../lib/fetch/block_index.ts";
 import { FAST_AGENT, FAST_UPDATER, Fleet } from "../../../testing/fleet/fleet.ts";
 import { FleetDevice } from "../../../testing/fleet/fleet_device.ts";
 import { buildLabProgram } from "../../../testing/builds/lab_program.ts";
-import { buildEnvironment, LAB_PRELUDE_PATH, labToolchain } from "../../../testing/builds/lab_toolchain.ts";
+import { buildEnvironment, labToolchain } from "../../../testing/builds/lab_toolchain.ts";
 import { tempFolder } from "../../../testing/temp_files.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { runProgram, tryProgram } from "../../../testing/run_program.ts";
@@ -37,12 +38,17 @@ const ENVIRONMENT = await environment();
 const ignore = typeof ENVIRONMENT === "string";
 const skipped = ignore ? ` (skipped: ${ENVIRONMENT})` : "";
 
+const DEVICE_PROGRAMS = ["fleet-agent", "fleet-updater", `--arch=${Deno.build.arch}`];
+
+function tryBuild(outDir: string, version: string, ...args: string[]) {
+  const command = ["run", "--quiet", "--allow-all", BUILD, "--format=compiled", "--version", version, "--out", outDir];
+  return tryProgram(Deno.execPath(), [...command, ...args], { env: ENVIRONMENT as Record<string, string> });
+}
+
 async function build(outDir: string, version: string, ...args: string[]): Promise<ReleaseArtifact[]> {
-  const { code, err } = await tryProgram(Deno.execPath(), [
-    ...["run", "--quiet", "--allow-all", BUILD, "--format=compiled", "--version", version],
-    ...["--prelude", LAB_PRELUDE_PATH, "--out", outDir, ...args],
-  ], { env: ENVIRONMENT as Record<string, string> });
+  const { code, err, out } = await tryBuild(outDir, version, ...args);
   assertEquals([code, err], [0, ""]);
+  assertEquals(out.includes("has rolled back one agent, and upgraded"), args.includes("--test-upgrade"));
   return JSON.parse(await Deno.readTextFile(join(outDir, "release.json"))).artifacts;
 }
 
@@ -52,7 +58,7 @@ Deno.test({
   fn: async (t) => {
     await using folder = await tempFolder();
     const release = join(folder.dir, "native");
-    const [agent] = await build(release, "1.0.0", "fleet-agent", "fleet-updater", `--arch=${Deno.build.arch}`);
+    const [agent] = await build(release, "1.0.0", ...DEVICE_PROGRAMS, "--test-upgrade");
     assert(agent?.program === "fleet-agent");
     await t.step(
       "an agent of either architecture is below the limit, identifies itself and is reproducible",
@@ -62,6 +68,25 @@ Deno.test({
       "a device goes from them to the script form and back",
       () => checkForms(join(release, "bin", Deno.build.arch)),
     );
+  },
+});
+
+Deno.test({
+  name: `the build fails if its updater prints its version, but cannot start${skipped}`,
+  ignore,
+  fn: async () => {
+    await using folder = await tempFolder();
+    const prelude = join(folder.dir, "prelude.js");
+    await Deno.writeTextFile(prelude, "delete Deno.FsFile.prototype.tryLock;");
+    const { code, err } = await tryBuild(
+      join(folder.dir, "release"),
+      "1.0.0",
+      ...DEVICE_PROGRAMS,
+      "--prelude",
+      prelude,
+    );
+    assertMatch(err, /^build: Cannot use the compiled programs: the updater has exited.*tryLock is not a function/s);
+    assertEquals([code, Array.from(Deno.readDirSync(folder.dir), ({ name }) => name)], [1, ["prelude.js"]]);
   },
 });
 
@@ -95,7 +120,7 @@ Deno.test({
   fn: async () => {
     await using folder = await tempFolder();
     const script = join(folder.dir, "signals.js");
-    await Deno.writeTextFile(script, await Deno.readTextFile(LAB_PRELUDE_PATH) + COMBINED_SIGNALS);
+    await Deno.writeTextFile(script, await Deno.readTextFile(POLYFILLS_URL) + COMBINED_SIGNALS);
     const { denoPath } = await labToolchain(() => {});
     const args = ["run", "--no-config", "--v8-flags=--expose-gc", script];
     const printed = await runProgram(denoPath, args, { env: { DENO_DIR: folder.dir, DENO_NO_UPDATE_CHECK: "1" } });

@@ -2,6 +2,7 @@ import { assert, assertEquals, assertMatch, assertStringIncludes } from "@std/as
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { sourcePaths } from "../../../build/source_tree.ts";
+import { offlineCompiler } from "../../../testing/builds/lab_toolchain.ts";
 import { inTempDir } from "../../../testing/temp_files.ts";
 import { tryProgram } from "../../../testing/run_program.ts";
 
@@ -36,6 +37,9 @@ Deno.test("a release folder matches its manifest and checksums, and is reproduci
     }
     assertEquals(await Deno.readTextFile(join(release, "VERSION")), "1.2.3-rc.1\n");
     assertStringIncludes(await Deno.readTextFile(join(release, "THIRD-PARTY-NOTICES.txt")), "@nats-io/nats-core@");
+    const natsServer = join(release, "runtime", Deno.build.arch, "nats-server");
+    assertMatch((await tryProgram(natsServer, ["--version"])).out, /^nats-server: v2/);
+    assertMatch(await Deno.readTextFile(`${natsServer}.LICENSE`), /The NATS Authors.*Apache License.*CONDITIONS\n$/s);
     const rules = await Deno.readTextFile(join(release, "deploy/prometheus/rules.yaml"));
     const [runbook = ""] = rules.match(/(?<=runbook: )[^#]+/) ?? [];
     assertStringIncludes(await Deno.readTextFile(join(release, runbook)), "OperatorDown");
@@ -70,11 +74,16 @@ Deno.test("a failed build leaves the release unchanged", () =>
     assertEquals([...Deno.readDirSync(dir)].map(({ name }) => name).sort(), ["prelude.js", "release"]);
   }));
 
-Deno.test("a deno for the script form is added under the architecture in its header", () =>
+Deno.test("a plain build without a base runtime has scripts and this machine's deno", () =>
   inTempDir(async (dir) => {
     const release = join(dir, "release");
-    const { code, err } = await build(release, ["fleetctl", "--format=script", "--runtime", Deno.execPath()]);
-    assertEquals([code, err], [0, ""]);
+    const env = await offlineCompiler(dir);
+    const { code, err } = await build(release, ["fleetctl", "--arch=x86_64"], env);
+    assertEquals(code, 0, err);
+    assertStringIncludes(err, "the compiled form for x86_64 is left out");
+    assertEquals(await sourcePaths(join(release, "bin")), ["script/fleetctl"]);
+    const untested = await build(release, ["fleetctl", "--test-upgrade"], env);
+    assertStringIncludes(untested.err, "Cannot test an upgrade");
     const path = join(release, "runtime", Deno.build.arch, "deno");
     assertEquals((await Deno.stat(path)).size, (await Deno.stat(Deno.execPath())).size);
     assertMatch(

@@ -1,8 +1,8 @@
 /*
- * Runs before the programs that a lab compiles with deno 2.6.8, the newest base runtime that a package registry carries.
- * It gives them what the product takes from 2.9.
+ * Runs before every compiled program. It gives an older base runtime what the programs take from Deno 2.9, and does
+ * nothing on a newer one.
  */
-if (Deno.version.deno.startsWith("2.6.")) {
+if (/^2\.[0-8]\./.test(Deno.version.deno)) {
   /* A datagram socket without a path, which can only send: the older runtime would bind it to a file "undefined". */
   const { listenDatagram } = Deno;
   if (typeof listenDatagram === "function") {
