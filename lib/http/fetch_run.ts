@@ -54,6 +54,8 @@ export interface FetchOptions {
   readonly tls?: ClientTls;
   /** PEM file of CAs to trust in addition to the system's; read for each run. */
   readonly caFile?: string | undefined;
+  /** Returns additional CAs to trust, as PEM texts; called for each run. */
+  readonly readAuthorities?: () => readonly string[];
   readonly bounds?: FetchBounds;
   readonly clock?: Clock;
   /** Time limit of the whole run. Default {@link HTTPS_REQUEST_TIMEOUT_MS}. */
@@ -124,7 +126,8 @@ export function openFetchRun(
   const requestTimeoutMs = loweredBound(limitMs, bounds.requestTimeoutMs);
   const outageMs = loweredBound(FETCH_OUTAGE_MAX_MS, bounds.requestTimeoutMs);
   const stallTimeoutMs = loweredBound(FETCH_STALL_TIMEOUT_MS, bounds.stallTimeoutMs);
-  const tls = { ...options.tls, caCerts: [...options.tls?.caCerts ?? [], ...authoritiesOf(subject, options.caFile)] };
+  const given = [...options.tls?.caCerts ?? [], ...options.readAuthorities?.() ?? []];
+  const tls = { ...options.tls, caCerts: [...given, ...authoritiesOf(subject, options.caFile)] };
   const clients = new Map<string, Deno.HttpClient>();
   const budget = new AbortController();
   const cancellation = onAbort(signal, () => {

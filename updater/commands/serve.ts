@@ -21,6 +21,7 @@ import type { Logger } from "../../lib/log.ts";
 import { MEMORY_TRIM_ENVIRONMENT } from "../../lib/memory_trim.ts";
 import { EXIT_CODES } from "../../lib/program.ts";
 import { notifierFromEnvironment } from "../../lib/systemd/notify.ts";
+import { readFleetAuthorities } from "../agent_upgrade/fleet_authorities.ts";
 import { JournalStore } from "../agent_upgrade/journal_store.ts";
 import { AgentUpgradeMachine } from "../agent_upgrade/machine.ts";
 import { selfTestProber } from "../agent_upgrade/probe.ts";
@@ -178,7 +179,8 @@ async function recoverUpdater(
   const services = underSystemd
     ? systemdService({ log, bounds })
     : await openProcessService(defined({ ...common, user, environment }));
-  const fetcher = artifactFetcher({ arch, bounds, ...config.tls, ...config.oci });
+  const readAuthorities = () => readFleetAuthorities(paths.agentConfig);
+  const fetcher = artifactFetcher({ arch, bounds, readAuthorities, ...config.tls, ...config.oci });
   const prober = selfTestProber(defined({
     configPath: paths.agentConfig,
     user,

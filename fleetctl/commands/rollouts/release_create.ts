@@ -6,6 +6,7 @@
 import { relative } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import type { AgentRelease, ReleaseArtifact } from "../../../contracts/releases/agent_release.ts";
+import { defined } from "../../../contracts/core/defined.ts";
 import { SOAK_MAX_S } from "../../../contracts/core/limits.ts";
 import { ociTag } from "../../../contracts/releases/oci_artifact.ts";
 import { type OciReference, ociReferenceText, parseOciReference } from "../../../contracts/releases/oci_reference.ts";
@@ -17,6 +18,7 @@ import { inputError } from "../../../lib/program.ts";
 import { checkedName, collectGroups, parseSelector, parseSpanSeconds } from "../../arguments.ts";
 import { checkPublished, pushAgents, type RegistryOptions } from "../../artifacts/publish.ts";
 import { pinnedUrl, plannedArtifacts, type PushPlan } from "../../artifacts/push_plan.ts";
+import { registryCaFile } from "../../artifacts/registry_access.ts";
 import { readReleaseFolder, type ReleaseFolder } from "../../artifacts/release_folder.ts";
 import { misspelledGroups } from "../../changes/misspelled_groups.ts";
 import { impactText, releasePreviewLines } from "../../changes/preview.ts";
@@ -104,8 +106,12 @@ export function addReleaseCreate(release: Command, runner: CommandRunner): void 
       const read = () => withProgress(world.terminal, `reading ${from}`, () => readReleaseFolder(from));
       const folder = await runner.interruptible(read);
       const request = { ...options, name, ...(to.startsWith("oci:") ? inRegistry : onHost)(folder, to) };
-      if (print) await runner.standalone(printCommand, request);
-      else await runner.connected((_, context) => createCommand(request, context, world), request);
+      if (print) return await runner.standalone(printCommand, request);
+      await runner.connected((_, context) => {
+        // Devices that have joined trust the fleet's CA for downloads, so the check of the download does too.
+        const caFile = registryCaFile(options.registryCaFile, world.environment) ?? runner.settings?.caFile;
+        return createCommand({ ...request, ...defined({ registryCaFile: caFile }) }, context, world);
+      }, request);
     });
 }
 

@@ -87,3 +87,32 @@ Deno.test("--join names what is wrong with the file, and never shows the token",
     }
     assertStringIncludes((await world.live([...options, "--device-id", "a"])).err, "cannot be combined");
   }));
+
+Deno.test("apt on a joined device trusts the fleet's CA beside the public ones, for the fleet's repository alone", () =>
+  InstallSandbox.use(async (world) => {
+    const systemBundle = world.device("/etc/ssl/certs/ca-certificates.crt");
+    await world.write(systemBundle, "public\n");
+    await Deno.mkdir(world.device("/etc/apt"));
+    await world.write(world.path("key"), "-----BEGIN PGP PUBLIC KEY BLOCK-----\n-----END PGP PUBLIC KEY BLOCK-----\n");
+    const options = await joinOptions(world);
+    const trustAfter = async (...args: string[]) => {
+      const { code, err } = await world.run(["--root", world.root, "--from", world.path("release-1.0.0"), ...args]);
+      assertEquals([code, err], [0, ""]);
+      const files = await world.tree(world.device("/etc/apt"));
+      return [files["/apt.conf.d/90harmony-fleet-ca"], files["/harmony-fleet-ca.pem"]];
+    };
+    const none = [undefined, undefined];
+    const trusted = [
+      '644 Acquire::https::nats.example::CaInfo "/etc/apt/harmony-fleet-ca.pem";\n',
+      `644 public\n${FILE.ca}`,
+    ];
+    assertEquals(await trustAfter(...options), none);
+    assertEquals(
+      await trustAfter("--apt-repository=https://nats.example:8443/", "--apt-key", world.path("key")),
+      trusted,
+    );
+    assertEquals(await Deno.readTextFile(systemBundle), "public\n");
+    assertEquals(await trustAfter("--uninstall"), none);
+    assertEquals(await trustAfter(), trusted);
+    assertEquals(await trustAfter("--ca-file=none"), none);
+  }));

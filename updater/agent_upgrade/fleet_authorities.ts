@@ -1,0 +1,27 @@
+/**
+ * The CAs of the fleet that this device has joined. The updater trusts them for downloads, so that a host can serve
+ * agents with the control plane's certificate.
+ *
+ * @module
+ */
+import { object } from "../../contracts/core/codec.ts";
+import { absolutePath } from "../../contracts/core/formats.ts";
+import { parseWrittenJson } from "../../lib/config/written_text.ts";
+import { writtenText } from "../../lib/config/written_text.ts";
+import { trustedAuthorities } from "../../lib/http/trusted_authorities.ts";
+
+const joinedAgent = object({ join: object({}), nats: object({ caFile: absolutePath }) });
+
+/**
+ * Reads the CAs that root has configured for the agent's connection to NATS. There are none if the device has another
+ * kind of login, or if its fleet has a public certificate.
+ */
+export function readFleetAuthorities(agentConfigPath: string): string[] {
+  try {
+    const { value } = parseWrittenJson(writtenText(Deno.readFileSync(agentConfigPath)));
+    return trustedAuthorities(joinedAgent(value, "").nats.caFile, []);
+  } catch {
+    // The agent reports a damaged file of its own, and such a file must not stop downloads from other hosts.
+    return [];
+  }
+}
