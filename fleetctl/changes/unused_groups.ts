@@ -18,6 +18,8 @@ export async function unusedGroupWarnings(groups: readonly string[], store: Reso
   // The devices are read only if they can change the answer, because there may be very many.
   if (groups.every((group) => targeted.includes(group))) return [];
   const used = [...new Set([...targeted, ...groupsOf(await store.list("Device"))])];
+  // Every group is unused in a new fleet, so a warning would tell nothing.
+  if (used.length === 0) return [];
   return groups.filter((group) => !used.includes(group)).map((group) =>
     `no device, deployment, release or schedule uses group ${group} yet${suggestion(group, used)}`
   );

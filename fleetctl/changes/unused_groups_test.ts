@@ -5,6 +5,7 @@ import { unusedGroupWarnings } from "./unused_groups.ts";
 
 Deno.test("a group is unused only if it has no device and nothing targets it", async () => {
   const { store } = await MemoryFleet.open();
+  assertEquals(await unusedGroupWarnings(["edge"], store), [], "a new fleet needs no warning");
   const named = { name: "one", labels: {} };
   await store.create("Device", { ...named, spec: { groups: ["lab"] } });
   await store.create("FleetDeployment", { ...named, spec: deployment({ name: "one", allowedGroups: ["shops"] }).spec });

@@ -70,7 +70,7 @@ export interface ConnectionSettings {
   readonly timeoutMs: number;
   /** Set if the resources are in Kubernetes. */
   readonly cluster?: ClusterAccess;
-  /** An administrator's file on this machine. Set only if the user has given no settings, to explain a failure. */
+  /** An administrator's file on this machine that could not stand in for missing settings. It explains a failure. */
   readonly unusedConfig?: string;
 }
 
@@ -102,18 +102,31 @@ export async function resolveConnection(
       throw inputError(`Cannot read ${path}: ${errorText(error)}`, error);
     }
   }
+  const cluster = await clusterOf(flags, environment, config);
   const isBare = config === null && settings.serversFrom === "the default" && settings.auth.kind === "none";
-  const unusedConfig = isBare ? await adminConfigIn(controlFolder) : undefined;
-  return { ...settings, ...defined({ cluster: await clusterOf(flags, environment, config), unusedConfig }) };
+  const adminConfig = isBare ? await adminConfigIn(controlFolder) : undefined;
+  const hasOtherSettings = cluster !== undefined || settings.caFile !== undefined;
+  if (adminConfig !== undefined && !hasOtherSettings && await isReadable(adminConfig)) {
+    return await resolveConnection({ ...flags, configFile: adminConfig }, environment);
+  }
+  return { ...settings, ...defined({ cluster, unusedConfig: adminConfig }) };
 }
 
-/** Undefined unless this is the control plane's machine. The file is not used unasked, since it is somebody's login. */
+function isReadable(path: string): Promise<boolean> {
+  return Deno.readFile(path).then(() => true, () => false);
+}
+
+/**
+ * Finds the file of the only administrator, or of `admin`, on the control plane's machine. Among several people the path
+ * has the placeholder `NAME`, because the history must not record a change under somebody else's login.
+ */
 async function adminConfigIn(controlFolder: string): Promise<string | undefined> {
   const fileOf = (name: string) => `${controlFolder}/admins/${name}/fleetctl.json`;
   try {
     const entries = await Array.fromAsync(Deno.readDir(`${controlFolder}/admins`));
-    const [first] = entries.filter(({ isDirectory }) => isDirectory).map(({ name }) => name).sort();
-    return first && fileOf(first);
+    const names = entries.filter(({ isDirectory }) => isDirectory).map(({ name }) => name);
+    if (names.length > 1) return fileOf(names.includes("admin") ? "admin" : "NAME");
+    return names[0] && fileOf(names[0]);
   } catch (error) {
     // Only root may list the administrators.
     return error instanceof Deno.errors.PermissionDenied ? fileOf("NAME") : undefined;

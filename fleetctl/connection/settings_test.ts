@@ -1,6 +1,13 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../../contracts/core/errors.ts";
-import { configFileOf, type ConnectionConfig, type ConnectionFlags, connectionSettings } from "./settings.ts";
+import { inTempDir } from "../../testing/temp_files.ts";
+import {
+  configFileOf,
+  type ConnectionConfig,
+  type ConnectionFlags,
+  connectionSettings,
+  resolveConnection,
+} from "./settings.ts";
 
 function settings(
   flags: Partial<ConnectionFlags> = {},
@@ -78,3 +85,23 @@ Deno.test("configFileOf() prefers the option", () => {
   assertEquals(configFileOf({ servers: [] }, (name) => name === "FLEETCTL_CONFIG" ? "b" : undefined), "b");
   assertEquals(configFileOf({ servers: [] }, () => undefined), undefined);
 });
+
+Deno.test("resolveConnection() uses the administrator's file only without any settings, and picks no person", () =>
+  inTempDir(async (dir) => {
+    const addAdmin = async (name: string) => {
+      await Deno.mkdir(`${dir}/admins/${name}`, { recursive: true });
+      await Deno.writeTextFile(`${dir}/admins/${name}/fleetctl.json`, JSON.stringify({ servers: [`tls://${name}`] }));
+    };
+    const resolved = (variables: Record<string, string> = {}) =>
+      resolveConnection({ servers: [] }, (name) => variables[name], dir);
+    await addAdmin("ada");
+    assertEquals((await resolved()).servers, ["tls://ada"]);
+    assertEquals((await resolved({ FLEETCTL_SERVERS: "tls://other" })).servers, ["tls://other"]);
+    for (const variable of ["FLEETCTL_CA_FILE", "FLEETCTL_TOKEN_FILE"]) {
+      assertEquals((await resolved({ [variable]: "/dev/null" })).serversFrom, "the default");
+    }
+    await addAdmin("ops");
+    assertEquals((await resolved()).unusedConfig, `${dir}/admins/NAME/fleetctl.json`);
+    await addAdmin("admin");
+    assertEquals((await resolved()).servers, ["tls://admin"]);
+  }));

@@ -39,9 +39,7 @@ Deno.test("with join tokens and no issuer", async (t) => {
   const path = `${plane.dir}/join.json`;
   const created = await fleetctl(`${ctl} token create --group edge --label site=harbour --uses 3 --out ${path}`);
   assertEquals(created.code, 0);
-  assertStringIncludes(created.err, "warning: no device, deployment, release or schedule uses group edge yet\n");
-  const tokenId = /^token\/(\S+)/.exec(created.out)?.[1];
-  assertStringIncludes(created.err, `run 'fleetctl token revoke ${tokenId}' and create another token\n`);
+  assertEquals(created.err.includes("uses group edge"), false);
   const file = joinFile(JSON.parse(await Deno.readTextFile(path)), "");
   const [early, late, latest] = [
     new JoiningDevice(plane, file),
