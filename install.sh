@@ -74,6 +74,7 @@ install() {
     ask_condition "$updater_now"
     require_idle
   fi
+  install_podman_packages
   put_account "$ACCOUNT" "$STATE/home" 'Harmony Fleet agent'
   try_agents
   put_directories

@@ -28,14 +28,14 @@ control_install() {
   keys=$root$CONFIG
   [ -z "$restore_from" ] || open_backup
   choose_backup_dir
-  choose_nats
   choose_form fleetctl "$LIBRARY/fleetctl" "$root$LIBRARY/fleetctl"
   stage_control_programs
+  choose_nats
   # A fleet with passwords may stay on a server that is too old for a callout.
   is_too_old_for_callout || init_options=$(printf '%s\n' "$init_options" --join-tokens)
   # Finds invalid options before anything has changed.
   nats_init --dry-run
-  if has_callout && is_too_old_for_callout; then
+  if { has_callout || [ -n "$join_group" ]; } && is_too_old_for_callout; then
     die "cannot use $nats_binary: devices with tokens need nats-server 2.10.4 or newer, found \"$nats_version\""
   fi
   [ "$(printf '%s' "$init_options" | grep -cx -e --host)" -le 1 ] ||
@@ -62,10 +62,12 @@ control_install() {
   if [ "$backup_dir" = none ]; then remove_backup_timer; else put_backup_timer; fi
   if [ "$changes" = 0 ]; then say 'Nothing to change'; else say "$changes changes"; fi
   note_backups
+  [ -z "$join_group" ] || [ "$dry" = no ] || write_join_file
   may_start || return 0
   rm -f -- "$root$RESTORE_MARK"
   wait_for_control_plane
   [ -z "$restore_from" ] || note_restore
+  [ -z "$join_group" ] || write_join_file
 }
 
 is_too_old_for_callout() { matches "$nats_version" 'nats-server: v2\.10\.[0-3]([^0-9].*)?'; }
@@ -79,19 +81,31 @@ check_websocket_port() {
   die "cannot use --websocket-port $websocket_port: another program listens there; choose another port, and let that program forward to it (--websocket-url)"
 }
 
-# The installed server comes before PATH, so that a rerun never downgrades it.
+# Sets nats_binary and nats_version, and nats_path if the server comes from the release. The installed server comes
+# before PATH and the release, so that a rerun never downgrades it.
 choose_nats() {
+  nats_path=''
   [ -n "$nats_binary" ] || [ ! -x "$root$LIBRARY/nats-server" ] || nats_binary=$root$LIBRARY/nats-server
+  if [ -z "$nats_binary" ] && in_release "runtime/$arch/nats-server" && ! has_usable_nats; then
+    nats_path=runtime/$arch/nats-server
+    stage_or_borrow "$nats_path"
+    nats_binary=$staged
+  fi
   [ -n "$nats_binary" ] || nats_binary=$(command -v nats-server) ||
-    die 'cannot find nats-server in PATH: install version 2.10.4 or newer, or name it with --nats-binary FILE'
+    die "cannot find nats-server in PATH, and the release has none for $arch: install version 2.10.4 or newer, or name it with --nats-binary FILE"
   { [ -f "$nats_binary" ] && [ -x "$nats_binary" ]; } || die "cannot use $nats_binary: it is not an executable file"
   nats_binary=$(readlink -f -- "$nats_binary")
-  "$nats_binary" --version </dev/null >"$work/output" 2>&1 || :
+  read_nats_version "$nats_binary" ||
+    die "cannot use ${nats_path:-$nats_binary}: nats-server 2.10 or newer is required, found \"$nats_version\""
+}
+
+has_usable_nats() { has nats-server && read_nats_version nats-server && ! is_too_old_for_callout; }
+
+# read_nats_version PROGRAM: sets nats_version, and fails unless the program is nats-server 2.10 or newer.
+read_nats_version() {
+  "$1" --version </dev/null >"$work/output" 2>&1 || :
   nats_version=$(first_output_line)
-  case $nats_version in
-    'nats-server: v2.'[1-9][0-9]* | 'nats-server: v'[3-9]*) ;;
-    *) die "cannot use $nats_binary: nats-server 2.10 or newer is required, found \"$nats_version\"" ;;
-  esac
+  matches "$nats_version" 'nats-server: v(2\.[1-9][0-9]|[3-9]).*'
 }
 
 # Runs each program once, before it replaces one that works. Sets fleetctl_now.
@@ -138,7 +152,11 @@ init_failure() { { sed -n 's/^fleetctl: //p' "$work/output" | grep . || first_ou
 put_control_programs() {
   [ -z "${deno_file:-}" ] || put_file "$deno_file" "$DENO" 755 root:root ''
   [ -z "${deno_path:-}" ] || put_release "$deno_path" "$DENO" 755 ''
-  put_file "$nats_binary" "$LIBRARY/nats-server" 755 root:root ''
+  if [ -n "$nats_path" ]; then
+    put_release "$nats_path" "$LIBRARY/nats-server" 755 ''
+  else
+    put_file "$nats_binary" "$LIBRARY/nats-server" 755 root:root ''
+  fi
   for program in $PROGRAMS; do put_release "$programs/$program" "$LIBRARY/$program" 755 ''; done
   printf '#!/bin/sh\nexport FLEET_DENO=%s\nexec %s/fleetctl "$@"\n' "$DENO" "$LIBRARY" >"$work/wrapper"
   put_parent "${FLEETCTL%/*}"
@@ -177,8 +195,15 @@ start_services() {
     if is_active "$service.service" && grep -qsxF "$start_digest" "$root$STATE/started-$service"; then continue; fi
     changed "start $service"
     systemctl restart "$service.service" || :
+    [ "$service" != fleet-nats ] || reload_nginx_site
     printf '%s\n' "$start_digest" >"$root$STATE/started-$service"
   done
+}
+
+# The nginx site for agent releases shares the certificate of NATS, which may just have changed.
+reload_nginx_site() {
+  [ -f "$root/etc/nginx/conf.d/harmony-fleet.conf" ] && is_active nginx.service || return 0
+  systemctl reload nginx.service || warn 'cannot reload nginx, so it may still present the previous certificate'
 }
 
 nats_works() {
@@ -213,7 +238,25 @@ wait_for_control_plane() {
   wait_until control_plane_works
   [ -z "$websocket_problem" ] || warn "$websocket_problem; test it again with: fleetctl nats check"
   set -- "$root$CONFIG"/admins/*/fleetctl.json
-  say "The control plane is ready. To manage the fleet: export FLEETCTL_CONFIG=$1"
+  if [ $# = 1 ]; then
+    say 'The control plane is ready. To check the fleet, run as root: fleetctl status'
+  else
+    say "The control plane is ready. To manage the fleet: export FLEETCTL_CONFIG=$1"
+  fi
+}
+
+# Writes join.json into the current directory. An existing file stays, so that a repeated run creates no second token.
+write_join_file() {
+  if [ -e join.json ]; then
+    say "Note: join.json exists, so no token was created; for a new token, delete the file and run this again"
+  elif [ "$dry" = yes ]; then
+    changed 'write join.json'
+  else
+    set -- "$root$CONFIG"/admins/*/fleetctl.json
+    env -i "$root$FLEETCTL" --config "$1" token create --dir "$root$CONFIG" --group "$join_group" --uses "${join_uses:-1}" \
+      </dev/null >"$work/output" 2>&1 || die "the control plane is ready, but join.json was not written: $(init_failure)"
+    say "$(cat "$work/output")"
+  fi
 }
 
 # ---- Daily backups ----

@@ -8,7 +8,7 @@ parse() {
   oidc_key='' oidc_issuer='' oidc_scopes='' join_file='' join_ca=''
   allowed_devices='' keep_devices=yes lowest_port=''
   proxy='' proxy_exceptions='' apt_repository='' apt_key=''
-  control=no nats_binary='' init_options='' backup_dir='' restore_from=''
+  control=no nats_binary='' init_options='' backup_dir='' restore_from='' join_group='' join_uses=''
   while [ $# -gt 0 ]; do
     case $1 in
       --dry-run) dry=yes ;;
@@ -38,7 +38,8 @@ parse() {
         --updater-config | --zitadel-key | --zitadel-url | --zitadel-project | --nats-binary | --host | --fleet-size | \
         --admin | --viewer | --listen | --port | --tls-cert | --tls-key | --tls-ca | --oidc-key | --oidc-issuer | --oidc-scope | \
         --proxy | --proxy-file | --no-proxy | --websocket-port | --websocket-url | --apt-repository | --apt-key | \
-        --oidc-audience | --oidc-claim | --oidc-device-claim | --join | --allow-device | --lowest-port | --backup-dir | --restore)
+        --oidc-audience | --oidc-claim | --oidc-device-claim | --join | --allow-device | --lowest-port | --backup-dir | --restore | \
+        --join-group | --join-uses)
         if [ $# -lt 2 ] || [ -z "$2" ]; then usage_error "$1 needs a value"; fi
         parse_value "$1" "$2"
         shift
@@ -109,6 +110,16 @@ parse_value() {
       backup_dir=${2%/}
       ;;
     --restore) restore_from=$2 ;;
+    --join-group)
+      [ -z "$join_group" ] || usage_error '--join-group: may be given only once; fleetctl token create takes several groups'
+      matches "$2" '[A-Za-z0-9]([A-Za-z0-9._:/-]{0,126}[A-Za-z0-9])?' ||
+        usage_error '--join-group: must be 1 to 128 of A-Z a-z 0-9 . _ : / -, with a letter or digit at both ends'
+      join_group=$2
+      ;;
+    --join-uses)
+      matches "$2" '[1-9][0-9]{0,4}|100000' || usage_error '--join-uses: must be a number from 1 to 100000'
+      join_uses=$2
+      ;;
     --nats-binary) nats_binary=$2 ;;
     *) for_init "$1" "$2" ;;
   esac
@@ -183,13 +194,17 @@ check_command_line() {
     [ "$configured/$switch_agent/$live" = no/no/yes ] || usage_error "--control-plane cannot be combined with --root or a device's options"
     [ -z "$restore_from" ] || [ "$action/$start" = install/yes ] ||
       usage_error '--restore cannot be combined with --no-start or --uninstall'
+    [ -z "$join_uses" ] || [ -n "$join_group" ] || usage_error '--join-uses needs --join-group'
+    [ -z "$join_group" ] || [ "$action/$start" = install/yes ] ||
+      usage_error '--join-group cannot be combined with --no-start or --uninstall'
     for_init --zitadel-url "$zitadel_url"
     for_init --zitadel-project "$zitadel_project"
     for_init --oidc-issuer "$oidc_issuer"
     for check_scope in $oidc_scopes; do for_init --oidc-scope "$check_scope"; done
     return 0
   fi
-  [ -z "$nats_binary$init_options$backup_dir$restore_from" ] || usage_error "the control plane's options require --control-plane"
+  [ -z "$nats_binary$init_options$backup_dir$restore_from$join_group$join_uses" ] ||
+    usage_error "the control plane's options require --control-plane"
   choose_login
   [ -z "$login" ] || configured=yes
   [ "$configured" = no ] || check_configuration

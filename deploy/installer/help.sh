@@ -31,7 +31,8 @@ configuration (each option changes only its own setting, and a login replaces th
   --oidc-key FILE            log in at another OpenID issuer, with --oidc-issuer URL; --oidc-scope SCOPE may be repeated
   --ca-file FILE             extra CA certificates (PEM) for NATS, or none
   --artifact-ca-file FILE    extra CA certificates (PEM) for artifact hosts, or none
-  --podman, --no-podman      whether the agent runs deployments with rootless Podman (new device: no)
+  --podman, --no-podman      whether the agent runs deployments with rootless Podman (new device: no); --podman
+                             installs missing packages with apt, except in an image
   --logs, --no-logs          whether fleetctl logs may read this device (new device: yes)
   --agent-config FILE        a complete agent.json, instead of the NATS and Podman options
   --updater-config FILE      a complete updater.json
@@ -54,7 +55,10 @@ updater upgrades (remembered for later runs; these options change no other setti
 
 control plane (NATS, operator and auth callout on this machine; options are remembered):
   --host NAME                name or address at which devices reach this machine
-  --nats-binary FILE         nats-server 2.10 or newer, 2.10.4 with an issuer (default: the installed server, then PATH)
+  --nats-binary FILE         nats-server 2.10 or newer, 2.10.4 with an issuer (default: the installed server, then PATH,
+                             then the release's)
+  --join-group GROUP         in this run, write ./join.json for devices of this group, unless that file exists
+  --join-uses N              how many devices may join with that file (default: 1)
   --backup-dir DIR           where a daily timer keeps the last seven backups (default: /var/backups/harmony-control)
   --no-backups               turn that timer off; --backup-dir turns it on again
   --restore DIR              on an empty server, restore this backup, or the newest backup in this folder

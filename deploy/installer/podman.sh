@@ -1,4 +1,41 @@
-# Prepares rootless Podman on a device or in an image, and warns of what it lacks.
+# Prepares rootless Podman on a device or in an image, and installs or names the packages that it lacks.
+
+# Installs the missing packages for --podman, on a running system with apt. Only the lack of Podman itself is fatal,
+# because put_podman warns of the other packages.
+install_podman_packages() {
+  [ "$podman/$live" = true/yes ] && [ -x "$root/usr/bin/apt-get" ] || return 0
+  apt_updated=no missing_packages=''
+  has podman || note_missing_package podman
+  has newuidmap || note_missing_package uidmap
+  [ -e "$root/usr/lib/systemd/user/dbus.socket" ] || note_missing_package dbus-user-session
+  install_missing_packages
+  [ "$dry" = yes ] || has podman || die 'cannot set up --podman: Podman is missing; repair apt, and run this again'
+  # The network's packages depend on Podman's version, which is known only once Podman is installed.
+  ! has podman || find_missing_network note_missing_package
+  install_missing_packages
+}
+
+note_missing_package() { missing_packages="$missing_packages $1"; }
+
+install_missing_packages() {
+  [ -n "$missing_packages" ] || return 0
+  changed "install the packages$missing_packages"
+  if [ "$dry" = no ]; then
+    # One source that is out of reach fails the update, although the other sources may have the packages.
+    [ "$apt_updated" = yes ] || with_progress 'reading the package lists' run_apt update || :
+    apt_updated=yes
+    # shellcheck disable=SC2086 # a list of words
+    with_progress 'installing packages' run_apt install --yes --no-remove $missing_packages ||
+      warn "cannot install$missing_packages: $(sed -n 's/^E: //p' "$work/output" | head -n 1 | printable)"
+  fi
+  missing_packages=''
+}
+
+# Runs apt-get without questions. It waits for dpkg's lock, which automatic upgrades often hold on a new machine.
+run_apt() {
+  DEBIAN_FRONTEND=noninteractive "$root/usr/bin/apt-get" "$@" -o DPkg::Lock::Timeout=300 \
+    -o Dpkg::Options::=--force-confold </dev/null >"$work/output" 2>&1 9>&-
+}
 
 # Sets up rootless Podman for the agent's user, if Podman is installed. Failures are only warnings.
 put_podman() {
@@ -39,8 +76,19 @@ put_podman() {
   systemctl start "$CONTAINERS_STOP" || warn "cannot start $CONTAINERS_STOP: the next shutdown may take 90 s"
 }
 
-# Debian's podman only recommends or suggests these. Without them containers do not start, or do not find each other.
 check_podman_network() {
+  find_missing_network warn_of_network_package
+  case $network_major in
+    [0-3]) warn 'Podman is older than 4: containers with sharedNetwork will not run, such as those of a Compose file' ;;
+  esac
+}
+
+warn_of_network_package() { warn "$2 is missing: install the $1 package for the networks of containers"; }
+
+# find_missing_network REPORT: calls REPORT PACKAGE PROGRAM for each program that Podman's networks lack. Debian's podman
+# only recommends or suggests these. Without them containers do not start, or do not find each other.
+find_missing_network() {
+  network_report=$1
   network_major=$(awk '/^Package: / { ours = $2 == "podman" } ours && /^Version: / { sub(/^[0-9]+:/, "", $2); print int($2) }' \
     "$root/var/lib/dpkg/status" 2>/dev/null) || :
   case $network_major in
@@ -50,7 +98,7 @@ check_podman_network() {
     *) network_needs passt pasta && network_needs nftables nft ;;
   esac
   case $network_major in
-    [0-3]) warn 'Podman is older than 4: containers with sharedNetwork will not run, such as those of a Compose file' ;;
+    [0-3]) ;;
     *) network_needs aardvark-dns aardvark-dns dnsname ;;
   esac
 }
@@ -70,7 +118,7 @@ check_memory_controller() {
     "add cgroup_enable=memory to the end of the kernel's command line${memory_file:+ in $memory_file}, and reboot"
 }
 
-# network_needs PACKAGE PROGRAM...: warns unless one of the programs is installed.
+# network_needs PACKAGE PROGRAM...: reports the package unless one of the programs is installed.
 network_needs() {
   network_package=$1
   shift
@@ -82,7 +130,7 @@ network_needs() {
       done
     done
   done
-  warn "$1 is missing: install the $network_package package for the networks of containers"
+  "$network_report" "$network_package" "$1"
 }
 
 # first_free_id uid|gid: the first subordinate ID above all ranges that are taken.

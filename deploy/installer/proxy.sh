@@ -25,7 +25,7 @@ fetch_through_proxy() {
   [ "$live" = yes ] || return 0
   if [ -n "$proxy" ]; then proxy_variables=$(proxy_document); else proxy_variables=$(cat -- "$root$PROXY_FILE" 2>/dev/null) || :; fi
   while IFS= read -r proxy_variable; do
-    case $proxy_variable in https_proxy=* | no_proxy=*) export "${proxy_variable?}" ;; esac
+    case $proxy_variable in http_proxy=* | https_proxy=* | no_proxy=*) export "${proxy_variable?}" ;; esac
   done <<END
 $proxy_variables
 END

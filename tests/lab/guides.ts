@@ -5,7 +5,6 @@
  */
 import { assertEquals, assertMatch } from "@std/assert";
 import { freePort } from "../../testing/free_port.ts";
-import { findNatsServer } from "../../testing/servers/nats/find_nats_server.ts";
 import type { ImageRegistry } from "../../testing/servers/podman/image_registry.ts";
 import { firstMissingLine } from "../e2e/demo/page_examples.ts";
 import type { Device } from "./device.ts";
@@ -14,7 +13,7 @@ import { buildRelease } from "./lab_release.ts";
 import { type } from "./root_shell.ts";
 
 export const PRODUCTION_PAGE = "docs/start/production.md";
-const HOST = "nats.example.com";
+export const HOST = "nats.example.com";
 
 /** The commands of a block that starts with `# On the`, and the output that the page shows right below it. */
 interface Step {
@@ -26,17 +25,18 @@ export function readPage(path: string): string {
   return Deno.readTextFileSync(new URL(`../../${path}`, import.meta.url));
 }
 
+/** Moves the page's server to a free loopback port, for machines that share this one's network. */
+function onLoopback(page: string): string {
+  const port = freePort();
+  return page.replaceAll(":4222", `:${port}`).replace(`--host ${HOST}`, `$& --listen 127.0.0.1 --port ${port}`);
+}
+
 /** Hands out the steps of a page in their order. */
 export class GuideSteps {
   readonly left: Step[];
 
-  constructor(page: string) {
-    // The machines share this one's network, so the server gets a free loopback port.
-    const port = freePort();
-    const local = page.replaceAll(":4222", `:${port}`).replace(
-      `--host ${HOST}`,
-      `$& --listen 127.0.0.1 --port ${port}`,
-    );
+  constructor(page: string, { sharesNetwork = true } = {}) {
+    const local = sharesNetwork ? onLoopback(page) : page;
     const blocks = local.matchAll(/```sh\n(# On the [^]*?)```(?:\s*```text\n([^]*?)```)?/g);
     this.left = Array.from(blocks, ([, commands = "", shown = ""]) => ({ commands, shown }));
   }
@@ -57,11 +57,11 @@ export async function follow(machine: Device, { commands, shown }: Step): Promis
   return output;
 }
 
-/** Returns a function that boots a machine with what the guides need, except for `nats-server`, which waits in /mnt. */
+/** Returns a function that boots a machine with what the guides need. */
 export async function prepareMachines(lab: LabFleet, stack: AsyncDisposableStack): Promise<() => Promise<Device>> {
   const release = `${lab.fleet.directory}/release`;
   await buildRelease(release);
-  const binds = { "/root/release": release, "/mnt/nats-server": await Deno.realPath(await findNatsServer()) };
+  const binds = { "/root/release": release };
   return async () => {
     const machine = stack.use(await lab.kind.create({ system: lab.device.system, binds, sharesNetwork: true }));
     await machine.boot();

@@ -106,7 +106,7 @@ async function assertBackupIsChecked(world: InstallSandbox, restore: readonly st
   assertEquals(await world.tree(), before);
 }
 
-// The lab's scenarios `production-guide` and `lost-server` start the services.
+// The lab's scenarios `production-guide-*`, `control-plane` and `lost-server` start the services.
 Deno.test("--control-plane refuses bad input, installs once and uninstalls", () =>
   InstallSandbox.use(async (world) => {
     const release = await world.release("1.0.0");
@@ -127,6 +127,10 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     const first = [...control, "--host", "nats.example", ...ZITADEL];
 
     await refuses(world, ["--host", "a"], 64, "require --control-plane");
+    await refuses(world, [...first, "--join-group", "edge"], 64, "cannot be combined with --no-start");
+    await refuses(world, [...first, "--join-group", "my shops"], 64, "--join-group: must be 1 to 128");
+    await refuses(world, [...first, "--join-uses", "100000"], 64, "needs --join-group");
+    await refuses(world, [...first, "--join-uses", "100001"], 64, "from 1 to 100000");
     await refuses(world, [...first, "--device-id", "d"], 64, "cannot be combined");
     await refuses(world, [...first, "--nats-binary", world.path("none")], 1, "not an executable file");
     await printing(world.path("fakes/nats-server"), "nats-server: v2.9.10");
@@ -191,4 +195,17 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     );
     assertEquals(left, ["/var/backups/harmony-control"]);
     await assertBackupIsChecked(world, restore);
+
+    await printing(`${release}/runtime/x86_64/nats-server`, "nats-server: v2.11.1");
+    await world.sign(release);
+    const server = world.device("/usr/lib/harmony-control/nats-server");
+    const installedWith = async (versionInPath: string) => {
+      await printing(world.path("fakes/nats-server"), `nats-server: v${versionInPath}`);
+      assertEquals((await world.live(first)).err, "");
+      return /v([\d.]+)/.exec(await Deno.readTextFile(server))?.[1];
+    };
+    assertEquals(await installedWith("2.10.4"), "2.10.4", "a usable server in PATH comes before the release's");
+    assertEquals(await installedWith("2.9.10"), "2.10.4", "the installed server stays");
+    await Deno.remove(server);
+    assertEquals(await installedWith("2.10.3"), "2.11.1");
   }));

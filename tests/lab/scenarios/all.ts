@@ -28,7 +28,8 @@ import { PODMAN } from "./podman.ts";
 import { PODMAN_ENGINE } from "./podman_engine.ts";
 import { PODMAN_UPGRADES } from "./podman_upgrades.ts";
 import { POWER_CUTS } from "./power_cuts.ts";
-import { PRODUCTION_GUIDE } from "./production.ts";
+import { CONTROL_PLANE } from "./control_plane.ts";
+import { PRODUCTION_GUIDES } from "./production_guide.ts";
 import { BEHIND_A_PROXY } from "./proxy.ts";
 import { REBOOTS } from "./reboots.ts";
 import { RECOVERY } from "./recovery.ts";
@@ -51,7 +52,8 @@ export const SCENARIOS: readonly Scenario[] = [
   ...FORMS,
   ...AGES,
   ...INSTALLATION,
-  PRODUCTION_GUIDE,
+  ...PRODUCTION_GUIDES,
+  CONTROL_PLANE,
   LOST_SERVER,
   ...FLEET_UPGRADES,
   BEHIND_A_PROXY,

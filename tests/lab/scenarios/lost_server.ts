@@ -61,7 +61,6 @@ export const LOST_SERVER: Scenario = {
     await using stack = new AsyncDisposableStack();
     const boot = await prepareMachines(lab, stack);
     const [server, spare, steady, late, newer] = [await boot(), await boot(), await boot(), await boot(), await boot()];
-    for (const machine of [server, spare]) await machine.sh("ln -s /mnt/nats-server /usr/local/bin");
     const registry = stack.use(new ImageRegistry());
     const layer = await appLayer(steady, "till");
     const [first, second] = [registry.add("till-1", layer), registry.add("till-2", layer)];
@@ -76,8 +75,8 @@ export const LOST_SERVER: Scenario = {
       await type(server, WAIT);
     };
 
+    production.next("build machine");
     assertStringIncludes(await type(server, production.next("server").commands), "Copy that folder off this machine");
-    await type(server, production.next("server").commands);
     await assertSpaceIsSpared(server);
     await follow(server, guide.next("server"));
     await type(server, `${setSecret("first")}\n${apply(first)}`);

@@ -1,7 +1,7 @@
 /**
- * Types the commands of `docs/start/production.md`, and those for Zitadel in `docs/guides/identity.md`, on four fresh
- * machines. Then it restores a backup of an earlier release's form, by hand and with the installer. A test issuer stands
- * in for Zitadel, and a registry on this machine for Docker Hub.
+ * Installs a control plane and a device as `docs/start/production.md` says, adds Zitadel as `docs/guides/identity.md` says,
+ * and makes later changes. Then it restores a backup of an earlier release's form, by hand and with the installer. A test
+ * issuer stands in for Zitadel.
  *
  * @module
  */
@@ -9,21 +9,12 @@ import { assertEquals, assertMatch, assertStringIncludes } from "@std/assert";
 import { createTestAuthority } from "../../../testing/servers/https/test_authority.ts";
 import { addManagementApi } from "../../../testing/servers/identity/management_api.ts";
 import { TestIssuer } from "../../../testing/servers/identity/test_issuer.ts";
-import { ImageRegistry } from "../../../testing/servers/podman/image_registry.ts";
-import { examplesOf } from "../../e2e/demo/page_examples.ts";
 import type { Device } from "../device.ts";
-import { follow, GuideSteps, prepareMachines, PRODUCTION_PAGE, readPage, trustRegistry } from "../guides.ts";
+import { GuideSteps, prepareMachines, PRODUCTION_PAGE, readPage } from "../guides.ts";
 import type { LabFleet } from "../lab_fleet.ts";
-import { appLayer } from "../lab_podman.ts";
 import { copy, shows, type } from "../root_shell.ts";
 import type { Scenario } from "../scenario.ts";
 
-const EXAMPLE_IMAGE = "docker.io/library/busybox:1";
-const EXAMPLE_DEVICE_ID = "edge-7k2m9x4qa1bc";
-/** What the page's output shows of the machine and the version that it was taken from. */
-const EXAMPLE_VALUES = new RegExp(`${EXAMPLE_IMAGE}|${EXAMPLE_DEVICE_ID}|x86_64|\\d+\\.\\d+\\.\\d+`, "g");
-/** This scenario runs no apt, so the key needs only to look like one. */
-const APT_KEY = "-----BEGIN PGP PUBLIC KEY BLOCK-----\n\n-----END PGP PUBLIC KEY BLOCK-----\n";
 const INSTALL = "~/release/install.sh --control-plane";
 const PIDS = "systemctl show -p MainPID --value fleet-nats fleet-callout fleet-operator | xargs";
 
@@ -50,21 +41,10 @@ async function prepare(lab: LabFleet, stack: AsyncDisposableStack) {
     await machine.sh("update-ca-certificates");
     return machine;
   };
-  const page = [PRODUCTION_PAGE, "docs/guides/identity.md"].map(readPage).join("\n")
+  const [installation] = readPage(PRODUCTION_PAGE).split("## 3. ");
+  const page = [installation, readPage("docs/guides/identity.md")].join("\n")
     .replaceAll("https://id.example.com", issuer.url).replaceAll("PROJECT_ID", issuer.projectId);
   return { boot, steps: new GuideSteps(page), issuer, token: addManagementApi(issuer) };
-}
-
-/** Serves the page's image to the device, and saves the page's manifest on the server with that image's address. */
-async function prepareContainer(server: Device, device: Device, stack: AsyncDisposableStack): Promise<void> {
-  const registry = stack.use(new ImageRegistry());
-  const image = registry.add("library/busybox", await appLayer(device, "busybox"));
-  await trustRegistry(device, registry);
-  for (const example of examplesOf(readPage(PRODUCTION_PAGE))) {
-    if (example.kind !== "file") continue;
-    assertStringIncludes(example.text, EXAMPLE_IMAGE);
-    await server.write(`/root/${example.name}`, example.text.replace(EXAMPLE_IMAGE, image));
-  }
 }
 
 async function assertPasswordAfterReload(server: Device): Promise<void> {
@@ -97,37 +77,24 @@ async function assertLaterChanges(server: Device): Promise<void> {
   await shows(server, "fleetctl nats check || :", /no differences/);
 }
 
-export const PRODUCTION_GUIDE: Scenario = {
-  name: "production-guide",
-  title:
-    "the guides lead from empty machines to a container in a secured fleet, and restore that fleet on a new server",
+export const CONTROL_PLANE: Scenario = {
+  name: "control-plane",
+  title: "a control plane gets more kinds of login and other settings, and is restored on a new server",
   async run(lab, note) {
     await lab.device.shutDown("poweroff");
     await using stack = new AsyncDisposableStack();
     const { boot, steps, issuer, token } = await prepare(lab, stack);
-    const nextStep = (where: string, deviceId = EXAMPLE_DEVICE_ID) => {
-      const { commands, shown } = steps.next(where);
-      return { commands: commands.replace(EXAMPLE_DEVICE_ID, deviceId), shown: shown.replaceAll(EXAMPLE_VALUES, "…") };
-    };
-    const next = (where: string) => nextStep(where).commands;
+    const next = (where: string) => steps.next(where).commands;
     const [server, joined, device, spare] = [await boot(), await boot(), await boot(), await boot()];
-    assertStringIncludes(await type(server, `${INSTALL} 2>&1 || :`), "cannot find nats-server in PATH");
-    for (const machine of [server, spare]) await machine.sh("ln -s /mnt/nats-server /usr/local/bin");
     await server.write("/root/zitadel-token", token, "0600");
-    await prepareContainer(server, joined, stack);
 
     const startMs = performance.now();
-    await follow(server, nextStep("server"));
-    await follow(server, nextStep("server"));
+    next("build machine");
+    await type(server, next("server"));
     await copy("join.json", server, joined);
-    await joined.write("/root/harmony-fleet.asc", APT_KEY);
-    await follow(joined, nextStep("device"));
+    await type(joined, next("device"));
     await shows(server, "fleetctl get devices", /edge-\w+.*Online.*NoRelease +- +edge/);
-    await follow(server, nextStep("server"));
     note("securedFleetSeconds", Math.round((performance.now() - startMs) / 1_000));
-    await follow(server, nextStep("server"));
-    const deviceId = (await type(server, "fleetctl get devices -o name")).replace("device/", "");
-    await follow(server, nextStep("server", deviceId));
     await assertPasswordAfterReload(server);
 
     await type(server, next("server"));
