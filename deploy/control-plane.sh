@@ -206,13 +206,10 @@ reload_nginx_site() {
   systemctl reload nginx.service || warn 'cannot reload nginx, so it may still present the previous certificate'
 }
 
-nats_works() {
-  # The wss:// address may depend on a reverse proxy that is not set up yet.
-  "$root$FLEETCTL" nats check --dir "$root$CONFIG" >"$work/output" 2>&1 || grep -q '^tls://.*: no differences$' "$work/output"
-}
-
 control_plane_works() {
-  nats_works || return 1
+  # The wss:// address may depend on a reverse proxy that is not set up yet.
+  "$root$FLEETCTL" nats check --dir "$root$CONFIG" >"$work/output" 2>&1 || grep -q '^tls://.*: no differences$' "$work/output" ||
+    return 1
   websocket_problem=$(sed -n '/: no differences$/d; /^wss:/p' "$work/output" | printable)
   env -i "$root$FLEETCTL" --config "$root$CONFIG/dashboard/fleetctl.json" get releases >"$work/output" 2>&1 || return 1
   for service in $services; do
@@ -359,16 +356,24 @@ restore_data() {
   # This is what an interrupted run has left. --replace would be dangerous: the name may still lead to the old server.
   rm -rf -- "$root$STATE/nats-1/jetstream"
   start_services fleet-nats
-  wait_until nats_works
+  wait_until nats_answers
   with_progress 'restoring the data' run_restore || die "$(init_failure)"
   cp -- "$work/output" "$work/restored"
   # Devices with a password may have connected already. They report their state when NATS starts again.
   systemctl stop fleet-nats.service
 }
 
+# `fleetctl nats check` would need the callout. fleetctl exits with 4 if a server has data, and with 5 if none answers.
+nats_answers() {
+  answer_code=0
+  run_restore --dry-run || answer_code=$?
+  [ "$answer_code" != 4 ] || say "the server's name still leads to another server, which has data" >"$work/output"
+  [ "$answer_code" != 4 ] && [ "$answer_code" != 5 ]
+}
+
 run_restore() {
-  set -- "$root$CONFIG"/admins/*/fleetctl.json
-  env -i "$root$FLEETCTL" --config "$1" nats restore "$restore_from" </dev/null >"$work/output" 2>&1
+  for admin_config in "$root$CONFIG"/admins/*/fleetctl.json; do :; done
+  env -i "$root$FLEETCTL" --config "$admin_config" nats restore "$restore_from" "$@" </dev/null >"$work/output" 2>&1
 }
 
 note_restore() {
