@@ -12,6 +12,9 @@ import { EXIT_CODES } from "../lib/program.ts";
 import { shell } from "../lib/shell_command.ts";
 import { type ConnectionSettings, secretFileOf } from "./connection/settings.ts";
 
+/** The line that follows a usage error. The dashboard leaves it out, because nobody can type an option there. */
+export const USAGE_HINT = "Run with --help for usage and examples";
+
 /** A code never changes its meaning. */
 export const EXIT = {
   ok: 0,

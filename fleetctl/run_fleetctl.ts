@@ -37,7 +37,7 @@ import { addVersion } from "./commands/program/version.ts";
 import { addWait } from "./commands/resources/wait.ts";
 import { addWatch } from "./commands/resources/watch.ts";
 import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
-import { EXIT, EXIT_MEANINGS, type ExitCode, explainError } from "./errors.ts";
+import { EXIT, EXIT_MEANINGS, type ExitCode, explainError, USAGE_HINT } from "./errors.ts";
 import { addKubectlHabits, addStatusHints, refuseMisplacedVersion } from "./kubectl_habits.ts";
 import { indentedLines } from "./render/description.ts";
 import { sayAside } from "./render/terminal.ts";
@@ -146,7 +146,7 @@ export function addCommands(root: Command, runner: CommandRunner): void {
     .version(runner.world.version, "--version", "show fleetctl's version")
     .helpOption("-h, --help", "show help")
     .configureHelp({ subcommandTerm: (command) => command.name() })
-    .showHelpAfterError("Run with --help for usage and examples")
+    .showHelpAfterError(USAGE_HINT)
     .addHelpText("after", FOOTER);
   root.hook("preAction", (_, command) => void (runner.command = commandText(command)));
   addConnectionOptions(root);

@@ -9,7 +9,7 @@ import { Dashboard } from "../../dashboard/server.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import type { ResourceStore } from "../../fleet/ports/resource_store.ts";
 import { createLogger } from "../../lib/log.ts";
-import { EXIT, type ExitCode } from "../errors.ts";
+import { EXIT, type ExitCode, USAGE_HINT } from "../errors.ts";
 import { note, plainPaint } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../runner.ts";
 
@@ -57,7 +57,7 @@ function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess
   return async ({ argv, devices, stdin }) => {
     const printed = { output: "", notes: "", text: "" };
     const printTo = (stream: "output" | "notes") => async (more: string) => {
-      const shown = stream === "notes" ? more.replace(/^Run with --help.*\n/m, "") : more;
+      const shown = stream === "notes" ? more.replace(`${USAGE_HINT}\n`, "") : more;
       printed[stream] += shown;
       printed.text += shown;
     };

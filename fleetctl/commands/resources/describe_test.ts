@@ -117,6 +117,7 @@ Deno.test("describe device -o json includes the reported documents", async () =>
   assertEquals(data.upgradeStatus.value.postMortem.exitCode, 1);
   assertEquals(data.upgradeIntent, { state: "absent" });
   assertEquals(data.advice[0].code, "RolledBack");
+  assertEquals(data.advice[0].steps[1], "keep it from reaching more devices: fleetctl release pause agent-1-1");
 });
 
 Deno.test("describe device shows what it can when documents are missing or invalid", async () => {

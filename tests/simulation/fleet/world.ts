@@ -20,6 +20,7 @@ import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
+import { assertActionsMatchText } from "../../../testing/fleetctl/checked_report.ts";
 import { type Flaw, type Kind, RESOURCES, type Traits } from "./changes.ts";
 import { type OperatorFaults, startOperator } from "./faulty_operator.ts";
 import { Machine, type Start, type Surroundings } from "./machine.ts";
@@ -163,7 +164,9 @@ export class World implements Surroundings, AsyncDisposable {
   /** What `fleetctl status` says. */
   async status(): Promise<Status> {
     const { out } = await this.fleetctl("status -o json");
-    return { findings: JSON.parse(out).findings, text: out.replaceAll(/\s+/g, " ") };
+    const { findings } = JSON.parse(out);
+    findings.forEach(assertActionsMatchText);
+    return { findings, text: out.replaceAll(/\s+/g, " ") };
   }
 
   /** Runs a command that must succeed. @returns its output */
