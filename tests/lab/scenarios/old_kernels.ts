@@ -75,12 +75,13 @@ export const oldKernels: Scenario = {
       assertEquals(await device.sh(`${log} -b -1 || true`), "", "removed before the new one had booted");
 
       // All of these are needed: there is no room for another ramdisk.
+      await device.sh(`apt-mark manual ${image(3)}`);
       await apt.repository.add({ ...app, version: "2.0" });
       await fillBoot(apt);
       const full = await apt.ended(await apt.request(), "failed DiskFull");
       assertStringIncludes(full.error ?? "", "/boot: ");
       assertEquals([await kernelsOf(apt), await apt.version("lab-app")], [["1", "3", "4"], "1.0"]);
-      await device.sh("umount /boot");
+      await device.sh(`umount /boot; apt-mark auto ${image(3)}`);
 
       // Two upgrades by somebody else, who leaves old ones, have filled it: these make room.
       for (const abi of [5, 6]) {
@@ -111,6 +112,11 @@ export const oldKernels: Scenario = {
       await apt.reboots();
       await apt.ended(next, "succeeded Rebooted");
       assertEquals([await kernelsOf(apt), await device.sh("dpkg --audit")], [["1", "6", "7"], ""]);
+
+      // apt keeps the previous kernel as a spare, and only that one can make room now.
+      await fillBoot(apt);
+      await apt.ended(await apt.request(), "succeeded NothingToDo");
+      assertEquals(await kernelsOf(apt), ["1", "7"]);
     });
   },
 };
