@@ -3,6 +3,8 @@
  * nothing on a newer one.
  */
 if (/^2\.[0-8]\./.test(Deno.version.deno)) {
+  // The older runtime warns on standard error of a deprecated module that it has loaded itself, and cron would mail that.
+  globalThis.process.noDeprecation = true;
   /* A datagram socket without a path, which can only send: the older runtime would bind it to a file "undefined". */
   const { listenDatagram } = Deno;
   if (typeof listenDatagram === "function") {
