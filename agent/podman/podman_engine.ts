@@ -15,7 +15,6 @@ import { asKilled, DeadContainers } from "./dead_containers.ts";
 import { isNodeRemoved } from "./device_nodes.ts";
 import { isFull, readDiskSpace } from "./disk_space.ts";
 import {
-  DiskFullError,
   engineError,
   ignoreRefusal,
   isHostNetworkRefusal,
@@ -453,22 +452,28 @@ export class PodmanEngine implements ContainerEngine {
   async start(id: string): Promise<void> {
     // A new container may be the cure for a full disk, and may have to write before it can delete anything.
     const terms: LoanTerms = this.#unstarted.has(id) ? { leavesRoom: "always" } : { isRoutine: true };
-    try {
-      await this.withRoom(() => this.#start(id), terms);
-    } catch (error) {
-      // The program may have filled the disk before Podman could record the start. It would then run on unlisted.
-      if (error instanceof DiskFullError) await this.stop(id, true).catch(ignoreRefusal);
-      throw error;
-    }
+    await this.withRoom(() => this.#start(id), terms);
   }
 
   async #start(id: string): Promise<void> {
     await this.#pastRuns.duringStart(id, async () => {
       await this.#volumes.beforeStart(id);
-      await this.#startOncePortsAreFree(id);
+      await this.#startOncePortsAreFree(id).catch(async (error) => {
+        if (isOtherRefusal(error)) await this.#stopIfHalfStarted(id).catch(ignoreRefusal);
+        throw error;
+      });
     });
     // The first start copies files of the image into new volumes, which no later pull would repair.
     if (this.#unstarted.delete(id)) await this.#trySync();
+  }
+
+  /**
+   * Stops a container whose start Podman could not record, because the disk was full. Podman would call the container
+   * `initialized` for ever, and refuse every further start.
+   */
+  async #stopIfHalfStarted(id: string): Promise<void> {
+    const found = await inspectContainer(this.#api, id, inspectedRuns);
+    if (found?.State.Status === "initialized") await this.stop(id, true);
   }
 
   async #startOncePortsAreFree(id: string): Promise<void> {
@@ -502,7 +507,7 @@ export class PodmanEngine implements ContainerEngine {
   async stop(id: string, kill = false): Promise<void> {
     this.#pastRuns.beforeStop(id);
     if (!await this.#loans?.wouldLend()) return await this.#stop(id, kill);
-    if (!kill) await signalAndWait(this.#api, id, systemClock);
+    if (!kill) await signalAndWait(this.#api, id, systemClock, (step) => this.withRoom(step));
     await this.withRoom(() => this.#stop(id, true));
   }
 

@@ -1,4 +1,5 @@
 import { assertEquals, assertRejects } from "@std/assert";
+import { inTempDir } from "../../testing/temp_files.ts";
 import { PodmanEngine } from "./podman_engine.ts";
 
 Deno.test("PodmanEngine passes the last failed exit code to the saved lines, after a restart or a stop has replaced it", async () => {
@@ -51,3 +52,27 @@ Deno.test("a stop is repeated if Podman accepts it and restarts a crashing conta
     await Deno.remove(folder, { recursive: true });
   }
 });
+
+Deno.test("a container whose start Podman has not recorded starts at the second try", () =>
+  inTempDir(async (folder) => {
+    const path = `${folder}/podman.sock`;
+    const State = { Status: "initialized", ExitCode: 0, StartedAt: "" };
+    const inspected = {
+      Id: "a",
+      Config: {},
+      RestartCount: 0,
+      State,
+      HostConfig: { RestartPolicy: { Name: "always" } },
+    };
+    await using _server = Deno.serve({ path, onListen() {} }, ({ url }) => {
+      if (url.endsWith("/json")) return Response.json(inspected);
+      const isStart = url.endsWith("/start");
+      if (isStart && State.Status === "initialized") return Response.json({ message: "crun failed" }, { status: 500 });
+      State.Status = isStart ? "running" : "exited";
+      return new Response(null, { status: 204 });
+    });
+    const engine = new PodmanEngine(path);
+    await assertRejects(() => engine.start("a"), Error, "crun failed");
+    await engine.start("a");
+    assertEquals(State.Status, "running");
+  }));

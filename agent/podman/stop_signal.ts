@@ -8,6 +8,7 @@ import { integer, object } from "../../contracts/core/codec.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { isProcessGone } from "./dead_containers.ts";
 import { containerPath, inspectContainer, type PodmanApi } from "./podman_api.ts";
+import type { WithRoom } from "./reserve_loans.ts";
 
 const POLL_MS = 100;
 
@@ -18,13 +19,20 @@ const inspectedStop = object({
 });
 
 /** Sends a container its stop signal, and waits until its process has ended or its stop timeout has passed. */
-export async function signalAndWait(api: Pick<PodmanApi, "ask">, id: string, clock: Clock): Promise<void> {
+export async function signalAndWait(
+  api: Pick<PodmanApi, "ask">,
+  id: string,
+  clock: Clock,
+  withRoom: WithRoom,
+): Promise<void> {
   const found = await inspectContainer(api, id, inspectedStop);
   if (found === null || found.State.Pid === 0) return;
   const { Config, State } = found;
-  // Podman sends the signal before it writes, so this works although Podman may answer with an error.
+  // Podman needs room to note that the exit is wanted, or it would restart the container. It sends the signal in any case.
   const query = { signal: Config.StopSignal };
-  await api.ask({ what: `stop ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/kill`, query });
+  await withRoom(() =>
+    api.ask({ what: `stop ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/kill`, query })
+  );
   const endsMs = clock.monotonicMs() + Config.StopTimeout * 1_000;
   while (!isProcessGone(State.Pid) && clock.monotonicMs() < endsMs) await clock.sleep(POLL_MS);
 }

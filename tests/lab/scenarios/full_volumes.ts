@@ -3,13 +3,13 @@
  *
  * @module
  */
-import { assertEquals, assertGreater } from "@std/assert";
+import { assertEquals, assertGreater, assertRejects } from "@std/assert";
 import { RESERVE } from "../../../agent/podman/disk_reserve.ts";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
-import { DEVICE_ID, type LabFleet } from "../lab_fleet.ts";
+import { AGENT, DEVICE_ID, type LabFleet, UPDATER } from "../lab_fleet.ts";
 import { type Fleetctl, GROUP, withOperator } from "../lab_operator.ts";
-import { APP_IMAGE, askPodman, importAppImage, PODMAN_STORAGE } from "../lab_podman.ts";
+import { APP_IMAGE, askPodman, importAppImage, PODMAN_STORAGE, podmanSocket } from "../lab_podman.ts";
 import type { Scenario } from "../scenario.ts";
 import { WORKLOAD_OPTIONS } from "./workloads.ts";
 
@@ -95,6 +95,16 @@ function withShop(lab: LabFleet, story: (shop: Shop, fleetctl: Fleetctl) => Prom
   });
 }
 
+/** A reboot frees a few blocks, with which Podman may just start. This unit takes them. */
+const REFILL_UNIT = `[Unit]
+Before=systemd-logind.service
+[Service]
+Type=oneshot
+ExecStart=-sh -c 'for round in 1 2 3; do sync -f ${DATA}; dd if=/dev/zero bs=4k >>${DATA}/bulk; done'
+[Install]
+WantedBy=multi-user.target
+`;
+
 const afterReboot: Scenario = {
   name: "volume-full-reboot",
   title: "a device that reboots on a disk which a volume has filled shows in status, and a cleaning job brings it back",
@@ -103,14 +113,22 @@ const afterReboot: Scenario = {
     withShop(lab, async (shop, fleetctl) => {
       const { device } = lab;
       const showsFullDisk = async () => (await fleetctl("status", "-o", "json").catch(String)).includes("DisksFull");
+      await device.write("/etc/systemd/system/refill.service", REFILL_UNIT);
+      // The agent starts last, so that Podman has surely met the full disk by then.
+      await device.sh(`systemctl enable refill; systemctl disable ${AGENT} ${UPDATER}`);
       await shop.fillDisk();
       await device.shutDown("reboot");
       await device.boot();
+      const socket = await podmanSocket(device);
+      await until("Podman's socket", async () => (await device.exec(["test", "-S", socket])).code === 0);
+      await assertRejects(() => device.sh(`curl -sf -m 5 --unix-socket ${socket} http://podman/_ping`));
+      await device.sh(`systemctl start ${AGENT}`);
       await lab.agentReady("1.0.0");
       await until("status to show the disk", showsFullDisk);
       await shop.deploy("clean", CLEAN, { restartPolicy: "no" });
       await shop.untilRecovered();
       await until("status to drop the disk", async () => !await showsFullDisk());
+      await device.sh(`systemctl enable ${AGENT} ${UPDATER}`);
     }),
 };
 
