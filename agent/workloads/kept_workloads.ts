@@ -135,6 +135,11 @@ const keptWorkload = object({
   generation: integer(1),
   revision: integer(1),
   rollBack: flag,
+  /**
+   * Set if the manifest itself says `rollBack: false`, so that a trial waits for a migration. A writable volume is not
+   * enough, because a bad version would then keep most applications down for an hour.
+   */
+  awaitsMigration: optional(flag),
   containers: list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1),
   /** By container name: the images that it has run. */
   imageIds: optional(map(containerName, slotText, DEPLOYMENT_CONTAINERS_MAX)),

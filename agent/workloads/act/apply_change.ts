@@ -318,7 +318,8 @@ async function areProven(
  * that is half migrated.
  */
 function mayMigrate({ incoming, isGoingBack, workload }: ChangePlan): boolean {
-  return !workload.rollBack && !isGoingBack && incoming.some(({ wanted }) => wanted.healthCheck !== undefined);
+  if (!workload.awaitsMigration || isGoingBack) return false;
+  return incoming.some(({ wanted }) => wanted.healthCheck !== undefined);
 }
 
 /** Whether a new container is in its first run, does not pass its health check yet, and has time left for a migration. */

@@ -1,6 +1,16 @@
-/** A change without `rollBack` whose new container fails its health check while it migrates data. */
+/** A change with `rollBack: false` whose new container fails its health check while it migrates data. */
 import { assertEquals } from "@std/assert";
-import { app, desire, idOf, runs, storyTest, until, view, volume } from "../../../testing/agent/workload_stories.ts";
+import {
+  app,
+  desire,
+  idOf,
+  reboot,
+  runs,
+  storyTest,
+  until,
+  view,
+  volume,
+} from "../../../testing/agent/workload_stories.ts";
 import type { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
 
 const MINUTE_MS = 60_000;
@@ -92,12 +102,15 @@ storyTest("another new container that cannot start fails the change only after t
 
 const WRITER = [app("db", "3", undefined, { healthCheck, ...volume(false) })];
 
-storyTest("a container with a writable volume gets the time for a migration by default", async (world) => {
+storyTest("a writable volume alone does not delay the rollback after a failed health check", async (world) => {
   await beginMigration(world, WRITER);
-  await assertUndisturbed(world, 10);
-}, OLD);
-
-storyTest("a failed health check rolls a change back at once if rollBack is on", async (world) => {
-  await beginMigration(world, WRITER, { rollBack: true });
   assertEquals(runs(world), OLD_RUNS);
 }, OLD);
+
+migrationTest("a migration still gets its time after a reboot, also without NATS", async (world) => {
+  await world.end();
+  reboot(world);
+  world.begin();
+  await world.clock.advance(10 * MINUTE_MS);
+  assertEquals(runs(world), ["db 3", "ui 4"]);
+});

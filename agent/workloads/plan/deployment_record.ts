@@ -36,7 +36,8 @@ export interface Owned {
 export function workloadOf({ generation, revision = 1, rollBack, schema, workload }: HeldEntry): Workload | undefined {
   if (workload.kind !== "containers") return undefined;
   const containers = [...workload.containers];
-  return { schema, generation, revision, rollBack: rollsBack(workload, rollBack), containers };
+  const migration = rollBack === false && { awaitsMigration: true };
+  return { schema, generation, revision, rollBack: rollsBack(workload, rollBack), ...migration, containers };
 }
 
 /** Identifies a workload's content and revision. */

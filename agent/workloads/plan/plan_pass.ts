@@ -102,9 +102,9 @@ export function successorsWith(
     .map(({ wanted }) => wanted.name);
 }
 
-/** A trial without `rollBack` goes on after a failed health check, so only a pass can show that result. */
+/** A trial that awaits a migration goes on after a failed health check, so only a pass can show that result. */
 function awaitsFirstChecks(change: ChangePlan, listed: readonly EngineContainer[]): boolean {
-  return !change.workload.rollBack && successorsWith("starting", change, listed).length > 0;
+  return change.workload.awaitsMigration === true && successorsWith("starting", change, listed).length > 0;
 }
 
 /** A trial owns the slots that its change touches. Nothing else of its deployment is removed before it ends either. */

@@ -37,7 +37,7 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     const rollback = rollbackOf(id, plan, facts);
     const change = changes.find(({ deploymentId }) => deploymentId === id);
     const amended = rollback === undefined ? view : rolledBackView(view, rollback.error, change, facts);
-    const unhealthy = change?.workload.rollBack === false ? successorsWith("unhealthy", change, plan.containers) : [];
+    const unhealthy = change?.workload.awaitsMigration ? successorsWith("unhealthy", change, plan.containers) : [];
     if (unhealthy.length > 0) return migratingView(amended, unhealthy);
     // A trial has stopped the previous containers, and the agent does not look at those of a refused entry.
     const isKnown = desired.entries.has(id) && !facts.trials.has(id) && !leftAlone.has(id);

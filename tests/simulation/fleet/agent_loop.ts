@@ -287,9 +287,16 @@ function isSameSpell(before: DeploymentView, view: DeploymentView): boolean {
   return (["phase", "generation", "values", "version", "revision"] as const).every((key) => before[key] === view[key]);
 }
 
-/** An older agent knows no windows, and keeps a container that crashes after its trial. */
+/**
+ * An older agent knows no windows, keeps a container that crashes after its trial, and waits for no migration. Today's
+ * agent treats a workload in that way if it has a writable volume and no `rollBack`.
+ */
 function asOldAgentReads(entry: HeldEntry): HeldEntry {
-  return defined({ ...entry, rollBack: false, startBy: undefined, next: undefined });
+  const read = defined({ ...entry, rollBack: undefined, startBy: undefined, next: undefined });
+  if (entry.workload.kind !== "containers") return read;
+  const volumes = [{ type: "named" as const, source: "data", target: "/data" }];
+  const containers = entry.workload.containers.map((container) => ({ ...container, volumes }));
+  return { ...read, workload: { ...entry.workload, containers } };
 }
 
 function asOldAgentReports(view: DeploymentView): DeploymentView {
