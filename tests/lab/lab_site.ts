@@ -38,7 +38,7 @@ export async function installSite(lab: LabFleet, stack: AsyncDisposableStack): P
   await server.exec(["systemctl", "is-system-running", "--wait"]);
   await type(server, `~/release/install.sh --control-plane --host ${SERVER_NAME}`);
   await type(server, "export FLEETCTL_CONFIG=/etc/harmony-control/admins/admin/fleetctl.json");
-  await type(server, "fleetctl token create --group edge");
+  await type(server, "fleetctl token create --group edge --uses 10");
   await Deno.writeTextFile(`${directory}/join.json`, await type(server, "cat join.json"));
 
   const addDevice = async (hostName: string, address: string, timeZone = "Etc/UTC") => {

@@ -10,6 +10,7 @@ import { AGENT, DEVICE_ID, UPDATER } from "../lab_fleet.ts";
 import { GROUP, runEnd, withOperator } from "../lab_operator.ts";
 import type { Scenario } from "../scenario.ts";
 import { FAST_APT, withApt } from "../system_upgrade_lab.ts";
+import { BROKEN_RUNTIME } from "./broken_runtime.ts";
 
 const APP = { name: "lab-app", version: "1.0" } as const;
 
@@ -96,5 +97,6 @@ const localHold: Scenario = {
 export const TASK_RUNS: readonly Scenario[] = [
   { ...personsRun, tools: REPOSITORY_TOOLS },
   { ...scheduledRun, tools: REPOSITORY_TOOLS },
+  BROKEN_RUNTIME,
   localHold,
 ];
