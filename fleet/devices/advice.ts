@@ -19,6 +19,8 @@ import { reportedValue } from "../ports/fleet_access.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../resources/kind.ts";
 import { usuallyBackByMs } from "../liveness/absences.ts";
 import { awaitedDeployments } from "./awaited_deployments.ts";
+import { deviceFault } from "../deployments/health.ts";
+import { timedState } from "./device_state.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
 import { machineAdvice } from "./machine_health.ts";
 import { isClockWrong } from "./vitals.ts";
@@ -56,6 +58,7 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     const problem = "The operator has not processed this device yet, or no agent has ever reported under this name";
     return [advise("NoStatus", problem, [...NO_STATUS_ADVICE.steps, CHECK_NAME])];
   }
+  const failedDeployments = workloadAdvice(details);
   return [
     quarantine(status),
     sharedId(status, details),
@@ -73,7 +76,8 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
     failedUpgrade(status, details),
     rollback(status, details),
     blockedRelease(status, details),
-    ...workloadAdvice(details),
+    ...failedDeployments,
+    failedDeployments.length === 0 ? applicationDown(details) : undefined,
     ...awaitedDeployments(details),
     failedSystemUpgrade(details),
     failedPackage(status, name),
@@ -136,7 +140,17 @@ function sharedId({ sharedIdSince }: DeviceStatus, { device }: DeviceDetails): A
   );
 }
 
-function silence(status: DeviceStatus, { heartbeat, nowMs }: DeviceDetails): Advice | undefined {
+/** Explains why a device is down although no deployment has failed on it, as while it still downloads a fix. */
+function applicationDown({ device, nowMs }: DeviceDetails): Advice | undefined {
+  const { fromMs = nowMs, state } = timedState(device);
+  if (state !== "down") return undefined;
+  const cause = deviceFault(device.status)?.error ?? "a deployment is unhealthy";
+  return advise("ApplicationDown", `An application has been down for ${age(nowMs - fromMs)}: ${cause}`, [
+    commandStep("read the agent's log", logsAction(device.metadata.name)),
+  ]);
+}
+
+function silence(status: DeviceStatus, { device, heartbeat, nowMs }: DeviceDetails): Advice | undefined {
   const seen = heartbeat.kind === "value"
     ? `last heartbeat ${age(nowMs - heartbeat.receivedAtMs)} ago`
     : "no heartbeat on record";
@@ -149,6 +163,13 @@ function silence(status: DeviceStatus, { heartbeat, nowMs }: DeviceDetails): Adv
     ]);
   }
   if (status.liveness !== "Stale") return undefined;
+  const { excuse, fromMs = nowMs } = timedState(device);
+  if (excuse === "intermittent" && nowMs < fromMs) {
+    return advise(
+      "Intermittent",
+      `The device is labeled intermittent, and may stay offline for another ${age(fromMs - nowMs)}; ${seen}`,
+    );
+  }
   const backByMs = usuallyBackByMs(status);
   if (backByMs !== undefined && nowMs < backByMs) {
     return advise(

@@ -70,6 +70,24 @@ Deno.test("deviceAdvice() is empty for a healthy device", () => {
   assertEquals(codes({ desiredReason: "Upgrading", desiredRelease: "r", upgrade: upgrade({ phase: "starting" }) }), []);
 });
 
+Deno.test("deviceAdvice() explains a device that is down without a failed deployment", () => {
+  const problems = (reason: string) =>
+    deviceAdvice(view({ applications: { reason, since: ago(20 * 60_000) } })).map(({ problem }) => problem);
+  assertEquals(problems("Installing"), []);
+  assertEquals(problems("Unhealthy"), ["An application has been down for 20m: a deployment is unhealthy"]);
+  assertEquals(problems("InstallOverdue"), [
+    "An application has been down for 20m: the device has been installing its first deployment for over an hour",
+  ]);
+});
+
+Deno.test("deviceAdvice() excuses an intermittent device for a week", () => {
+  for (const [days, code] of [[6, "Intermittent"], [7, "Stale"]] as const) {
+    const { device } = view({ liveness: "Stale", livenessSince: ago(days * 86_400_000) });
+    const metadata = { ...device.metadata, labels: { intermittent: "true" } };
+    assertEquals(codes({}, { device: { ...device, metadata } }), [code]);
+  }
+});
+
 Deno.test("deviceAdvice() covers every unhealthy reason", () => {
   const well = new Set([
     "UpToDate",
