@@ -15,6 +15,7 @@ import { decodeManifest } from "../manifest/decode_manifest.ts";
 import { environmentOf, type SecretOptions } from "./environment.ts";
 import type { Field } from "./field.ts";
 import type { Finding } from "./findings.ts";
+import { EXTENSION_KEY, withContainerFields } from "./manifest_fields.ts";
 import { mountedBy, mountsOf } from "./mounts.ts";
 import { checkNetworks, containerNameOf, linksOf, networkOf } from "./network.ts";
 import { notePing } from "./ping.ts";
@@ -42,7 +43,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
   const findings: Finding[] = [];
   const { root, services: selected } = await readProject(options, findings);
   const services = selected.filter((service) => isKept(service, options.waive ?? []));
-  const settings = rolloutSettingsOf(root, services, options.group);
+  const settings = rolloutSettingsOf(root, options.group);
   const secretOptions = { ...options, group: settings.allowedGroups };
   const mounts = services.map(mountsOf);
   const context = { deployment: options.name, root, mounts: mounts.flat(), folders: new Map<string, string>() };
@@ -76,13 +77,15 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
   }
   checkNetworks(root.get("networks"), services);
   for (const section of ["volumes", "configs", "secrets"]) root.get(section).settleUnused();
+  const converted = packed(containers.map(pruned));
+  const extended = services.map((service, index) => withContainerFields(converted[index] ?? {}, service));
   reportUnread(root);
 
   const manifest = {
     apiVersion: API_VERSION,
     kind: "FleetDeployment",
     metadata: { name: options.name },
-    spec: { ...settings, podmanV0: { containers: packed(containers.map(pruned)) } },
+    spec: { ...settings, podmanV0: { containers: extended } },
   };
   // After an error, the decoder would only repeat it in other words.
   if (!findings.some(({ kind }) => kind === "error")) validate(manifest, services, root);
@@ -119,7 +122,7 @@ function dependenciesOf(service: Field, services: readonly Field[], root: Field)
       else field.error(`${name} is not a service`);
       return [];
     }
-    if (condition === "healthy" && healthCheckOf(other.get("healthcheck")) === undefined) {
+    if (condition === "healthy" && !hasHealthCheck(other)) {
       field.loss(
         `the image's own check is not used, so this would wait only for the start; give ${name} a healthcheck`,
       );
@@ -127,6 +130,10 @@ function dependenciesOf(service: Field, services: readonly Field[], root: Field)
     }
     return { name: containerNameOf(name), condition };
   });
+}
+
+function hasHealthCheck(service: Field): boolean {
+  return healthCheckOf(service.get("healthcheck")) !== undefined || service.get(EXTENSION_KEY).get("healthCheck").isSet;
 }
 
 function labelsOf(service: Field): Record<string, string> {
@@ -169,6 +176,9 @@ function validate(manifest: unknown, services: readonly Field[], root: Field): v
   for (const { message } of decoded.ok ? [] : decoded.problems) {
     if (reportAtRolloutKey(message, root)) continue;
     const [, index, problem] = /^spec\.podmanV0\.containers\[(\d+)\]\.(.*)/s.exec(message) ?? [];
-    (services[Number(index)] ?? root.get("services")).error(`in the manifest, ${problem ?? message}`);
+    const service = services[Number(index)];
+    const extension = service?.get(EXTENSION_KEY).get(problem?.match(/^\w+/)?.[0] ?? "");
+    const source = extension?.isSet ? extension : service;
+    (source ?? root.get("services")).error(`in the manifest, ${problem ?? message}`);
   }
 }

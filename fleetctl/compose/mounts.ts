@@ -155,12 +155,6 @@ async function convertMount(mount: Mount, service: Field, context: MountContext)
   const name = (external.isMapping ? external : declared).get("name").text() ??
     (isExternal ? source : `${context.deployment}_${source}`);
   if (isExternal) external.note(`a device that has no volume ${name} creates an empty one`);
-  else if (name !== `${context.deployment}_${source}` && name === `${context.root.get("name").text()}_${source}`) {
-    // This is how `docker compose config` writes every volume.
-    declared.get("name").note(
-      `ties the volume to the project's name; remove it to get ${context.deployment}_${source}`,
-    );
-  }
   return volume(mount, "named", name);
 }
 

@@ -10,7 +10,7 @@ import { printable } from "../../../lib/printable.ts";
 import { checkedName, collect, collectGroups } from "../../arguments.ts";
 import { convertCompose, type ConvertOptions } from "../../compose/convert.ts";
 import { type Finding, pathText, waiversOf } from "../../compose/findings.ts";
-import { ROLLOUT_KEY } from "../../compose/rollout_settings.ts";
+import { EXTENSION_KEY } from "../../compose/manifest_fields.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { yamlText } from "../../render/output.ts";
 import { note } from "../../render/terminal.ts";
@@ -22,12 +22,17 @@ would change what the stack does, the command prints no manifest until you pass 
 Variables come from .env and --env, never from your shell.
 
 The Compose file can say which devices get it, and when. Each of these keys is optional:
-  ${ROLLOUT_KEY}:
+  ${EXTENSION_KEY}:
     groups: [edge]
     selector: {site: lab}
-    window: {days: [Sat, Sun], start: "02:00", end: "04:00", timeZone: Europe/Berlin}
+    window: {days: [Sat, Sun], start: "02:00", end: "04:00", timeZone: UTC}
     soak: 10m
     maxInFlight: 20
+
+That key also takes the other fields of 'fleetctl explain deployment.spec'. Inside a service, it takes the fields
+of a container:
+  ${EXTENSION_KEY}:
+    deviceEnv: {SHOP: {from: label, label: site}}
 
 Examples:
   fleetctl deployment from-compose compose.yaml --name shop --group edge > shop.yaml
@@ -47,7 +52,7 @@ export function addFromCompose(deployment: Command, runner: CommandRunner): void
     )
     .option(
       "--group <group>",
-      `group whose devices run the deployment; repeatable (default: the file's ${ROLLOUT_KEY}.groups)`,
+      `group whose devices run the deployment; repeatable (default: the file's ${EXTENSION_KEY}.groups)`,
       collectGroups(command),
     )
     .option("--env <variable=value>", "set a variable, overriding .env; repeatable", collectPair)

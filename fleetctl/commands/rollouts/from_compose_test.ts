@@ -319,9 +319,9 @@ Deno.test("from-compose notes each mount that is left out or means something els
   assertStringIncludes(blind.err, "error: services.web.volumes[0]: would not show what job writes to /out");
 });
 
-Deno.test("from-compose points out a volume that 'docker compose config' has named after a folder", async () => {
+Deno.test("from-compose does not advise against a volume's name, which lets two deployments share the data", async () => {
   const { err } = await converted(web("volumes: [db:/db]", "name: build-7\nvolumes: {db: {name: build-7_db}}"));
-  assertStringIncludes(err, "volumes.db.name: ties the volume to the project's name; remove it to get shop_db");
+  assert(!err.includes("volumes.db"), err);
 });
 
 Deno.test("from-compose only notes an override file that was not named, and a pasted space in a comment", async () => {

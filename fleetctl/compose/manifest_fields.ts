@@ -1,0 +1,104 @@
+/**
+ * Reads the fields of a manifest that a Compose file carries under our own key. Compose ignores `x-` keys, so the file
+ * still works on a developer's machine.
+ *
+ * @module
+ */
+import { defined } from "../../contracts/core/defined.ts";
+import { type Schema, schemaOf } from "../../contracts/core/schema.ts";
+import { fleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
+import { nearestName } from "../../lib/manifest/nearest_name.ts";
+import { type Field, isMapping } from "./field.ts";
+import { decimal, truth } from "./units.ts";
+
+export const EXTENSION_KEY = "x-harmony-fleet";
+
+type Schemas = Readonly<Record<string, Schema>>;
+
+const { podmanV0, ...deploymentFields } = schemaOf(fleetDeploymentSpec).properties ?? {};
+/** The fields of a deployment's spec, other than its containers. */
+export const DEPLOYMENT_FIELDS: Schemas = deploymentFields;
+// A container cannot be renamed, because the other services know it by the name of its service.
+const { name: _name, ...CONTAINER_FIELDS } = podmanV0?.properties?.containers?.items?.properties ?? {};
+
+/** The keys that Compose files use for three fields of the deployment, by the name of the field. */
+export const SHORT_KEYS = { allowedGroups: "groups", targetSelector: "selector", soakSeconds: "soak" };
+const TOP_LEVEL_KEYS = [...Object.values(SHORT_KEYS), ...Object.keys(DEPLOYMENT_FIELDS)];
+
+/** Returns our key at the top level of the file, and reports the keys in it that do not belong there. */
+export function deploymentExtension(root: Field): Field {
+  return checkedExtension(root, TOP_LEVEL_KEYS, Object.keys(CONTAINER_FIELDS), "inside a service");
+}
+
+/** Returns the converted container with the fields that its service sets under our key. */
+export function withContainerFields(container: object, service: Field): unknown {
+  const own = checkedExtension(service, Object.keys(CONTAINER_FIELDS), TOP_LEVEL_KEYS, "at the top level of the file");
+  return merged(container, readFields(own, CONTAINER_FIELDS));
+}
+
+function checkedExtension(parent: Field, known: string[], misplaced: string[], rightPlace: string): Field {
+  warnOfMisspelledExtension(parent);
+  const own = parent.get(EXTENSION_KEY).settle();
+  for (const field of own.members()) {
+    if (misplaced.includes(field.key)) field.error(`belongs under ${EXTENSION_KEY} ${rightPlace}`);
+    else refuseUnknownKey(field, known);
+  }
+  return own;
+}
+
+/** Other `x-` keys are ignored, so ours would be too if it were misspelled. */
+function warnOfMisspelledExtension(parent: Field): void {
+  for (const key of parent.keys().filter((key) => key.startsWith("x-") && key !== EXTENSION_KEY)) {
+    if (/^x-(?:harmony|fleet)$/.test(key) || nearestName(key, [EXTENSION_KEY]) !== undefined) {
+      parent.get(key).settle().warning(`is ignored; did you mean ${EXTENSION_KEY}?`);
+    }
+  }
+}
+
+/** An unknown key cannot be waived, because a misspelled window would let devices change at any time. */
+function refuseUnknownKey(field: Field, known: readonly string[]): void {
+  if (known.includes(field.key)) return;
+  field.error(`is not a known key; use ${nearestName(field.key, known) ?? known.join(", ")}`);
+}
+
+/** Reads those members of a mapping that have a schema, in the order of the schemas. */
+export function readFields(parent: Field, schemas: Schemas): Record<string, unknown> {
+  const entries = Object.entries(schemas).map(([key, schema]) => {
+    const field = schema.type === "array" ? lastList(parent, key) : parent.get(key);
+    return [key, readValue(field, schema)];
+  });
+  return defined(Object.fromEntries(entries));
+}
+
+/**
+ * Reads a value and fills in its variables. Compose's scalars are text, so the schema says which of them are numbers
+ * and flags. Limits are left to the manifest's decoder.
+ */
+function readValue(field: Field, { additionalProperties = {}, items = {}, properties, type }: Schema): unknown {
+  if (!field.isSet) return undefined;
+  if (type === "integer") return field.read(decimal);
+  if (type === "boolean") return field.read(truth);
+  if (type === "array") return field.items().map((item) => readValue(item, items));
+  if (type === "string") return field.text();
+  if (type === undefined) return field.written;
+  if (properties === undefined) {
+    // The decoder refuses the null. Leaving the key out instead would widen a selector.
+    return Object.fromEntries(field.members().map((one) => [one.key, readValue(one, additionalProperties) ?? null]));
+  }
+  for (const member of field.members()) refuseUnknownKey(member, Object.keys(properties));
+  return readFields(field, properties);
+}
+
+/** Returns a list as the last file has it. Appending, as Compose does elsewhere, would give a test version to production. */
+export function lastList(parent: Field, key: string): Field {
+  return parent.replace(key, parent.get(key).layers.slice(-1));
+}
+
+/** Merges as an override file does: mappings key by key, and lists other than command lines by appending. */
+function merged(converted: unknown, added: unknown, key = ""): unknown {
+  const isCommandLine = key === "command" || key === "entrypoint";
+  if (Array.isArray(converted) && Array.isArray(added) && !isCommandLine) return [...converted, ...added];
+  if (!isMapping(converted) || !isMapping(added)) return added;
+  const members = Object.entries(added).map(([name, value]) => [name, merged(converted[name], value, name)]);
+  return { ...converted, ...Object.fromEntries(members) };
+}
