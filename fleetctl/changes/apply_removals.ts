@@ -24,6 +24,7 @@ import { planAll, removalText } from "./preview.ts";
 import { type ChangeOptions, reviewConsequence, willAsk } from "./question.ts";
 import { noteRemovals, readPlacement } from "./removals.ts";
 import { hasEarlierOperator, predictRemoval, presentRemoval } from "./retention.ts";
+import { exchangedVolumes, warnOfVolumeExchanges } from "./volume_exchanges.ts";
 
 /**
  * @returns the documents to apply. If the user has confirmed a removal that the operator would delay, the document
@@ -44,7 +45,9 @@ export async function reviewRemovals(
   const delayed = [...(await delayedRemovals(applied, before, fleet)).values()];
   const itemized = ofKind(before, "FleetDeployment").map(({ kind, metadata: { name } }) => ({ kind, name }));
   const after = planAll(withConfirmations(applied, delayed), before).after;
-  const { deployments, removals = 0 } = fleetImpact(before, after, itemized, fleet.nowMs());
+  const impact = fleetImpact(before, after, itemized, fleet.nowMs());
+  await warnOfVolumeExchanges(impact, terminal);
+  const { deployments, removals = 0 } = impact;
   const losses = deployments.filter(({ lost }) => lost > 0);
   const isAsked = removals > 0 && willAsk(options, terminal);
   // Only an edit of the targets has caused every device to be read, so only then are all groups known.
@@ -170,8 +173,16 @@ function retargetedBy(inputs: readonly ManifestInput[], fleet: FleetState): Flee
 
 /** Undefined for all. */
 function concernedDevices(inputs: readonly ManifestInput[], deployments: FleetState): string[] | undefined {
-  if (retargetedBy(inputs, deployments).length > 0) return undefined;
+  if (retargetedBy(inputs, deployments).length > 0 || renamesVolume(inputs, deployments)) return undefined;
   return inputs.filter(({ kind }) => kind === "Device").map(({ name }) => name);
+}
+
+function renamesVolume(inputs: readonly ManifestInput[], fleet: FleetState): boolean {
+  const deployments = byName(ofKind(fleet, "FleetDeployment"));
+  return inputs.some((input) => {
+    const stored = deployments.get(input.name);
+    return input.kind === "FleetDeployment" && stored !== undefined && exchangedVolumes([stored], [input]).length > 0;
+  });
 }
 
 /** `apply` writes the documents that come before an outdated one, and only then reports the conflict. */

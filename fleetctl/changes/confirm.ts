@@ -19,10 +19,11 @@ import { type FleetImpact, fleetImpact, GROUPS_FROM } from "./impact.ts";
 import { type FleetState, withChanged, withGeneration } from "./plan.ts";
 import { impactText } from "./preview.ts";
 import { type ChangeOptions, confirmChange, reviewConsequence, willAsk } from "./question.ts";
-import { countRemovals, noteRemovals, readSkippedDeployments } from "./removals.ts";
+import { noteRemovals, predictLosses, readSkippedDeployments } from "./removals.ts";
 import { type RolloutStart, startLines } from "./rollout_preview.ts";
 import { readRolloutSources } from "./rollout_targets.ts";
 import { earlyFailure, renderTaskPreview, type TaskImpact } from "./task_preview.ts";
+import { warnOfVolumeExchanges } from "./volume_exchanges.ts";
 
 export function readFleet(
   kinds: readonly ResourceKind[],
@@ -61,11 +62,15 @@ export async function reviewChange<K extends ResourceKind>(
   const { terminal } = context;
   const { alwaysAsks, directEffect, dryRun, kind, names, neverRemoves } = options;
   if (!dryRun && !willAsk(options, terminal)) {
-    if (!neverRemoves) await noteRemovals(await countRemovals(options, change, context), terminal);
+    if (neverRemoves) return undefined;
+    const losses = await predictLosses(options, change, context);
+    await warnOfVolumeExchanges(losses, terminal);
+    await noteRemovals(losses.removals ?? 0, terminal);
     return undefined;
   }
   await warnOfGroupSource(context);
   const impact = await predictChange({ kind, names }, change, context);
+  await warnOfVolumeExchanges(impact, terminal);
   const named = new Set(names);
   const shown = [...named].slice(0, FLEETCTL_PROBLEMS_MAX).map((name) => qualifiedName(kind, name));
   const action = `${verb} ${partialList(shown, named.size)}`;

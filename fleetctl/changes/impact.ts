@@ -19,6 +19,7 @@ import { comingVersion, deviceChanges, obstacle, type Outlook, type OutlookChang
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { type Course, predictCourses, type RolloutStart } from "./rollout_preview.ts";
 import type { RolloutSources } from "./rollout_targets.ts";
+import { findVolumeExchanges, type VolumeExchange } from "./volume_exchanges.ts";
 
 /** A prediction's JSON names its source of groups, because the operator can be configured to use another one. */
 export const GROUPS_FROM = "Device.spec.groups";
@@ -41,6 +42,8 @@ export interface FleetImpact {
   readonly workloadsChanged: number;
   /** Those among them that would remove the containers of a deployment. Absent if there are none. */
   readonly removals?: number;
+  /** The named volumes that other volumes would replace. Absent if there are none. */
+  readonly volumeExchanges?: readonly VolumeExchange[];
 }
 
 /** Numbers of devices. `gained` become targets, and `lost` stop being targets. */
@@ -145,11 +148,13 @@ export function fleetImpact(
     });
   }
   const rollouts = [...courses.values()].filter(({ isShown }) => isShown).map(({ start }) => start);
+  const volumeExchanges = findVolumeExchanges(changes);
   const totals = {
     newAttempts,
     workloadsChanged,
     ...downgrades > 0 && { downgrades },
     ...removals > 0 && { removals },
+    ...volumeExchanges.length > 0 && { volumeExchanges },
   };
   return { groupsFrom: GROUPS_FROM, releases, deployments, devices, rollouts, ...totals };
 }

@@ -14,7 +14,7 @@ import type { NamedResources } from "../arguments.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { readNamed } from "./batch.ts";
-import { fleetImpact } from "./impact.ts";
+import { type FleetImpact, fleetImpact } from "./impact.ts";
 import { type FleetState, withChanged } from "./plan.ts";
 import { removalText } from "./preview.ts";
 import { standIn } from "./retention.ts";
@@ -59,16 +59,16 @@ export async function readSkippedDeployments(context: CommandContext): Promise<F
   return [...found.values()].flatMap((one) => one !== null && isUnreadable(one) ? standIn(one) : []);
 }
 
-/** @param change See {@link withChanged} */
-export async function countRemovals<K extends ResourceKind>(
+/** Predicts which containers and volumes a change takes from devices. @param change See {@link withChanged} */
+export async function predictLosses<K extends ResourceKind>(
   { kind, names }: NamedResources<K>,
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
   context: CommandContext,
-): Promise<number> {
-  if (kind !== "Device" && kind !== "FleetDeployment") return 0;
+): Promise<Pick<FleetImpact, "removals" | "volumeExchanges">> {
+  if (kind !== "Device" && kind !== "FleetDeployment") return {};
   const before = await readPlacement(() => kind === "Device" ? names : undefined, context);
   const after = withChanged(before, { kind, names }, change);
-  return fleetImpact(before, after, [], context.fleet.nowMs()).removals ?? 0;
+  return fleetImpact(before, after, [], context.fleet.nowMs());
 }
 
 /** Prints the number of removals for a user who was not asked for confirmation. */

@@ -34,7 +34,7 @@ import { systemClock } from "../../../lib/deadline.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { removalText } from "../../changes/preview.ts";
 import { type ChangeOptions, requireConfirmation, reviewConsequence, willAsk } from "../../changes/question.ts";
-import { countRemovals, noteRemovals } from "../../changes/removals.ts";
+import { noteRemovals, predictLosses } from "../../changes/removals.ts";
 import { changeFields } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { ownFolder, passwordDevices } from "../../nats/control_files.ts";
@@ -155,7 +155,7 @@ async function review(old: Device, fresh: Holder, plan: Handover, options: Optio
     metadata: { ...device.metadata, labels: { ...labels, [DEVICE_ID_LABEL]: name } },
     spec: { groups: spec.groups },
   });
-  const removals = await countRemovals({ kind: "Device", names: [fresh.id] }, asOld, context);
+  const { removals = 0 } = await predictLosses({ kind: "Device", names: [fresh.id] }, asOld, context);
   const effects = [
     canLockOut
       ? `lock out the old ${login} of ${name} for good`

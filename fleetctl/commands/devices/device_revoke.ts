@@ -26,7 +26,7 @@ import { shell } from "../../../lib/shell_command.ts";
 import { checked, checkedName, outputOption, type OutputOptions } from "../../arguments.ts";
 import { removalText } from "../../changes/preview.ts";
 import { addChangeOptions, agrees, type ChangeOptions, reviewConsequence } from "../../changes/question.ts";
-import { countRemovals } from "../../changes/removals.ts";
+import { predictLosses } from "../../changes/removals.ts";
 import { changeFields } from "../../changes/write.ts";
 import type { ConnectionSettings } from "../../connection/settings.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
@@ -132,7 +132,8 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
   const action = `Revoke ${someNames(names.map((name) => qualifiedName("Device", name)))}`;
   const retired = (device: Device) => ({ ...device, spec: { groups: [] } });
   // If the store is down, the revocation must still lock a stolen device out.
-  const removals = await countRemovals({ kind: "Device", names }, retired, context).catch(() => 0);
+  const losses = await predictLosses({ kind: "Device", names }, retired, context).catch(() => undefined);
+  const removals = losses?.removals ?? 0;
   const details = removals === 0 ? [] : [`it would ${removalText(removals)}, but only if they connect again`];
   await reviewConsequence(
     { action, effect: `lock out ${counted(names.length, "device")}`, details },

@@ -48,6 +48,7 @@ import {
 import { indented } from "../../render/description.ts";
 import { note, say, type Terminal } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../../runner.ts";
+import { warnOfVolumeExchanges } from "../../changes/volume_exchanges.ts";
 
 const EXAMPLES = RESOURCE_KINDS.map((kind) => `apiVersion: ${API_VERSION}\nkind: ${kind}\n${KINDS[kind].example}`);
 
@@ -160,6 +161,7 @@ async function printPreview({ inputs, output }: ApplyRequest, context: CommandCo
     await terminal.out(printableJson({ dryRun: true, results, impact: { ...impact, tasks, schedules } }));
   } else await say(terminal, renderPreview(results, impact, terminal.paint, tasks, schedules));
   for (const result of results) await printWarnings(result, terminal);
+  await warnOfVolumeExchanges(impact, terminal);
 }
 
 /** @throws {FleetError} `E_CONFLICT` wherever applying would */

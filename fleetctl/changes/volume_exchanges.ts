@@ -1,0 +1,68 @@
+/**
+ * Finds the devices on which a change gives a container another named volume, as when a device moves to a second
+ * deployment of the same Compose file. The container then starts without its data.
+ *
+ * @module
+ */
+import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
+import { counted, someNames } from "../../fleet/display/format.ts";
+import { note, type Terminal } from "../render/terminal.ts";
+import type { OutlookChange } from "./outlook.ts";
+
+/** The names of a volume that a container loses, and of the volume that takes its place. */
+interface VolumePair {
+  readonly from: string;
+  readonly to: string;
+}
+
+export interface VolumeExchange extends VolumePair {
+  readonly devices: readonly string[];
+}
+
+type Deployments = Iterable<Pick<FleetDeployment, "spec">>;
+
+/** Pairs each volume that goes out of use with a new one, which a container of the same name mounts at the same path. */
+export function exchangedVolumes(before: Deployments, after: Deployments): VolumePair[] {
+  const [earlier, later] = [namedMounts(before), namedMounts(after)];
+  const leaving = earlier.filter(({ source }) => !later.some((mount) => mount.source === source));
+  const coming = later.filter(({ source }) => !earlier.some((mount) => mount.source === source));
+  return leaving.flatMap((old) => {
+    const successor = coming.find(({ container, target }) => container === old.container && target === old.target);
+    return successor === undefined ? [] : [{ from: old.source, to: successor.source }];
+  });
+}
+
+function namedMounts(deployments: Deployments) {
+  const containers = [...deployments].flatMap(({ spec }) => spec.podmanV0.containers);
+  return containers.flatMap(({ name, volumes = [] }) =>
+    volumes.filter(({ type }) => type === "named").map(({ source, target }) => ({ container: name, source, target }))
+  );
+}
+
+/** Lists each exchange once, with the devices on which it happens. */
+export function findVolumeExchanges(changes: readonly OutlookChange[]): VolumeExchange[] {
+  const found = new Map<string, VolumePair & { ids: Set<string> }>();
+  for (const { deployments: { changed, lost }, device, was, will } of changes) {
+    if (was === undefined || changed.length + lost.length === 0) continue;
+    for (const pair of exchangedVolumes(was.deployments.values(), will.deployments.values())) {
+      const key = `${pair.from} ${pair.to}`;
+      const exchange = found.get(key) ?? { ...pair, ids: new Set<string>() };
+      exchange.ids.add(device.metadata.name);
+      found.set(key, exchange);
+    }
+  }
+  return Array.from(found.values(), ({ ids, ...pair }) => ({ ...pair, devices: [...ids].sort() }));
+}
+
+export async function warnOfVolumeExchanges(
+  { volumeExchanges = [] }: { readonly volumeExchanges?: readonly VolumeExchange[] },
+  terminal: Terminal,
+): Promise<void> {
+  for (const { devices, from, to } of volumeExchanges) {
+    await note(
+      terminal,
+      `warning: the volume ${to} replaces ${from} on ${counted(devices.length, "device")} (${someNames(devices)}), ` +
+        `and no data is copied; to keep using the data, name the volume ${from}`,
+    );
+  }
+}
