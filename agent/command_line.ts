@@ -21,21 +21,26 @@ const DEFAULT_CONFIG_PATH = managedPaths().agentConfig;
 export const HELP_TEXT = `usage: fleet-agent [--config FILE]
        fleet-agent --self-test|--test-login [--config FILE]
 
-Runs a device's agent. The agent connects to NATS, runs the containers of the device's deployments, reports the
-device's state, and passes agent upgrades, system upgrades and reboots on to fleet-updater.
+Runs a device's agent. The agent connects to NATS, runs the containers of the
+device's deployments, reports the device's state, and passes agent upgrades,
+system upgrades and reboots on to fleet-updater.
 
   --config FILE  configuration file (default ${DEFAULT_CONFIG_PATH})
-  --self-test    run the startup checks and print a JSON report, without changing anything
-  --test-login   like --self-test, but only read the configuration and log in to NATS
+  --self-test    run the startup checks and print a JSON report, without
+                 changing anything
+  --test-login   like --self-test, but only read the configuration and log in to
+                 NATS
   --version      print the version
   --help         print this help
 
 exit codes:
   0   stopped cleanly after a signal, or the test passed
-  1   this agent is not the version that the updater is activating, or the test failed
+  1   this agent is not the version that the updater is activating, or the test
+      failed
   64  invalid command line
   70  internal error
-  75  temporary failure: NATS not reached in time, another agent is running, or the disk is full
+  75  temporary failure: NATS not reached in time, another agent is running, or
+      the disk is full
   78  invalid configuration; all errors are listed
 `;
 

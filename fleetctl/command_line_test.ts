@@ -162,7 +162,8 @@ Deno.test("fleetctl gives help with examples, and the version", async () => {
   }
   const root = await parseLine("--help");
   assert(root.kind === "text");
-  for (const [code, meaning] of EXIT_MEANINGS) assert(root.text.includes(`${code}  ${meaning}`), meaning);
+  const unwrapped = root.text.replaceAll(/\n {7}/g, " ");
+  for (const [code, meaning] of EXIT_MEANINGS) assert(unwrapped.includes(`${code}  ${meaning}`), meaning);
 });
 
 Deno.test("fleetctl accepts every name of every kind, and suggests one for a typo", async () => {

@@ -40,6 +40,7 @@ import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
 import { EXIT, EXIT_MEANINGS, type ExitCode, explainError, USAGE_HINT } from "./errors.ts";
 import { addKubectlHabits, addStatusHints, refuseMisplacedVersion } from "./kubectl_habits.ts";
 import { indentedLines } from "./render/description.ts";
+import { fitHelp } from "./render/help.ts";
 import { sayAside } from "./render/terminal.ts";
 import { CommandRunner, type FleetctlWorld } from "./runner.ts";
 import { withoutDestructiveSuggestions } from "./suggestions.ts";
@@ -67,24 +68,25 @@ ${RESOURCE_KINDS.map((kind) => `  ${KINDS[kind].singular.padEnd(12)}${KINDS[kind
 
 const FOOTER = `
 Getting started:
-  fleetctl status                                 see whether anything needs attention
-  fleetctl dashboard                              see and operate the fleet in a browser
-  fleetctl get devices                            list the devices and their health
+  fleetctl status                                 see what needs attention
+  fleetctl dashboard                              open the fleet in a browser
+  fleetctl get devices                            list devices and their health
   fleetctl apply -f device-1.yaml                 put a device in a group
-  fleetctl label device device-1 canary=true      make the device go first in every rollout
-  fleetctl release create --help                  see how to roll out an agent release
-  fleetctl apply -f shop.yaml --dry-run           preview a deployment, or any manifest
+  fleetctl label device device-1 canary=true      make it go first in rollouts
+  fleetctl release create --help                  see how to release an agent
+  fleetctl apply -f shop.yaml --dry-run           preview a deployment
   fleetctl apply -f shop.yaml                     roll the deployment out
   fleetctl deployment status shop                 see the rollout's progress
-  fleetctl deployment devices shop                list its devices, with their errors
-  fleetctl describe device NAME                   see why a device failed, and what to do next
+  fleetctl deployment devices shop                list its devices and errors
+  fleetctl describe device NAME                   see why a device failed
   fleetctl task run NAME --group GROUP --dry-run  preview a system upgrade
-  fleetctl help apply                             see examples, for this or any command
+  fleetctl help apply                             see a command's examples
 
 Options override environment variables, which override the configuration file.
-  Variables:  FLEETCTL_SERVERS (comma-separated), FLEETCTL_USER, FLEETCTL_PASSWORD_FILE,
-              FLEETCTL_TOKEN_FILE, FLEETCTL_CREDS_FILE, FLEETCTL_CA_FILE, FLEETCTL_CONFIG,
-              FLEETCTL_KUBECONFIG, FLEETCTL_CONTEXT, FLEETCTL_NAMESPACE
+  Variables:  FLEETCTL_SERVERS (comma-separated), FLEETCTL_USER,
+              FLEETCTL_PASSWORD_FILE, FLEETCTL_TOKEN_FILE, FLEETCTL_CREDS_FILE,
+              FLEETCTL_CA_FILE, FLEETCTL_CONFIG, FLEETCTL_KUBECONFIG,
+              FLEETCTL_CONTEXT, FLEETCTL_NAMESPACE
   File keys:  servers, user, passwordFile, tokenFile, credentialsFile, caFile,
               kubeconfig, context, namespace
 
@@ -135,6 +137,7 @@ async function parseAndRun(root: Command, argv: readonly string[], runner: Comma
     return runner.exitCode;
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
+    if (error.code.startsWith("commander.help")) output = fitHelp(output, width);
     await (error.exitCode === 0 ? terminal.out(output) : terminal.err(output));
     return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
   }

@@ -14,19 +14,24 @@ export const CALLOUT_CONFIG_PATH = "/etc/harmony-fleet/callout.json";
 const DASHBOARD_CONFIG_PATH = "/etc/harmony-fleet/dashboard.json";
 
 /** What `--help` prints. */
-export const HELP_TEXT =
-  `fleet-operator ${BUILD_VERSION}: rolls out agent releases, deployments and tasks to the fleet's devices.
+export const HELP_TEXT = `fleet-operator ${BUILD_VERSION}: rolls out agent releases, deployments and tasks
+to the fleet's devices.
 
 Usage:
-  fleet-operator [--config FILE]            run the operator (any number may run at once)
-  fleet-operator [--config FILE] --observe  write nothing: print what would be written, one JSON line per write
+  fleet-operator [--config FILE]
+      run the operator (any number may run at once)
+  fleet-operator [--config FILE] --observe
+      write nothing: print what would be written, one JSON line per write
   fleet-operator auth-callout [--config FILE]
-                                            check the devices' logins for the NATS server (any number may run at once)
-  fleet-operator dashboard [--config FILE]  serve a read-only web page of the fleet, for use behind a login proxy
+      check the devices' logins for the NATS server (any number may run at once)
+  fleet-operator dashboard [--config FILE]
+      serve a read-only web page of the fleet, for use behind a login proxy
 
 Options:
-  --config FILE  configuration (default: ${DEFAULT_CONFIG_PATH}, or callout.json or dashboard.json there)
-  --observe      preview changes, for example after restoring NATS from a backup; stop with Ctrl-C
+  --config FILE  configuration (default: ${DEFAULT_CONFIG_PATH}, or
+                 callout.json or dashboard.json there)
+  --observe      preview changes, for example after restoring NATS from a
+                 backup; stop with Ctrl-C
   --version      print the version and build type
   --help         print this text
 
@@ -38,11 +43,13 @@ Exit codes:
   75  auth-callout cannot subscribe to login requests
   78  invalid configuration
 
-If NATS is unreachable, the operator logs it and keeps retrying; it does not exit.
+If NATS is unreachable, the operator logs it and keeps retrying; it does not
+exit.
 
 Examples:
   fleet-operator --config operator.json
-  fleet-operator --config operator.json --observe | jq 'select(.write == "writeAttempt")'
+  fleet-operator --config operator.json --observe |
+    jq 'select(.write == "writeAttempt")'
 `;
 
 /** What a command line asks for. */

@@ -9,42 +9,55 @@ import type { FleetError } from "../contracts/core/errors.ts";
 import type { HoldOptions } from "../lib/hold_options.ts";
 import { usageError } from "../lib/program.ts";
 
-export const HELP_TEXT =
-  `fleet-updater ${BUILD_VERSION}: upgrades this device's agent and system, and rolls back a failed agent.
+export const HELP_TEXT = `fleet-updater ${BUILD_VERSION}: upgrades this device's agent and system, and
+rolls back a failed agent.
 
 Usage:
-  fleet-updater serve                     run the service (as its systemd unit does)
-  fleet-updater status [--output json]    show the current or last agent upgrade and system upgrade
-  fleet-updater idle                      check that no upgrade is in progress (used by install.sh)
-  fleet-updater check                     check that this build can read the configuration, the journal (of agent
-                                          upgrades) and the ledger (of system upgrades)
-  fleet-updater hold --reason TEXT        start no upgrades for 24 hours, or until the time in --until
-  fleet-updater unhold                    end that hold early
-  fleet-updater repair                    show what needs repair
-  fleet-updater repair --select previous  start the previous agent: after a failed rollback, or if the current
-                                          agent no longer starts
-  fleet-updater repair --select VERSION   start this installed agent version; also replaces a corrupt journal
-  fleet-updater repair --renew-ledger     archive the system upgrade ledger and start a new one (stop the updater
-                                          first); the updater then refuses system upgrades ordered before now
+  fleet-updater serve
+      run the service (as its systemd unit does)
+  fleet-updater status [--output json]
+      show the current or last agent upgrade and system upgrade
+  fleet-updater idle
+      check that no upgrade is in progress (used by install.sh)
+  fleet-updater check
+      check that this build can read the configuration, the journal (of agent
+      upgrades) and the ledger (of system upgrades)
+  fleet-updater hold --reason TEXT
+      start no upgrades for 24 hours, or until the time in --until
+  fleet-updater unhold
+      end that hold early
+  fleet-updater repair
+      show what needs repair
+  fleet-updater repair --select previous
+      start the previous agent: after a failed rollback, or if the current agent
+      no longer starts
+  fleet-updater repair --select VERSION
+      start this installed agent version; also replaces a corrupt journal
+  fleet-updater repair --renew-ledger
+      archive the system upgrade ledger and start a new one (stop the updater
+      first); the updater then refuses system upgrades ordered before now
 
 Options:
   --root DIR       prefix of every managed path (default: none)
   --config FILE    configuration (default: ROOT/etc/harmony-fleet/updater.json)
   --output FORMAT  text or json (default: text)
-  --until WHEN     end of a hold: 4h, 3d, 2027-01-31 or 2027-01-31T18:00Z; at most 90 days
+  --until WHEN     end of a hold: 4h, 3d, 2027-01-31 or 2027-01-31T18:00Z; at
+                   most 90 days
   --version        print the version and build type
   --help           print this text
 
 Exit codes:
   0   done; nothing to repair
   1   refused or failed; the message says why and what to do
-  3   the device refuses upgrades until root repairs it (status, idle, repair), or a rollback is stuck and
-      root may select another agent (idle, repair)
-  4   an agent upgrade or system upgrade is in progress (idle, check, hold); hold still sets the hold
+  3   the device refuses upgrades until root repairs it (status, idle, repair),
+      or a rollback is stuck and root may select another agent (idle, repair)
+  4   an agent upgrade or system upgrade is in progress (idle, check, hold);
+      hold still sets the hold
   64  invalid command line
   70  internal error
   75  temporary failure: the updater is not running, or a disk or clock problem
-  78  the configuration or the journal cannot be used; for check, also the ledger
+  78  the configuration or the journal cannot be used; for check, also the
+      ledger
 
 Examples:
   sudo fleet-updater status

@@ -71,7 +71,9 @@ spec:
   targetSelector: {matchLabels: {site: lab}}
   podmanV0:
     containers:
-      - {name: app, image: "registry.example/shop/app:1.4", ports: [{containerPort: 8080, hostPort: 8080}]}`,
+      - name: app
+        image: registry.example/shop/app:1.4
+        ports: [{containerPort: 8080, hostPort: 8080}]`,
   applyWarnings: (spec, stored) =>
     [placementWarnings(spec), revisionWarnings("deployment", spec, stored), procBindWarnings(spec.podmanV0)].flat(),
 

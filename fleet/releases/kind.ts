@@ -68,10 +68,14 @@ export const RELEASE_KIND: KindDefinition<AgentRelease> = {
   example: `metadata: {name: agent}
 spec:
   version: 1.5.0
-  artifacts:                                  # 'fleetctl artifact inspect URL' prints these
-    - {arch: x86_64, form: compiled, url: "https://…", sha256: "…", maxBytes: 104857600}
+  artifacts:  # 'fleetctl artifact inspect URL' prints these
+    - arch: x86_64
+      form: compiled
+      url: "https://…"
+      sha256: "…"
+      maxBytes: 104857600
   allowedGroups: [production]                 # at least one
-  targetSelector: {matchLabels: {site: lab}}  # {} selects all devices in those groups`,
+  targetSelector: {matchLabels: {site: lab}}  # {} selects all their devices`,
   applyWarnings: (spec, stored) => [...placementWarnings(spec), ...revisionWarnings("release", spec, stored)],
 
   singular: "release",

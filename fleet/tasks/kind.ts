@@ -47,11 +47,11 @@ export const TASK_KIND: KindDefinition<TaskRun> = {
   immutable: TASK_RUN_IMMUTABLE.message,
 
   example: `metadata: {name: upgrade-lab}
-spec:                                         # starts immediately, and cannot be changed
+spec:  # starts immediately, and cannot be changed
   allowedGroups: [production]
   targetSelector: {matchLabels: {site: lab}}
   deadlineSeconds: 21600
-  systemUpgradeV1: {}                         # or rebootV1: {}; always empty`,
+  systemUpgradeV1: {}  # or rebootV1: {}; always empty`,
   applyWarnings: placementWarnings,
 
   singular: "task",
