@@ -18,6 +18,7 @@ import { pause } from "../../lib/async.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { Informer } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
+import { siteAndHostKey, sortedBySiteAndHost } from "../../fleet/devices/familiar_names.ts";
 
 /** How long a page waits for a read from NATS before it answers with what it has, in ms. */
 export const DASHBOARD_READ_WAIT_MS = 300;
@@ -173,10 +174,10 @@ export class LiveFleet {
     return maps[kind];
   }
 
-  /** Sorted by name. */
+  /** Sorted by site, host name and id. */
   devices(): Device[] {
     const { devices } = this.view;
-    this.#sortedNames ??= [...devices.keys()].sort();
+    this.#sortedNames ??= sortedBySiteAndHost([...devices.keys()].sort(), (name) => devices.get(name));
     return this.#sortedNames.map((name) => devices.get(name)).filter((device) => device !== undefined);
   }
 
@@ -216,7 +217,8 @@ export class LiveFleet {
     const before = this.view.devices.get(name);
     if (before !== undefined) addCount(this.states, agentState(before), -1);
     if (device !== null) addCount(this.states, agentState(device), 1);
-    if (before === undefined || device === null) this.#sortedNames = undefined;
+    const keepsOrder = before !== undefined && device !== null && siteAndHostKey(before) === siteAndHostKey(device);
+    if (!keepsOrder) this.#sortedNames = undefined;
     this.view.putDevice(name, device);
   }
 

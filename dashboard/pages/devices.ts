@@ -31,6 +31,7 @@ import {
   sitePath,
 } from "../parts/markup.ts";
 import type { Visit } from "../model/visit.ts";
+import { siteColumn } from "../../fleet/devices/familiar_names.ts";
 
 export const AGENT_STATES: readonly (readonly [state: AgentState, text: string, style: string])[] = [
   ["current", "up to date", "good"],
@@ -84,7 +85,8 @@ function deviceColumns(nowMs: number, failed: FailedDeployments): Column<Resourc
   };
   // With every column, the table would be wider than the page.
   const fitting = KINDS.Device.columns(nowMs).filter(({ title }) => title !== "AGE");
-  return fitting.map((column): Column<ResourceRow<Device>> => {
+  const site = { ...siteColumn((device: Device) => device), isSparse: true };
+  return [...fitting, site].map((column): Column<ResourceRow<Device>> => {
     if (column.title === "SEEN") return { ...column, cell: seen };
     if (column.title === "REASON") return { ...column, cell: withProblems(column) };
     // The space lets a line break between two images.

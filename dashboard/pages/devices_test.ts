@@ -4,6 +4,7 @@ import { STATUSES_ONE_BY_ONE_MAX } from "../../fleet/access/read_statuses.ts";
 import type { FleetAccess } from "../../fleet/ports/fleet_access.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
+import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { waitUntil } from "../../testing/wait_until.ts";
 import { LiveFleet } from "../model/live_fleet.ts";
 import { Visit } from "../model/visit.ts";
@@ -79,5 +80,23 @@ Deno.test("the device list filters by package, and never takes a query without a
     const [query, problem] of [["libssl3", "no source package is named"], ["openssl<", "expected a source"]] as const
   ) {
     assertEquals((await pageWith(query, problem)).includes("No device matches"), false);
+  }
+});
+
+Deno.test("the devices are sorted by site, and again when a device moves to another site", async () => {
+  const [fleet, stop] = [await MemoryFleet.open(), new AbortController()];
+  await fleet.device("a", ["shops"], sampleDeviceStatus(), { site: "shop-10" });
+  await fleet.device("b", ["shops"], sampleDeviceStatus(), { site: "shop-9" });
+  const live = new LiveFleet(fleet.access, silentLogger);
+  const running = live.run(stop.signal);
+  const listedAs = (order: string) =>
+    waitUntil(order, () => live.devices().map(({ metadata }) => metadata.name).join() === order || undefined);
+  try {
+    await listedAs("b,a");
+    await runLine(fleet, "label device a site=shop-1 --overwrite");
+    await listedAs("a,b");
+  } finally {
+    stop.abort();
+    await running;
   }
 });

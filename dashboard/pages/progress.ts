@@ -16,7 +16,7 @@ import {
 } from "../../fleet/deployments/device_list.ts";
 import { livenessColumns } from "../../fleet/devices/kind.ts";
 import { type Column, toned } from "../../fleet/display/blocks.ts";
-import { kebab } from "../../fleet/display/format.ts";
+import { kebab, withDetail } from "../../fleet/display/format.ts";
 import { reportedValue } from "../../fleet/ports/fleet_access.ts";
 import { devicesInPhase, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
 import { releaseOutcome, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
@@ -49,6 +49,7 @@ import {
   withQuery,
 } from "../parts/markup.ts";
 import type { Visit } from "../model/visit.ts";
+import { familiarName, hostAndSiteColumns, sortedBySiteAndHost } from "../../fleet/devices/familiar_names.ts";
 
 export async function releaseProgress(visit: Visit, release: AgentRelease): Promise<MarkupContent> {
   const { live, live: { view }, nowMs } = visit;
@@ -160,12 +161,11 @@ async function outcome<T extends { readonly deviceId: string }>(
   const { commonTrait: common, reasons, targets } = curve;
   const items = reasons.map(({ deviceId, devices: count, error, reason }) => {
     const path = devices ? `${withQuery(url.pathname, { reason })}#devices` : undefined;
+    const example = deviceId && withDetail(deviceId, familiarName(visit.live.view.devices.get(deviceId)));
     const percent = Math.ceil(100 * count / (reasons[0]?.devices ?? count));
     return h`<li><b>${link(path, `${reason} on ${amount(count, "device")}`)}</b>
       <svg height="6" aria-hidden="true"><rect class="failure" width="${percent}%" height="6" rx="3"/></svg>
-      ${
-      deviceId && h`<small>${link(resourcePath("Device", deviceId), deviceId)}${error && `: ${error}`}</small>`
-    }</li>`;
+      ${deviceId && h`<small>${link(resourcePath("Device", deviceId), example)}${error && `: ${error}`}</small>`}</li>`;
   });
   const trait = common && h`<p>${number(common.failed)} of the failed devices have <b>${common.trait}</b>,
     against ${number(common.succeeded)} of those that succeeded. ${
@@ -216,11 +216,17 @@ async function deviceList<T extends { readonly deviceId: string }>(
   const tabs = h`<nav class="counts" aria-label="Devices by phase">${links}</nav>`;
   if (phase === undefined) return panel("Devices", tabs, remark("Choose a count to list its devices."));
   const found = inPhase(phase).filter((target) => !reason || (failure(target) ?? "Unknown") === reason);
-  const { pager, rows } = paged(visit, found, "#devices", chosen ? undefined : UNASKED_ROWS_MAX);
-  const devices = await visit.deviceRows(rows.flatMap(({ deviceId }) => live.view.devices.get(deviceId) ?? []));
+  const deviceOf = ({ deviceId }: T) => live.view.devices.get(deviceId);
+  const sorted = sortedBySiteAndHost(found, deviceOf);
+  const { pager, rows } = paged(visit, sorted, "#devices", chosen ? undefined : UNASKED_ROWS_MAX);
+  const devices = await visit.deviceRows(rows.flatMap((row) => deviceOf(row) ?? []));
   const byName = new Map(devices.map((device) => [device.metadata.name, device]));
   const liveness = livenessColumns<T>(nowMs, ({ deviceId }) => byName.get(deviceId));
-  const all: Column<T>[] = [{ title: "NAME", cell: ({ deviceId }) => deviceId }, ...columns(liveness, nowMs)];
+  const all: Column<T>[] = [
+    { title: "NAME", cell: ({ deviceId }) => deviceId },
+    ...hostAndSiteColumns(deviceOf),
+    ...columns(liveness, nowMs),
+  ];
   const shown = all.map((column) => column.title === "ERROR" ? withoutRepeats(column, said) : column);
   const list = table("Devices", shown, rows, ({ deviceId }) => resourcePath("Device", deviceId));
   return panel(

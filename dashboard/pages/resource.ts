@@ -26,6 +26,7 @@ import { actionsFor, APPLY } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
 import {
   advicePanel,
+  advisedAction,
   cell,
   cellText,
   containerButtons,
@@ -54,6 +55,7 @@ import {
 } from "../parts/markup.ts";
 import { deploymentProgress, endedRunProgress, releaseProgress, runProgress } from "./progress.ts";
 import { workloadText } from "../../fleet/tasks/kind.ts";
+import { familiarName } from "../../fleet/devices/familiar_names.ts";
 
 /** Ended runs per page. */
 export const DASHBOARD_RUNS_MAX = 50;
@@ -127,7 +129,7 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   const awaited = isStaged(resource) && shortWaitingText(awaitedBy(resource));
   const lead = [
     capitalized(word),
-    [" ", familiarName(resource)],
+    [" ", knownAs(resource)],
     leadFields.map((field) => fields.get(field) && [" · ", cell(fields.get(field))]),
     awaited && ` · waits for ${awaited}`,
   ];
@@ -138,7 +140,7 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   const logs = kind === "Device" && h`<a class="button" href="${logsPath(name)}">Logs</a>`;
   const cards = findings.map((finding) => findingCard(visit, finding));
   const body = [
-    heading(name, lead, controls(visit, actions, name, logs)),
+    heading(name, lead, controls(visit, actions, name, { first: logs, main: advisedAction(findings, actions, name) })),
     cards.length > 0 && h`<section id="findings"><h2 class="unseen">Findings</h2>${cards}</section>`,
     kind === "Device" ? devicePanels(visit, name, details, [advice, course]) : [
       waitPanel(resource),
@@ -172,11 +174,10 @@ function devicePanels(
   ];
 }
 
-/** People know a device by its host name, and a deployment by its images. */
-function familiarName(resource: ResourceOf[ResourceKind]): string | undefined {
+/** People know a device by its host name and site, and a deployment by its images. */
+function knownAs(resource: ResourceOf[ResourceKind]): string | undefined {
   if (resource.kind === "FleetDeployment") return `of ${shortImages(resource)}`;
-  const hostName = resource.kind === "Device" ? resource.status?.inventory?.hostName : undefined;
-  return hostName === resource.metadata.name ? undefined : hostName;
+  return resource.kind === "Device" ? familiarName(resource) : undefined;
 }
 
 function shortImages({ spec }: FleetDeployment): string {

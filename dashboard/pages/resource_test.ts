@@ -1,7 +1,7 @@
 import { assert, assertEquals, assertMatch, assertNotMatch } from "@std/assert";
 import { silentLogger } from "../../lib/log.ts";
 import { ago, MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
-import { addGoodRollout } from "../../testing/fleetctl/troubled_fleet.ts";
+import { addGoodRollout, heldRollout } from "../../testing/fleetctl/troubled_fleet.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { LiveFleet } from "../model/live_fleet.ts";
 import { Visit } from "../model/visit.ts";
@@ -31,12 +31,14 @@ async function pageText(live: LiveFleet, kind: "Device" | "FleetDeployment", nam
   return String(await h`${body}`).replaceAll(/(<[^>]*>|\s)+/g, " ");
 }
 
-Deno.test("a device's page has its host name under the heading", async () => {
+Deno.test("a device's page has its host name and site under the heading", async () => {
   const fleet = await MemoryFleet.open();
-  await fleet.device("edge-77", ["edge"], sampleDeviceStatus({ inventory: { hostName: "till-7" } }));
+  await fleet.device("edge-77", ["edge"], sampleDeviceStatus({ inventory: { hostName: "till-7" } }), {
+    site: "shop-12",
+  });
   const live = new LiveFleet(fleet.access, silentLogger);
   for (const device of await fleet.store.list("Device")) live.view.putDevice("edge-77", device);
-  assertMatch(await pageText(live, "Device", "edge-77"), /edge-77 Device till-7 /);
+  assertMatch(await pageText(live, "Device", "edge-77"), /edge-77 Device till-7 in shop-12 /);
 });
 
 Deno.test("a deployment's page names its image and its state once under the heading", async () => {
@@ -64,4 +66,25 @@ Deno.test("a deployment's page begins with its window only while devices wait fo
     /Waiting for the change window .*2 devices from .*Details/,
   );
   assertNotMatch(await pageText(live, "FleetDeployment", "goes"), /Waiting for the change window/);
+});
+
+Deno.test("a held rollout's main button is Undo and never Proceed, and Delete stands apart", async () => {
+  const fleet = await MemoryFleet.open();
+  const counts = { targets: 2, ready: 0, pending: 1, waiting: 1, failed: 1, observedGeneration: 2 };
+  await fleet.deployment("web", {}, { ...counts, rollout: heldRollout("CanaryFailed") });
+  const held = await fleet.store.get("FleetDeployment", "web");
+  assert(held !== null);
+  const render = async (...undoable: string[]) => {
+    const live = new LiveFleet(fleet.access, silentLogger);
+    live.view.deployments.set("web", { ...held, metadata: { ...held.metadata, generation: 2 } });
+    live.view.undoable = new Set(undoable);
+    const visit = new Visit(live, new URL("http://localhost/deployments/web"), true);
+    return String(await h`${(await resourcePage(visit, "FleetDeployment", "web")).body}`);
+  };
+  assertNotMatch(await render(), /primary/);
+  await addGoodRollout(fleet, "FleetDeployment", "web");
+  assertMatch(
+    await render(held.metadata.uid),
+    /"controls"><a class="button primary"[^>]*>Undo….*Proceed….*"apart"><a[^>]*>Delete…/,
+  );
 });

@@ -27,6 +27,7 @@ import {
   withQuery,
   withTimes,
 } from "./markup.ts";
+import { withFamiliarNames } from "../../fleet/devices/familiar_names.ts";
 
 /** Devices or resources per page: small enough to refresh on a phone. */
 const DASHBOARD_ROWS_MAX = 100;
@@ -161,15 +162,24 @@ export function containerButtons(device: string, container: string): MarkupConte
 /**
  * Buttons, or on a read-only dashboard the commands that they stand for.
  *
- * @param first A link that stands before the buttons, and like them is not on a read-only dashboard
+ * @param options.first A link that stands before the buttons, and like them is not on a read-only dashboard
+ * @param options.main The action whose button comes first and stands out
  */
 export function controls(
   { canAct }: Visit,
   actions: readonly Action[],
   name?: string,
-  first?: MarkupContent,
+  { first, main }: { readonly first?: MarkupContent; readonly main?: Action | undefined } = {},
 ): MarkupContent {
-  if (canAct) return h`<p class="controls">${first}${actions.map((action) => button(action, name))}</p>`;
+  if (canAct) {
+    const others = actions.filter((action) => action !== main && !isDeletion(action));
+    const buttons = [
+      main && button(main, name, "primary"),
+      others.map((action) => button(action, name)),
+      actions.filter(isDeletion).map((action) => h`<span class="apart">${button(action, name)}</span>`),
+    ];
+    return h`<p class="controls">${first}${buttons}</p>`;
+  }
   const commands = actions.map((action) => {
     const required = action.fields?.filter(({ required }) => required) ?? [];
     const placeholders = new URLSearchParams(required.map(({ label, name }) => [name, label.toUpperCase()]));
@@ -178,7 +188,27 @@ export function controls(
   return h`<details class="commands"><summary>Commands</summary>${commands}</details>`;
 }
 
-export function findingCard(visit: Visit, finding: Finding): Markup {
+function isDeletion({ command }: Action): boolean {
+  return command.startsWith("delete ");
+}
+
+/**
+ * The first of a resource's actions that its findings advise. Findings also mention how to proceed in spite of
+ * failures, and how to delete the resource, but a page must not invite either.
+ */
+export function advisedAction(
+  findings: readonly Finding[],
+  offered: readonly Action[],
+  name: string,
+): Action | undefined {
+  return findings.flatMap(({ actions = [] }) => actions)
+    .filter((one) => one.name === name && one.verb !== "proceed" && one.verb !== "delete")
+    .flatMap((one) => offered.filter(({ command }) => command === subcommandOf(one)))
+    .at(0);
+}
+
+export function findingCard(visit: Visit, original: Finding): Markup {
+  const finding = withFamiliarNames(original, visit.live.view.devices);
   const { code, since, subject, urgent, what } = finding;
   const { name, path, word } = parseSubject(subject);
   const isOwnPage = path === visit.url.pathname;
@@ -193,7 +223,8 @@ export function findingCard(visit: Visit, finding: Finding): Markup {
 }
 
 /** One line that opens. Its link is inside, because a screen reader takes the whole line for a button. */
-export function foldedFinding(visit: Visit, finding: Finding): Markup {
+export function foldedFinding(visit: Visit, original: Finding): Markup {
+  const finding = withFamiliarNames(original, visit.live.view.devices);
   const { code, since, subject, what } = finding;
   const { name, path, word } = parseSubject(subject);
   return h`<details class="finding" data-key="${code} ${subject}">
@@ -216,13 +247,14 @@ function explanation(visit: Visit, finding: Finding): Markup {
   const resource = kind && live.resources(kind).get(name);
   const suggested = (resource ? actionsFor(kind, resource, nowMs) : [])
     .filter((action) => actions.some((one) => one.name === name && subcommandOf(one) === action.command));
+  const main = urgent ? advisedAction([finding], suggested, name) : undefined;
   const first = actions.find((action) => action.command === command);
   const devices = devicesPath(finding, first);
   const logs = logsPathOf(visit, actions.find(({ verb }) => verb === "logs"));
   const showsSubject = first?.verb === "devices" || (first?.verb === "describe" && first.noun !== "device");
   const isCommandNeedless = isOwnPage && showsSubject;
   const answers = [
-    canAct && !isOwnPage && suggested.map((action) => button(action, name, urgent ? "primary" : "")),
+    canAct && !isOwnPage && suggested.map((action) => button(action, name, action === main ? "primary" : "")),
     devices && !isCommandNeedless && h`<a class="button" href="${devices}">Show devices</a>`,
     logs && h`<a class="button" href="${logs}">Show logs</a>`,
     !isCommandNeedless && copyable(command),

@@ -21,6 +21,7 @@ import { jsonPrinter, nameLines, type OutputFormat, yamlStream } from "../render
 import { type Layout, renderTable } from "../render/table.ts";
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
+import { hostAndSiteColumns, siteColumn, sortedBySiteAndHost } from "../../fleet/devices/familiar_names.ts";
 
 /** A resource that is not in the store matches only the empty selector. */
 export function isSelected(resource: Pick<Device, "metadata"> | undefined, selector: Labels): boolean {
@@ -83,9 +84,28 @@ export function tableColumns<K extends ResourceKind>(
   kind: K,
   { output, showLabels }: TableOptions,
   nowMs: number,
+  { width }: Layout,
 ): Column<ResourceRow<ResourceOf[K]>>[] {
   const { columns, wideColumns } = KINDS[kind];
-  return [...columns(nowMs), ...output === "wide" ? wideColumns : [], ...showLabels ? [LABELS_COLUMN] : []];
+  const site = kind === "Device" && width !== null ? [siteColumn(asDevice)] : [];
+  return [...columns(nowMs), ...site, ...output === "wide" ? wideColumns : [], ...showLabels ? [LABELS_COLUMN] : []];
+}
+
+export function asDevice(resource: ResourceOf[ResourceKind]): Device | undefined {
+  return resource.kind === "Device" ? resource : undefined;
+}
+
+/** Renders rows that each belong to a device. A terminal also gets host names and sites, and is sorted by them. */
+export function renderDeviceTable<Row>(
+  columns: readonly Column<Row>[],
+  rows: readonly Row[],
+  deviceOf: (row: Row) => Device | undefined,
+  output: OutputFormat,
+  terminal: Layout,
+): string {
+  const layout = tableLayout(output, terminal);
+  if (terminal.width === null) return renderTable(columns, rows, layout);
+  return renderTable([...columns, ...hostAndSiteColumns(deviceOf)], sortedBySiteAndHost(rows, deviceOf), layout);
 }
 
 /** A wide table is printed as for a pipe: with every column, and one line for each row. */
@@ -152,7 +172,7 @@ export async function printTargets<T extends DeviceTarget>(
       },
     }));
     const all = [nameColumn, ...columns(liveness, nowMs), ...wide];
-    await terminal.out(renderTable(all, targets, tableLayout(output, terminal)));
+    await terminal.out(renderDeviceTable(all, targets, ({ device }) => device, output, terminal));
   }
   return EXIT.ok;
 }

@@ -31,9 +31,10 @@ const ERROR = `app: rolled back to the previous container: ${CAUSE}`;
 /** The canary has rolled a deployment back, and the other device an agent. A task has failed. */
 async function troubledFleet(): Promise<MemoryFleet> {
   const fleet = await MemoryFleet.open();
+  const labels = { site: "shop-12" };
   const inventory = (hostName: string) => ({ inventory: { hostName } });
-  await fleet.device(CANARY, ["edge"], sampleDeviceStatus({ ...target("UpToDate"), ...inventory("till-1") }));
-  await fleet.device(OTHER, ["edge"], sampleDeviceStatus({ ...target("RolledBack"), ...inventory("till-2") }));
+  await fleet.device(CANARY, ["edge"], sampleDeviceStatus({ ...target("UpToDate"), ...inventory("till-1") }), labels);
+  await fleet.device(OTHER, ["edge"], sampleDeviceStatus({ ...target("RolledBack"), ...inventory("till-2") }), labels);
   await fleet.release("agent", {}, sampleReleaseStatus({ targets: 2, current: 1, rolledBack: 1 }));
   await addGoodRollout(fleet, "AgentRelease", "agent");
   await addHeldDeployment(fleet);
@@ -165,5 +166,14 @@ Deno.test("nothing says that the application is up while a device is unhealthy",
   await fleet.deployment("web", {}, { ...counts, lastError: `${CANARY}: ${ERROR}`, conditions: [] });
   for (const line of ["describe deployment web", "status"]) {
     assertEquals((await runLine(fleet, line)).out.includes("up on the previous"), false, line);
+  }
+});
+
+Deno.test("status names no host in a pipe or in JSON", async () => {
+  const fleet = await troubledFleet();
+  const terminal = Object.assign(new MemoryTerminal(), { width: 80 });
+  await runLine(fleet, "status -o json", { terminal });
+  for (const shown of [terminal.stdout, (await runLine(fleet, "status")).out]) {
+    assertStringIncludes(shown, `canary ${CANARY} failed`);
   }
 });

@@ -18,6 +18,7 @@ import { hanging } from "../render/wrap.ts";
 import { type Layout } from "../render/table.ts";
 import { outputOption, type OutputOptions } from "../arguments.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
+import { withFamiliarNames } from "../../fleet/devices/familiar_names.ts";
 
 const HELP = `
 Exits with ${EXIT.urgent} if a problem is urgent, and with 0 if there are no problems or all of them can wait.
@@ -51,10 +52,12 @@ async function statusCommand(
   const urgent = report.findings.some((finding) => finding.urgent);
   if (quiet && !urgent) return EXIT.ok;
   for (const problem of unchecked) await note(terminal, `warning: the report may be incomplete: ${problem}`);
+  const isPipe = terminal.width === null;
+  const findings = isPipe ? report.findings : report.findings.map((one) => withFamiliarNames(one, view.devices));
   await terminal.out(
     output === "json"
       ? printableJson(redactedJson({ urgent, ...report, unchecked }))
-      : render(report, hasGaps, terminal),
+      : render({ ...report, findings }, hasGaps, terminal),
   );
   return urgent ? EXIT.urgent : EXIT.ok;
 }

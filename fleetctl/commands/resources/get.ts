@@ -34,9 +34,10 @@ import {
   firstDeviceFilter,
 } from "./device_filters.ts";
 import { printContainers } from "./containers.ts";
-import { findResources, isSelected, notFound, tableColumns, tableLayout, tableRows } from "../listing.ts";
+import { asDevice, findResources, isSelected, notFound, tableColumns, tableLayout, tableRows } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { watchCommand } from "./watch.ts";
+import { sortedBySiteAndHost } from "../../../fleet/devices/familiar_names.ts";
 
 const HELP = `
 Examples:
@@ -228,8 +229,9 @@ async function printTable<K extends ResourceKind>(
 ) {
   const { fleet, terminal } = context;
   const { listWarnings } = KINDS[kind];
-  const rows = [...await tableRows(kind, resources, context), ...unreadable];
-  const columns = withPackageColumn(tableColumns(kind, options, fleet.nowMs()), options.packageVersions);
+  const ordered = terminal.width === null ? resources : sortedBySiteAndHost(resources, asDevice);
+  const rows = [...await tableRows(kind, ordered, context), ...unreadable];
+  const columns = withPackageColumn(tableColumns(kind, options, fleet.nowMs(), terminal), options.packageVersions);
   const stateIndex = Math.max(1, columns.findIndex(({ title }) => title === "STATE"));
   const orUnreadable = columns.map((column, index): Column<ResourceRow<ResourceOf[K]> | UnreadableResource<K>> => ({
     ...column,

@@ -24,8 +24,9 @@ import {
   selectorOption,
   type TableOptions,
 } from "../../arguments.ts";
-import { isSelected, tableColumns, tableLayout, tableRows } from "../listing.ts";
+import { asDevice, isSelected, tableColumns, tableLayout, tableRows } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
+import { sortedBySiteAndHost } from "../../../fleet/devices/familiar_names.ts";
 
 const HELP = `
 Examples:
@@ -172,12 +173,13 @@ class ChangeTable<K extends ResourceKind> {
     const { fleet, terminal } = this.#context;
     const nowMs = fleet.nowMs();
     const at = utcTime(nowMs);
-    const rows = await tableRows(this.#kind, resources, this.#context);
+    const ordered = terminal.width === null ? resources : sortedBySiteAndHost(resources, asDevice);
+    const rows = await tableRows(this.#kind, ordered, this.#context);
     const { asGet, headers = true, output } = this.#options;
     const columns = [
       ...asGet ? [] : [{ title: "AT", cell: () => at }],
       // The header is printed before anybody knows whether a later row will fill such a column.
-      ...tableColumns(this.#kind, this.#options, nowMs).filter(({ isSparse }) => !isSparse),
+      ...tableColumns(this.#kind, this.#options, nowMs, terminal).filter(({ isSparse }) => !isSparse),
     ];
     const layout = tableLayout(output, terminal);
     const grid = gridOf(columns, rows, layout.width);

@@ -227,7 +227,7 @@ function historyColumns(nowMs: number): Column<TaskHistoryRecord>[] {
 
 const DEVICES_HELP = `
 Examples:
-  fleetctl task devices upgrade-lab                 all targets, then the devices left out
+  fleetctl task devices upgrade-lab                 all targets, and the devices left out
   fleetctl task devices upgrade-lab --phase failed  the failures, with their reasons
   fleetctl task devices upgrade-lab --reason DiskFull -o name | xargs fleetctl describe
 

@@ -22,7 +22,7 @@ browserTest("the dashboard answers while it reads 100,000 devices, and its pages
   assert((await front()).length < 50_000);
   await page.goto(`${dashboard.url}/releases/edge-agent?phase=targets&page=999`);
   await page.getByRole("link", { name: "Next", exact: true }).click();
-  await sees(page, "#devices", "99,901–100,000 of 100,000", "till-99999");
+  await sees(page, "#devices", "99,901–100,000 of 100,000", "station-35", "till-99971");
   assertEquals(await page.locator("#devices tbody tr").count(), 100);
   await page.goto(`${dashboard.url}/devices?q=till-5432`);
   await sees(page, "main", "10 of 100,000 devices");

@@ -1,0 +1,67 @@
+/**
+ * Shows and sorts devices as people know them: by host name and site. Only terminals and the dashboard do so, because
+ * scripts rely on the columns and the order that a pipe gets.
+ *
+ * @module
+ */
+import type { Device } from "../../contracts/membership/device_resource.ts";
+import type { Column } from "../display/blocks.ts";
+import { joined, withDetail } from "../display/format.ts";
+import { SITE_LABEL } from "../rollout/target.ts";
+import { hostColumn } from "./inventory.ts";
+
+type DeviceOf<Row> = (row: Row) => Device | undefined;
+
+const hostOf = (device: Device | undefined) => device?.status?.inventory?.hostName;
+const siteOf = (device: Device | undefined) => device?.metadata.labels?.[SITE_LABEL] || undefined;
+
+/** Returns a text such as `till-3 in shop-12`. It leaves out what is unknown, and a host name that repeats the id. */
+export function familiarName(device: Device | undefined): string | undefined {
+  const [host, site] = [hostOf(device), siteOf(device)];
+  return joined([host === device?.metadata.name ? undefined : host, site && `in ${site}`], " ");
+}
+
+export function siteColumn<Row>(deviceOf: DeviceOf<Row>): Column<Row> {
+  return { title: "SITE", isAlias: true, cell: (row) => siteOf(deviceOf(row)) };
+}
+
+/** The columns `HOST` and `SITE`. A table has each of them only if a row fills it. */
+export function hostAndSiteColumns<Row>(deviceOf: DeviceOf<Row>): Column<Row>[] {
+  const columns = [hostColumn((row: Row) => deviceOf(row)?.status?.inventory), siteColumn(deviceOf)];
+  return columns.map((column) => ({ ...column, isSparse: true }));
+}
+
+/** A text that sorts by site and then by host name, with `till-2` before `till-10`, and with unknown names last. */
+export function siteAndHostKey(device: Device | undefined): string {
+  const text = [siteOf(device), hostOf(device)].map((name) => name ?? "\uffff").join(" ");
+  return text.toLowerCase().replaceAll(/\d+/g, (digits) => digits.padStart(10, "0"));
+}
+
+/** Sorts by {@link siteAndHostKey}. Rows with the same key keep their order. */
+export function sortedBySiteAndHost<Row>(rows: readonly Row[], deviceOf: DeviceOf<Row>): Row[] {
+  const groups = Map.groupBy(rows, (row) => siteAndHostKey(deviceOf(row)));
+  return [...groups.keys()].sort().flatMap((key) => groups.get(key) ?? []);
+}
+
+/** Matches a suggested command as a whole, so that it stays fit for pasting, or else a word that may be an id. */
+const COMMAND_OR_WORD_REGEXP = /(?:fleetctl|install\.sh) [^']*|(?<=^|[ (])[a-z0-9-]+(?=[,;:.)]*(?: |$))/g;
+/** An id such as `canary` or `12` cannot be told from the words and counts around it. */
+const PLAIN_WORD_REGEXP = /^(?:[a-z]+|\d+)$/;
+
+/**
+ * Returns a finding in which the first mention of each device has its {@link familiarName}. The ids are looked up in
+ * the finished text, because a finding also quotes messages that the operator has stored.
+ */
+export function withFamiliarNames<F extends { what: string; why: readonly string[]; next: string }>(
+  finding: F,
+  devices: ReadonlyMap<string, Device>,
+): F {
+  const mentioned = new Set<string>();
+  const annotate = (text: string) =>
+    text.replaceAll(COMMAND_OR_WORD_REGEXP, (word) => {
+      if (mentioned.has(word) || PLAIN_WORD_REGEXP.test(word)) return word;
+      mentioned.add(word);
+      return withDetail(word, familiarName(devices.get(word)));
+    });
+  return { ...finding, what: annotate(finding.what), why: finding.why.map(annotate), next: annotate(finding.next) };
+}
