@@ -52,7 +52,7 @@ export function valuesWith(
   workload: PodmanV0,
 ): DeviceValues | undefined {
   const { isSecretInUse, records } = deployment;
-  if (unknown) {
+  if (unknown && entry?.document.values === undefined) {
     const { latest, stable } = valuesFor(deployment, source, workload, undefined);
     return namesHeldSecret(deployment, latest) ? stable : latest;
   }
