@@ -89,8 +89,11 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
  */
 function isTotalSilence(fleet: StateCounts, nowMs: number): boolean {
   if (fleet.online > 0 || fleet.silences.size + fleet.intermittentReturns.size === 0) return false;
-  return nowMs - (fleet.silences.lastMs ?? 0) >= SILENCE_URGENT_AFTER_MS &&
-    nowMs - lastDepartureMs(fleet) >= ALL_AWAY_URGENT_AFTER_MS;
+  const lastSilenceMs = fleet.silences.lastMs ?? -Infinity;
+  const departureMs = lastDepartureMs(fleet);
+  if (nowMs - Math.max(lastSilenceMs, departureMs) < SILENCE_URGENT_AFTER_MS) return false;
+  // Intermittent devices do not excuse other devices that fell silent with them, or after them.
+  return lastSilenceMs >= departureMs - FLEET_SILENT_WINDOW_MS || nowMs - departureMs >= ALL_AWAY_URGENT_AFTER_MS;
 }
 
 /** When the last intermittent device went offline. Negative infinity if none is offline. */

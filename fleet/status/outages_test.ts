@@ -106,6 +106,12 @@ Deno.test("intermittent devices are listed after a week, and urgent only if no d
   assertEquals(await codesOf([9, silentFor(60), VEHICLE], [1, silentFor(30 * DAY)]), ["DevicesSilent"]);
 });
 
+Deno.test("an intermittent device does not delay the page when the other devices fall silent too", async () => {
+  assertEquals(await codesOf([1, silentFor(20), VEHICLE], [2, silentFor(21)]), ["DevicesSilent!"]);
+  assertEquals(await codesOf([1, silentFor(300), VEHICLE], [2, silentFor(20)]), ["DevicesSilent!"]);
+  assertEquals(await codesOf([1, silentFor(5), VEHICLE], [2, silentFor(20)]), ["DevicesSilent"]);
+});
+
 Deno.test("the finding about silence names the label for devices that come and go", async () => {
   const { findings: [finding] } = await reportOn(await fleetOf([9, silentFor(20)]));
   assertStringIncludes(finding?.next ?? "", "intermittent=true");
