@@ -74,7 +74,7 @@ export interface DeviceFacts {
   readonly workloadHealth?: WorkloadHealth | undefined;
   /** When a system upgrade succeeded on it, if this operator has seen that. */
   readonly systemUpgradedAtMs?: number | undefined;
-  /** By the upgrade of that time. */
+  /** How many packages the upgrade of `systemUpgradedAtMs` kept back. */
   readonly keptPackages?: number | undefined;
   readonly systemChangedAtMs?: number | undefined;
   /** When it accepted the order of a reboot task, if this operator has seen that. */

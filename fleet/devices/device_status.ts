@@ -56,7 +56,7 @@ export interface DeviceStatusFacts {
   readonly vitals?: VitalsStatus;
   readonly joined?: DeviceStatus["joined"];
   readonly systemUpgradedAtMs?: number | undefined;
-  /** By the upgrade of that time. */
+  /** How many packages the upgrade of `systemUpgradedAtMs` kept back. */
   readonly keptPackages?: number | undefined;
   readonly systemChangedAtMs?: number | undefined;
   readonly rebootOrderedAtMs?: number | undefined;

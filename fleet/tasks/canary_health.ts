@@ -49,7 +49,7 @@ export function isServing({ entry, report, status }: CanaryDeployment): boolean 
 /** Whether a deployment is known to be healthy after the task. A report from before the task is no evidence. */
 export function hasRecovered(deployment: CanaryDeployment, canary: FinishedCanary, nowMs: number): boolean {
   const { report } = deployment;
-  if (report === undefined || !isServing(deployment) || isStarting(report)) return false;
+  if (report === undefined || !isServing(deployment) || awaitsContainers(report)) return false;
   if (report.boot !== undefined) {
     const isAfterTask = report.boot === canary.boot || report.receivedAtMs > canary.resultAtMs;
     if (!isAfterTask) return false;
@@ -60,8 +60,12 @@ export function hasRecovered(deployment: CanaryDeployment, canary: FinishedCanar
   return onlineUntilMs - canary.resultAtMs >= REPORT_WAIT_MS;
 }
 
-/** Whether containers are still starting. A download or a wait for a change window leaves the previous ones running. */
-function isStarting({ phase, reason }: Report): boolean {
+/**
+ * Whether some containers have yet to serve. A download or a wait for a change window usually leaves the previous ones
+ * running, but a device also downloads images if an upgrade has cost it Podman's storage.
+ */
+function awaitsContainers({ isStarting, phase, reason }: Report): boolean {
+  if (isStarting) return true;
   const isUnderWay = phase === "pending" || phase === "progressing";
   return isUnderWay && reason !== "Pulling" && reason !== "WaitingForWindow";
 }

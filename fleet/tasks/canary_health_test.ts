@@ -43,6 +43,12 @@ pure("containers that serve during a change have recovered, but those that start
   assertEquals(recoversAfterS({ boot: BOOT, phase: "progressing", reason: "ContainerStarting" }), undefined);
 });
 
+pure("a deployment that downloads an image has recovered only if its containers run meanwhile", () => {
+  const pulling = { boot: BOOT, phase: "progressing", reason: "Pulling" } as const;
+  assertEquals(recoversAfterS(pulling), 120);
+  assertEquals(recoversAfterS({ ...pulling, isStarting: true }), undefined);
+});
+
 pure("a deployment that downloads its first image does not serve yet", () => {
   const report = { phase: "progressing", reason: "Pulling", receivedAtMs: 0 } as const;
   assertEquals([[], ["old"]].map((ranWell) => isServing({ entry: entry(ranWell), report })), [false, true]);
