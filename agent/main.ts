@@ -262,7 +262,7 @@ async function runWithId(
   using tokens = tokensOf(config, log, config.paths.agentStateDirectory);
   const login = joining && memberAuth(joining.member);
   const auth = login ? { ...login, source: joining } : configuredAuth(config, tokens);
-  const loans = loansOf(config, log);
+  await using loans = loansOf(config, log);
   const ports: AgentPorts = {
     ...host,
     log,

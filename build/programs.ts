@@ -24,7 +24,7 @@ const PROXY_VARIABLES = "https_proxy,HTTPS_PROXY,all_proxy,ALL_PROXY,no_proxy,NO
 
 /*
  * The agent reads its configuration, secrets and state wherever `root` and they are, connects to any server and to Unix
- * sockets, and starts only uname and sync. Names of variables are listed, since the environment may hold secrets of others.
+ * sockets, and starts three programs. Names of variables are listed, since the environment may hold secrets of others.
  * HOME leads to the registry logins and certificates of its Podman. The uptime shows whether a reboot task is still needed.
  * A process's priority shows whether a container is alive, and systemctl freezes containers on a full disk.
  */

@@ -13,18 +13,18 @@ const CONTAINER_SCOPES = "libpod-[0-9a-f][0-9a-f]*.scope";
 /** How long systemd may take, in ms. A process that waits for a slow disk is frozen only afterwards. */
 const TIMEOUT_MS = 5_000;
 
-/** Neither call fails. Where containers cannot be frozen, as with version 1 of cgroups, they keep running. */
+/** Neither call throws. Where containers cannot be frozen, as with version 1 of cgroups, they keep running. */
 export interface ContainerFreezer {
   freeze(): Promise<void>;
-  /** Does nothing to a container that is not frozen. */
-  thaw(): Promise<void>;
+  /** Does nothing to a container that is not frozen. @returns false if a container may still be frozen */
+  thaw(): Promise<boolean>;
 }
 
 /** @param runtimeFolder That of Podman's user, such as `/run/user/999` */
 export function systemdFreezer(runtimeFolder: string): ContainerFreezer {
   const run = async (verb: string) => {
     try {
-      await new Deno.Command(SYSTEMCTL, {
+      const { success } = await new Deno.Command(SYSTEMCTL, {
         args: ["--user", verb, CONTAINER_SCOPES],
         clearEnv: true,
         env: { XDG_RUNTIME_DIR: runtimeFolder },
@@ -33,10 +33,12 @@ export function systemdFreezer(runtimeFolder: string): ContainerFreezer {
         stdout: "null",
         stderr: "null",
       }).output();
+      return success;
     } catch (error) {
       // A machine may lack systemd, or the memory for another process. A missing permission is a defect of the build.
       if (error instanceof Deno.errors.NotCapable) throw error;
+      return false;
     }
   };
-  return { freeze: () => run("freeze"), thaw: () => run("thaw") };
+  return { freeze: async () => void await run("freeze"), thaw: () => run("thaw") };
 }

@@ -203,6 +203,8 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]> {
+    // Podman would list a container that is still frozen as running.
+    await this.#loans?.retryThaw();
     const label = Object.entries(labels).map(([key, value]) => value === null ? key : `${key}=${value}`);
     const containers: EngineContainer[] = [];
     const listAll = () => this.#reach(() => this.#listed({ label }, signal));

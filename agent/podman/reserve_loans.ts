@@ -22,6 +22,8 @@ import { isOtherRefusal } from "./engine_error.ts";
 export const FREEZE_MAX_MS = 5_000;
 /** How often a step is tried if the thawed containers take its room. Each try keeps them frozen for longer. */
 const TRIES_MAX = 3;
+/** How often a thaw is tried. It needs a limit, because every thaw fails on a machine that cannot freeze containers. */
+export const THAW_TRIES_MAX = 10;
 const HALF_RESERVE: Room = { bytes: RESERVE.bytes / 2, inodes: RESERVE.inodes / 2 };
 
 export interface LoanTerms {
@@ -41,15 +43,17 @@ interface ReserveLoansOptions {
   readonly log: Logger;
 }
 
-export class ReserveLoans {
+export class ReserveLoans implements AsyncDisposable {
   readonly #options: ReserveLoansOptions;
   /** Guards the reserve and the freezer. Steps run outside it, so they may overlap or contain one another. */
   readonly #mutex = new Mutex();
   #borrowers = 0;
   /** What stays free when the last borrower has finished. */
   #leftFree = NO_ROOM;
-  /** True at first, because the previous agent process may have died during a loan. */
-  #mayBeFrozen = true;
+  /** Above 0 while containers may be frozen. That holds at first, because the previous agent may have died during a loan. */
+  #thawTriesLeft = 1;
+  #hasLent = false;
+  #isDisposed = false;
 
   constructor(options: ReserveLoansOptions) {
     this.#options = options;
@@ -69,6 +73,21 @@ export class ReserveLoans {
     return this.#mutex.hold(() => this.#options.reserve.keep(storageRoot));
   }
 
+  /** Repeats a thaw that has failed. It does nothing during a loan, or if the last thaw has worked. */
+  retryThaw(): Promise<void> {
+    return this.#mutex.hold(async () => {
+      if (this.#borrowers === 0) await this.#thaw();
+    });
+  }
+
+  /** Thaws the containers and ends all lending. The agent may exit during a step, and an older agent would not thaw them. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#isDisposed = true;
+    await this.#mutex.hold(async () => {
+      if (this.#hasLent) await this.#thaw();
+    });
+  }
+
   /** Runs a step, with a loan if the disk is full. The step also runs if nothing is left to lend. */
   async withRoom<T>(step: () => Promise<T>, terms: LoanTerms = {}): Promise<T> {
     for (let tries = 1;; tries++) {
@@ -80,7 +99,7 @@ export class ReserveLoans {
         return await step();
       } catch (error) {
         if (terms.leavesRoom === "on-failure") this.#leftFree = STEP_ROOM;
-        const hasLostRoom = !this.#mayBeFrozen && isOtherRefusal(error);
+        const hasLostRoom = this.#thawTriesLeft < THAW_TRIES_MAX && isOtherRefusal(error);
         if (!hasLostRoom || tries === TRIES_MAX) throw error;
       } finally {
         ended.abort();
@@ -104,9 +123,10 @@ export class ReserveLoans {
     const { freezer, log, reserve } = this.#options;
     if (this.#borrowers === 0) await this.#thaw();
     const kept = isRoutine ? HALF_RESERVE : NO_ROOM;
-    if (!await this.wouldLend(kept)) return false;
+    if (this.#isDisposed || !await this.wouldLend(kept)) return false;
     log.state("reserve", "the disk is full, so Podman gets reserved space while the containers pause", {}, "warn");
-    this.#mayBeFrozen = true;
+    this.#hasLent = true;
+    this.#thawTriesLeft = THAW_TRIES_MAX;
     await freezer.freeze();
     if (this.#borrowers++ === 0) this.#leftFree = reserve.free();
     if (leavesRoom === "always") this.#leftFree = STEP_ROOM;
@@ -121,8 +141,8 @@ export class ReserveLoans {
   }
 
   async #thaw(): Promise<void> {
-    if (!this.#mayBeFrozen) return;
-    this.#mayBeFrozen = false;
-    await this.#options.freezer.thaw();
+    if (this.#thawTriesLeft === 0) return;
+    this.#thawTriesLeft--;
+    if (await this.#options.freezer.thaw()) this.#thawTriesLeft = 0;
   }
 }

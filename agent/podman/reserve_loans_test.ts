@@ -6,7 +6,7 @@ import { inTempDir } from "../../testing/temp_files.ts";
 import { DiskReserve, NO_ROOM, RESERVE } from "./disk_reserve.ts";
 import { type Room, STEP_ROOM } from "./disk_space.ts";
 import { DiskFullError } from "./engine_error.ts";
-import { FREEZE_MAX_MS, ReserveLoans } from "./reserve_loans.ts";
+import { FREEZE_MAX_MS, ReserveLoans, THAW_TRIES_MAX } from "./reserve_loans.ts";
 
 /** A simulated disk that holds a real reserve, and an application that can take all free room unless it is frozen. */
 class Disk {
@@ -18,13 +18,24 @@ class Disk {
   /** What the application takes. */
   fills: keyof Room | null = null;
   isFrozen = false;
+  /** How many of the next thaws fail. */
+  failingThaws = 0;
   readonly #file: string;
 
   constructor(folder: string) {
     this.#file = `${folder}/reserve`;
     this.reserve = new DiskReserve(this.#file, () => ({ totalBytes: 1e9, used: NO_ROOM, free: this.free() }));
-    const freezer = { freeze: async () => void (this.isFrozen = true), thaw: async () => void (this.isFrozen = false) };
+    const freezer = { freeze: async () => void (this.isFrozen = true), thaw: async () => this.#thaw() };
     this.loans = new ReserveLoans({ reserve: this.reserve, freezer, clock: this.clock, log: silentLogger });
+  }
+
+  #thaw(): boolean {
+    if (this.failingThaws > 0) {
+      this.failingThaws--;
+      return false;
+    }
+    this.isFrozen = false;
+    return true;
   }
 
   free(): Room {
@@ -116,3 +127,27 @@ diskTest(
     assertEquals(tries, 2);
   },
 );
+
+diskTest("a thaw that has failed is repeated, although no other step follows", async (disk) => {
+  await disk.loans.withRoom(async () => disk.failingThaws = 1);
+  assertEquals(disk.isFrozen, true);
+  await disk.loans.retryThaw();
+  assertEquals(disk.isFrozen, false);
+});
+
+diskTest("a machine that cannot freeze containers is not asked to thaw them for ever", async (disk) => {
+  await disk.loans.withRoom(async () => {
+    disk.isFrozen = false;
+    disk.failingThaws = 100;
+  });
+  for (let passes = 0; passes < 2 * THAW_TRIES_MAX; passes++) await disk.loans.retryThaw();
+  assertEquals(disk.failingThaws, 100 - THAW_TRIES_MAX);
+});
+
+diskTest("an agent that exits during a step thaws the containers, and does not freeze them again", async (disk) => {
+  await disk.loans.withRoom(async () => {
+    await disk.loans[Symbol.asyncDispose]();
+    assertEquals(disk.isFrozen, false);
+    await disk.loans.withRoom(async () => assertEquals(disk.isFrozen, false));
+  });
+});
