@@ -307,8 +307,9 @@ note_backups() {
 
 # Checks the backup and this server, and unpacks the keys into the work folder. Changes nothing.
 open_backup() {
-  [ ! -d "$root$STATE/nats-1" ] || [ -e "$root$RESTORE_MARK" ] ||
-    die "refused: this server has a fleet's data; use 'fleetctl nats restore --replace', or first run --uninstall --purge"
+  # On an empty server, nats-1 may exist as the mount point of a data disk.
+  [ ! -e "$root$STATE/nats-1/jetstream" ] || [ -e "$root$RESTORE_MARK" ] ||
+    die "refused: this server has a fleet's data; use 'fleetctl nats restore --replace', or stop fleet-nats and move $STATE/nats-1/jetstream away"
   # The timer's backups are named by date, so the last one is the newest.
   for manifest in "$restore_from"/[0-9]*/backup.json "$restore_from/backup.json"; do
     [ ! -f "$manifest" ] || restore_from=$(readlink -f -- "${manifest%/*}")

@@ -84,6 +84,11 @@ function* filesIn(folder: Folder, parent: string, dataDir: string): Iterable<Key
   }
 }
 
+/** Returns the CA's key in a backup, or null if the backup has no keys. */
+export function savedAuthorityKey(backup: Folder): string | null {
+  return backup.read(join(KEYS_FOLDER, AUTHORITY.key));
+}
+
 /** Writes the files with their modification times, by which `nats init` later tells how old the restored logins are. */
 export async function saveKeys({ files }: Keys, backup: Folder): Promise<void> {
   for (const { bytes, modifiedAt, name } of files) {

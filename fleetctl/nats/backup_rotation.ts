@@ -11,6 +11,7 @@ import { streamName } from "../../contracts/subjects.ts";
 import { streamFacts } from "../../lib/bus/admin/stream_archive.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { MANIFEST_FILE } from "./backup.ts";
+import { savedAuthorityKey } from "./backup_keys.ts";
 import { Folder } from "./folder.ts";
 import { lockFolder } from "./folder_change.ts";
 import { serverName } from "./plan.ts";
@@ -21,7 +22,8 @@ const MIB = 1_024 ** 2;
 
 /**
  * Takes a backup in a new subfolder, and then deletes all but the newest `keep` backups. A backup that fails leaves
- * nothing behind, and costs no earlier backup.
+ * nothing behind, and costs no earlier backup. A backup with a CA that the new backup lacks is neither counted nor
+ * deleted, because it may be the last copy of a fleet's keys.
  *
  * @returns the new subfolder
  */
@@ -38,10 +40,14 @@ export async function rotateBackups(
   try {
     await removeUnfinished();
     // These are listed first, so that the new backup stays even if the clock has been set back.
-    const outdated = dated().reverse().slice(keep - 1);
+    const earlier = dated().reverse();
     const folder = new Folder(join(parent.path, new Date().toISOString().replaceAll(":", "")));
     await takeBackup(folder).finally(removeUnfinished);
-    await remove(parent, outdated);
+    const superseded = earlier.filter((name) => {
+      const key = savedAuthorityKey(new Folder(join(parent.path, name)));
+      return key === null || key === savedAuthorityKey(folder);
+    });
+    await remove(parent, superseded.slice(keep - 1));
     return folder;
   } finally {
     lock.release();

@@ -185,6 +185,8 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     await assertBackupOptions(world, control);
     await runProgram("cp", ["-R", world.device("/etc/harmony-control"), world.path("harmony-control")]);
     const restore = ["--from", release, "--control-plane", "--restore", world.path("backups")];
+    await refuses(world, restore, 1, "not a complete backup");
+    await Deno.mkdir(world.device("/var/lib/harmony-control/nats-1/jetstream"));
     await refuses(world, restore, 1, "this server has a fleet's data");
 
     await world.live([...control, "--uninstall"]);

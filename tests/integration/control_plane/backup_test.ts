@@ -141,6 +141,19 @@ Deno.test("--keep deletes only its own oldest and unfinished backups, and none w
   assertEquals(namesIn(parent.dir), [".lock", saved, newer, "mine"]);
 });
 
+Deno.test("--keep spares the backups of another fleet in the same folder", async () => {
+  await using former = await startControlPlane();
+  await using present = await startControlPlane();
+  await using parent = await tempFolder();
+  await Promise.all([fill(former), fill(present)]);
+  const saved = [];
+  for (const plane of [former, present, present]) {
+    const out = await succeeds(`${asAdmin(plane)} nats backup ${parent.dir} --keep 1`);
+    saved.push(out.trim().split("/").at(-1));
+  }
+  assertEquals(namesIn(parent.dir), [".lock", saved[0], saved[2]]);
+});
+
 async function operatorOf(plane: ControlPlane) {
   const config = await loadConfig(`${plane.dir}/operator/operator.json`);
   return startOperator({ config, connect: () => plane.connect("operator", STEADY_WATCH) });
