@@ -25,7 +25,7 @@ export function heartbeatStorage(replicas: number): Storage {
  *
  * @returns false if the bucket has that storage already
  */
-export async function moveHeartbeats(core: BusCore, storage: Storage): Promise<boolean> {
+export async function moveHeartbeats(core: Pick<BusCore, "apiCall">, storage: Storage): Promise<boolean> {
   const call = (verb: string, body: object | null) =>
     core.apiCall(`${API_PREFIX}.STREAM.${verb}.${STREAM}`, body, "move the heartbeats");
   const info = await call("INFO", null);
@@ -39,6 +39,12 @@ export async function moveHeartbeats(core: BusCore, storage: Storage): Promise<b
     throw new FleetError(`Cannot move the heartbeats: ${problem}`, { code: "E_STATE" });
   }
   await call("DELETE", null);
-  await call("CREATE", { ...config, storage });
+  try {
+    await call("CREATE", { ...config, storage });
+  } catch (error) {
+    // The servers may have no room in the other storage, and no operator works without the bucket.
+    await call("CREATE", config).catch(() => {});
+    throw error;
+  }
   return true;
 }
