@@ -64,7 +64,9 @@ function refuseUnknownKey(field: Field, known: readonly string[]): void {
 /** Reads those members of a mapping that have a schema, in the order of the schemas. */
 export function readFields(parent: Field, schemas: Schemas): Record<string, unknown> {
   const entries = Object.entries(schemas).map(([key, schema]) => {
-    const field = schema.type === "array" ? lastList(parent, key) : parent.get(key);
+    // An override file adds to the lists of a container. Otherwise one more volume would take the others away.
+    const isAppended = parent.path[0] === "services" && !isCommandLine(key);
+    const field = schema.type === "array" && !isAppended ? lastList(parent, key) : parent.get(key);
     return [key, readValue(field, schema)];
   });
   return defined(Object.fromEntries(entries));
@@ -78,6 +80,9 @@ function readValue(field: Field, { additionalProperties = {}, items = {}, proper
   if (!field.isSet) return undefined;
   if (type === "integer") return field.read(decimal);
   if (type === "boolean") return field.read(truth);
+  if (type === "array" && isCommandLine(field.key) && !Array.isArray(field.written)) {
+    return field.error("must be a list of words, as in [sleep, 5]");
+  }
   if (type === "array") return field.items().map((item) => readValue(item, items));
   if (type === "string") return field.text();
   if (type === undefined) return field.written;
@@ -94,10 +99,13 @@ export function lastList(parent: Field, key: string): Field {
   return parent.replace(key, parent.get(key).layers.slice(-1));
 }
 
+function isCommandLine(key: string): boolean {
+  return key === "command" || key === "entrypoint";
+}
+
 /** Merges as an override file does: mappings key by key, and lists other than command lines by appending. */
 function merged(converted: unknown, added: unknown, key = ""): unknown {
-  const isCommandLine = key === "command" || key === "entrypoint";
-  if (Array.isArray(converted) && Array.isArray(added) && !isCommandLine) return [...converted, ...added];
+  if (Array.isArray(converted) && Array.isArray(added) && !isCommandLine(key)) return [...converted, ...added];
   if (!isMapping(converted) || !isMapping(added)) return added;
   const members = Object.entries(added).map(([name, value]) => [name, merged(converted[name], value, name)]);
   return { ...converted, ...Object.fromEntries(members) };

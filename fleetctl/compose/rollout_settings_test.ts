@@ -128,6 +128,7 @@ Deno.test("from-compose names the line of a wrong field of a container", async (
   const cases = {
     "devicEnv: {}": "devicEnv: is not a known key; use deviceEnv",
     "name: other": "name: is not a known key",
+    "command: sleep 5": "command: must be a list",
     "deviceEnv: [SHOP]": "deviceEnv: must be a mapping",
     "deviceEnv: {SHOP: {from: moon}}": "deviceEnv: in the manifest, deviceEnv.SHOP.from: ",
     "healthCheck: {retries: 0}": "healthCheck: in the manifest, healthCheck.retries: is 0",
@@ -136,5 +137,17 @@ Deno.test("from-compose names the line of a wrong field of a container", async (
     const { code, err, out } = await run([`${TILL}      ${line}`], "--group edge");
     assertStringIncludes(err, `0.yaml:8: error: services.till.x-harmony-fleet.${message}`);
     assertEquals([code, out], [EXIT.badDocument, ""]);
+  }
+});
+
+Deno.test("from-compose lets an override file add to a container's lists, and replace its command", async () => {
+  const volume = (name: string) => `{type: named, source: ${name}, target: /${name}}`;
+  const base = `${TILL}      {command: [first], volumes: [${volume("data")}]}`;
+  for (const [tag, sources] of [["", ["data", "cache"]], ["!override", ["cache"]]]) {
+    const override = `services: {till: {x-harmony-fleet: {command: [second], volumes: ${tag} [${volume("cache")}]}}}`;
+    const { code, err, out } = await run([base, override], "--group edge");
+    assertEquals(code, EXIT.ok, err);
+    const [{ command, volumes }] = parse(out).spec.podmanV0.containers;
+    assertEquals([command, volumes.map(({ source }: { source: string }) => source)], [["second"], sources]);
   }
 });
