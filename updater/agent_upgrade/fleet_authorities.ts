@@ -6,8 +6,7 @@
  */
 import { object } from "../../contracts/core/codec.ts";
 import { absolutePath } from "../../contracts/core/formats.ts";
-import { parseWrittenJson } from "../../lib/config/written_text.ts";
-import { writtenText } from "../../lib/config/written_text.ts";
+import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts";
 import { trustedAuthorities } from "../../lib/http/trusted_authorities.ts";
 
 const joinedAgent = object({ join: object({}), nats: object({ caFile: absolutePath }) });
