@@ -14,7 +14,7 @@ import { anyString } from "./podman_answers.ts";
 import {
   headingFor,
   isStaleBehindPasta,
-  isStaleOnHost,
+  isStaleCopy,
   readDeviceResolvConf,
   readResolvConf,
   textBehindPasta,
@@ -24,7 +24,7 @@ import {
 export const SHARED_RESOLV_CONF = "../../../../networks/rootless-netns/resolv.conf";
 
 /** Podman writes the editor's own file as it would for a restarted container, so `containers.conf` still applies. */
-const HOST_SCRIPT = `text=$(cat /etc/resolv.conf) && printf '%s%s\\n' "$1" "$text" >/file`;
+const COPY_SCRIPT = `text=$(cat /etc/resolv.conf) && printf '%s%s\\n' "$1" "$text" >/file`;
 
 /**
  * pasta gives a namespace the device's own address, so a name server on the device is reached as 169.254.1.2. The name
@@ -50,7 +50,11 @@ export const inspectedNetwork = object({
   ResolvConfPath: optional(anyString),
   State: object({ StartedAt: anyString }),
   HostConfig: object({ NetworkMode: optional(anyString), CapAdd: optional(nullable(list(anyString, 256))) }),
-  NetworkSettings: optional(nullable(object({ SandboxKey: optional(anyString) }))),
+  NetworkSettings: optional(nullable(object({
+    SandboxKey: optional(anyString),
+    /** `podman` is the default bridge, which has no name server of its own. */
+    Networks: optional(nullable(object({ podman: optional(object({})) }))),
+  }))),
 });
 type Inspected = Decoded<typeof inspectedNetwork>;
 
@@ -71,15 +75,18 @@ function pastaNetworkOf(container: Inspected, machineRoot: string): PastaNetwork
 
 /** The edits that give a running container the device's current name servers. There are none if it has those. */
 export function nameServerEdits(container: Inspected, machineRoot: string): FileEdit[] {
-  const { HostConfig, ResolvConfPath: own, State } = container;
+  const { HostConfig: { NetworkMode: nsmode }, NetworkSettings, ResolvConfPath: own, State } = container;
   const device = readDeviceResolvConf(machineRoot);
   if (!own || device === undefined) return [];
-  if (HostConfig.NetworkMode === "host") {
-    const file = readResolvConf(machineRoot + own);
-    if (file === undefined || !isStaleOnHost(file, Date.parse(State.StartedAt), device)) return [];
-    return [{ script: HOST_SCRIPT, args: [headingFor(device)], file: own, settings: { netns: { nsmode: "host" } } }];
-  }
   const network = pastaNetworkOf(container, machineRoot);
+  const isOnDefaultBridge = nsmode === "bridge" && NetworkSettings?.Networks?.podman !== undefined;
+  if (nsmode === "host" || isOnDefaultBridge && network === undefined) {
+    const file = readResolvConf(machineRoot + own);
+    // Without pasta, a container on a bridge cannot reach the device's own resolver.
+    const reachable = { ...device, hasLocalResolver: device.hasLocalResolver && nsmode === "host" };
+    if (file === undefined || !isStaleCopy(file, Date.parse(State.StartedAt), reachable)) return [];
+    return [{ script: COPY_SCRIPT, args: [headingFor(device)], file: own, settings: { netns: { nsmode } } }];
+  }
   if (network === undefined) return [];
   return [...new Set([own, network.resolvConf])].flatMap((path) => {
     const file = readResolvConf(machineRoot + path);

@@ -71,8 +71,8 @@ export function isStaleBehindPasta(file: ResolvConf, device: DeviceResolvConf): 
   return isStale(file, first === PASTA_FORWARDER ? copied : undefined, device);
 }
 
-/** Whether a container in the device's own network asks other name servers than the device. */
-export function isStaleOnHost(file: ResolvConf, startedMs: number, device: DeviceResolvConf): boolean {
+/** Whether a container with a plain copy of the device's file asks other name servers than the device. */
+export function isStaleCopy(file: ResolvConf, startedMs: number, device: DeviceResolvConf): boolean {
   // A file that has changed since the start is the choice of the container's program, such as a VPN client.
   return isStale(file, Math.floor(file.writtenMs) <= startedMs ? file.servers : undefined, device);
 }

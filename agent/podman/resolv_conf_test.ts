@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { isStaleBehindPasta, isStaleOnHost, predatesNameServers, textBehindPasta } from "./resolv_conf.ts";
+import { isStaleBehindPasta, isStaleCopy, predatesNameServers, textBehindPasta } from "./resolv_conf.ts";
 
 const fileOf = (...servers: string[]) => ({ text: "", servers, writtenMs: 1_000, hasLocalResolver: false });
 const DEVICE = fileOf("192.0.2.1");
@@ -14,7 +14,7 @@ Deno.test("a file behind pasta is stale only if Podman has copied other name ser
 });
 
 Deno.test("a file in the device's network is left alone if the container's program has written it", () => {
-  const verdicts = [999, 1_000, 1_001].map((startedMs) => isStaleOnHost(fileOf("192.0.2.2"), startedMs, DEVICE));
+  const verdicts = [999, 1_000, 1_001].map((startedMs) => isStaleCopy(fileOf("192.0.2.2"), startedMs, DEVICE));
   assertEquals(verdicts, [false, true, true]);
 });
 
