@@ -11,6 +11,9 @@ import type { Opening } from "../../lib/window_times.ts";
 /** The shortest long absence, in ms. Shorter ones have their own list, or reboots would push the nights out. */
 const LONG_ABSENCE_MS = 30 * 60_000;
 
+/** The longest time online between two absences of one reboot loop, in ms. */
+const LOOP_UPTIME_MAX_MS = 3_600_000;
+
 const DAY_MS = 86_400_000;
 /** How many days an absence stays relevant. A shop that has closed for three weeks still knows its weekends. */
 const MEMORY_DAYS = 35;
@@ -101,8 +104,19 @@ function listsOnReturn(silent: DeviceStatus, until: string) {
   return {
     absences: latest(long, ABSENCES_MAX),
     earlierAbsences: latest(long.slice(0, -ABSENCES_MAX).filter(isRelevant), EARLIER_ABSENCES_MAX),
-    shortAbsences: latest(short.filter(isRelevant), ABSENCES_MAX),
+    shortAbsences: latest(joinOldest(short.filter(isRelevant)), ABSENCES_MAX),
   };
+}
+
+/**
+ * Makes room in an overfull list of short absences by joining the oldest two, if they are close together. A device in a
+ * reboot loop would otherwise forget that the loop began right after a change, and the change's hold would end.
+ */
+function joinOldest(short: Absence[]): Absence[] {
+  const [first, second, ...later] = short;
+  if (short.length <= ABSENCES_MAX || first === undefined || second === undefined) return short;
+  const isLoop = Date.parse(second.from) - Date.parse(first.until) <= LOOP_UPTIME_MAX_MS;
+  return isLoop ? [{ from: first.from, until: second.until }, ...later] : short;
 }
 
 export function wasAbsentDuring(status: DeviceStatus | undefined, { closesMs, opensMs }: Opening): boolean {

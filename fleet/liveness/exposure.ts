@@ -56,7 +56,15 @@ export function comebackAfter(
 }
 
 /** Whether trouble began in the device's first hour online with a change, or before the change. */
-export function isSoonAfter(changedAtMs: number, troubleAtMs: number, device: Device): boolean {
-  const hourEndsMs = comebackAfter(changedAtMs, device)?.hourEndsMs ?? changedAtMs + SOON_AFTER_MS;
-  return troubleAtMs <= hourEndsMs + extraSilenceMs(device.status);
+export function isSoonAfter(
+  changedAtMs: number,
+  troubleAtMs: number,
+  { metadata, status }: Pick<Device, "metadata" | "status">,
+): boolean {
+  const absences = status === undefined || isIntermittent(metadata) ? [] : absencesSince(status, changedAtMs);
+  let onlineMs = troubleAtMs - changedAtMs;
+  for (const { fromMs, untilMs } of absences) {
+    if (fromMs < troubleAtMs) onlineMs -= Math.min(untilMs, troubleAtMs) - Math.max(fromMs, changedAtMs);
+  }
+  return onlineMs <= SOON_AFTER_MS + extraSilenceMs(status);
 }

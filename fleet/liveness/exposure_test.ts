@@ -28,6 +28,15 @@ Deno.test("the hour after a change stands still during absences of any length", 
   assertEquals([649, 650, 651].map((minute) => isSoonAfter(0, minute * MINUTE_MS, device)), [true, true, false]);
 });
 
+Deno.test("trouble on the morning after a change stays soon after it, whatever absences follow", () => {
+  assertEquals(isSoonAfter(0, 620 * MINUTE_MS, deviceAfter([20, 600, 1_460, 2_040])), true);
+});
+
+Deno.test("a device stays on probation throughout a reboot loop of more absences than its status can list", () => {
+  const loop = [...Array(100).keys()].flatMap((round) => [12 * round + 7, 12 * round + 12]);
+  assertEquals(ends(deviceAfter(loop))?.[1], 1_214);
+});
+
 Deno.test("a probation is twice the longest time that the device has lasted with the change", () => {
   assertEquals(ends(deviceAfter([7, 100])), [153, 114]);
   assertEquals(ends(deviceAfter([7, 100, 102, 110])), [161, 124]);

@@ -12,11 +12,11 @@ import type { StableVersion } from "../../contracts/history/stable_versions.ts";
 import { memoized } from "../../lib/memoized.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import { joined } from "../display/format.ts";
-import { comebackAfter } from "../liveness/exposure.ts";
+import { comebackAfter, isSoonAfter } from "../liveness/exposure.ts";
 import type { Change, TakenChange } from "../rollout/change.ts";
 import type { Candidate } from "../rollout/gate.ts";
 import { summaryIn } from "../rollout/migration.ts";
-import { agentChangedAtMs, cohortName, silenceOf, SOON_AFTER_MS, type Target } from "../rollout/target.ts";
+import { agentChangedAtMs, cohortName, silenceOf, type Target } from "../rollout/target.ts";
 import type { AttemptContent } from "./attempt.ts";
 import { failureOf } from "./release_counts.ts";
 import { releaseTarget } from "./desired_release.ts";
@@ -95,12 +95,12 @@ export function rolloutTargetOf(
   if (view?.status.desiredRelease !== release.metadata.name) return undefined;
   const { heartbeatAtMs, metadata, process, reportRevision, status } = view;
   const candidate = candidateOf(release, status);
-  const prior = candidate.prior === "ranWell" ? candidate.prior : priorOf(release, stable, status);
+  const prior = candidate.prior === "ranWell" ? candidate.prior : priorOf(release, stable, view);
   const deferred = conditionOf({ status }, "UpgradeDeferred");
   const { problem, stage } = stageOf(release, status);
   const tookAtMs = tookAt(release, status, stage);
   const restartingSinceMs = status.restartingSince === undefined ? undefined : Date.parse(status.restartingSince);
-  const fault = faultOf(status, stage, tookAtMs);
+  const fault = faultOf(view, stage, tookAtMs);
   return {
     stage,
     problem,
@@ -184,18 +184,19 @@ function tookAt({ spec }: AgentRelease, status: DeviceStatus, stage: Target["sta
   return isToBlame && failedAt !== undefined ? Date.parse(failedAt) : undefined;
 }
 
-function faultOf(status: DeviceStatus, stage: Target["stage"], tookAtMs: number | undefined): Target["fault"] {
+function faultOf(view: DeviceView, stage: Target["stage"], tookAtMs: number | undefined): Target["fault"] {
   if (stage === "failed") return tookAtMs === undefined ? "device" : "change";
-  return tookAtMs !== undefined && restartsSince(status, tookAtMs) ? "crash" : undefined;
+  return tookAtMs !== undefined && restartsSince(view, tookAtMs) ? "crash" : undefined;
 }
 
-/** Whether the agent began to restart soon after this time. */
-function restartsSince({ restartingSince }: DeviceStatus, atMs: number): boolean {
-  const afterMs = Date.parse(restartingSince ?? "") - atMs;
-  return afterMs >= 0 && afterMs <= SOON_AFTER_MS;
+/** Whether the agent began to restart in the device's first hour online after this time. */
+function restartsSince(view: DeviceView, atMs: number): boolean {
+  const sinceMs = Date.parse(view.status.restartingSince ?? "");
+  return sinceMs >= atMs && isSoonAfter(atMs, sinceMs, view);
 }
 
-function priorOf({ spec }: AgentRelease, stable: readonly StableVersion[], status: DeviceStatus): Target["prior"] {
+function priorOf({ spec }: AgentRelease, stable: readonly StableVersion[], view: DeviceView): Target["prior"] {
+  const { status } = view;
   const { agentVersion, binarySha256, earlierFailures = [], restartingSince, upgrade } = status;
   // A device compares only the version. If it has that from another binary, it proves nothing about this one.
   const installed = upgrade?.phase === "complete" && upgrade.targetVersion === spec.version && upgrade.artifactSha256;
@@ -205,7 +206,7 @@ function priorOf({ spec }: AgentRelease, stable: readonly StableVersion[], statu
   const changedAtMs = agentChangedAtMs(status);
   const isUnstable = changedAtMs !== undefined && (agentVersion === spec.version || !isStable(agentVersion));
   if (restartingSince !== undefined) {
-    if (!isUnstable || !restartsSince(status, changedAtMs)) return "failing";
+    if (!isUnstable || !restartsSince(view, changedAtMs)) return "failing";
     return agentVersion === spec.version ? "healthy" : "broken";
   }
   // A device that has rolled back the last stable version fails for a reason of its own.
