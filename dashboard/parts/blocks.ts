@@ -283,10 +283,14 @@ function grouped(text: string): MarkupContent {
 }
 
 /** The page that shows what the finding's command would list. */
-function devicesPath({ code, subject }: Finding, action: SuggestedAction | undefined): string | undefined {
+function devicesPath({ code, subject, urgent }: Finding, action: SuggestedAction | undefined): string | undefined {
   const { path = "/devices" } = parseSubject(subject);
+  if (code === "DevicesDown" || (code === "SiteDown" && subject === "fleet")) {
+    return withQuery(path, { health: "down" });
+  }
   if (code === "SiteSilent" || code === "SiteDown") return path;
-  if (code === "DevicesSilent") return withQuery(path, { liveness: "Silent" });
+  // A total silence is urgent even while every intermittent device is still excused.
+  if (code === "DevicesSilent") return withQuery(path, { liveness: "Silent", health: urgent ? undefined : "silent" });
   const isOfDevices = subject === "fleet" && code !== "Unreadable" && DEVICE_PROBLEMS.some((one) => one === code);
   if (isOfDevices) return withQuery(path, { finding: code });
   const { name, noun, phase, verb } = action ?? {};

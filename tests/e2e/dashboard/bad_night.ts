@@ -92,6 +92,7 @@ export class BadNight {
         ...progress,
         ...isFirstArm && index >= 26 && { restartingSince: this.#ago(44 + index / 60) },
         ...index % 97 === 5 && { step: "podman", blocked: `Cannot reach Podman: connection refused${this.#taint}` },
+        ...index < 60 && index % 20 === 1 && { applications: { reason: "Unhealthy", since: this.#ago(150 - index) } },
         ...index % 211 === 7 && { fullDisks: ["/var"] },
         ...site === "old-harbour" && { liveness: "Stale", livenessSince: this.#ago(15 + 0.7 * index / this.#size) },
       });
@@ -179,7 +180,15 @@ export class BadNight {
       yield [BUCKETS.desiredState, key, json({ ...entry, podmanV0: deployment(entry).spec.podmanV0 }), 160];
       yield [BUCKETS.deploymentStatus, key, json({ ...status, ...index % 20 === 1 && failure }), 150 - index];
     }
-    const status = { targets: 60, ready: 57, pending: 0, failed: 3, observedGeneration: 1, lastError: failure.error };
+    const status = {
+      targets: 60,
+      ready: 57,
+      pending: 0,
+      failed: 3,
+      unhealthy: 3,
+      observedGeneration: 1,
+      lastError: failure.error,
+    };
     yield this.#resource("FleetDeployment", entry.name, uuid(3), deployment({ name: entry.name }).spec, status);
   }
 
