@@ -18,8 +18,8 @@ DEFAULT_BACKUP_DIR=/var/backups/harmony-control
 # fleet-backup.service reads the first of these files, and touches the second.
 BACKUP_SETTINGS=$CONFIG/backup.env
 BACKUP_STAMP=$STATE/last-backup
-# Exists while --restore is unfinished, and allows the next run to replace what this run has restored. It is
-# empty if the server has kept its own keys.
+# Exists while --restore is unfinished, and allows the next run to set aside what this run has restored. It is
+# empty unless the keys are still being copied.
 RESTORE_MARK=$STATE/restoring
 
 control_install() {
@@ -27,6 +27,8 @@ control_install() {
   # The folder with the keys and the remembered options. A restore reads a copy until it has checked everything.
   keys=$root$CONFIG
   [ -z "$restore_from" ] || open_backup
+  [ -n "$restore_from" ] || [ ! -e "$root$RESTORE_MARK" ] ||
+    die "refused: a restore has not finished; repeat it with --restore, or delete $RESTORE_MARK if you have finished it by hand"
   choose_backup_dir
   choose_form fleetctl "$LIBRARY/fleetctl" "$root$LIBRARY/fleetctl"
   stage_control_programs
@@ -64,7 +66,6 @@ control_install() {
   note_backups
   [ -z "$join_group" ] || [ "$dry" = no ] || write_join_file
   may_start || return 0
-  rm -f -- "$root$RESTORE_MARK"
   wait_for_control_plane
   [ -z "$restore_from" ] || note_restore
   [ -z "$join_group" ] || write_join_file
@@ -178,7 +179,13 @@ put_service() {
   put_release "systemd/$1.service" "$UNITS/$1.service" 644 reload
   [ "$dry" = no ] || return 0
   for service_file in "$root$(folder_of "$1")"/*; do own "root:$1" "$service_file"; done
-  systemctl enable --quiet "$1.service"
+  # A reboot during a restore must not start an empty fleet.
+  if [ -n "$restore_from" ]; then set_start_at_boot disable "$1"; else set_start_at_boot enable "$1"; fi
+}
+
+# set_start_at_boot enable|disable SERVICE
+set_start_at_boot() {
+  systemctl "$1" --quiet "$2.service"
   flush "$root$UNITS/multi-user.target.wants"
 }
 
@@ -307,8 +314,9 @@ note_backups() {
 
 # Checks the backup and this server, and unpacks the keys into the work folder. Changes nothing.
 open_backup() {
-  # On an empty server, nats-1 may exist as the mount point of a data disk.
-  [ ! -e "$root$STATE/nats-1/jetstream" ] || [ -e "$root$RESTORE_MARK" ] ||
+  # On an empty server, nats-1 may exist as the mount point of a data disk. If the operator runs despite the mark,
+  # someone has finished the restore by hand.
+  [ ! -e "$root$STATE/nats-1/jetstream" ] || { [ -e "$root$RESTORE_MARK" ] && is_stopped fleet-operator.service; } ||
     die "refused: this server has a fleet's data; use 'fleetctl nats restore --replace', or stop fleet-nats and move $STATE/nats-1/jetstream away"
   # The timer's backups are named by date, so the last one is the newest.
   for manifest in "$restore_from"/[0-9]*/backup.json "$restore_from/backup.json"; do
@@ -346,6 +354,7 @@ restore_keys() {
   chmod 755 "$keys"
   cp -R --remove-destination --preserve=mode,timestamps -- "$keys/." "$root$CONFIG"
   sync -f "$root$CONFIG"
+  : >"$root$RESTORE_MARK"
   keys=$root$CONFIG
 }
 
@@ -354,14 +363,24 @@ restore_data() {
   changed "restore the data of $restore_from"
   [ "$dry" = no ] || return 0
   for service in $services; do is_stopped "$service.service" || systemctl stop "$service.service"; done
-  # This is what an interrupted run has left. --replace would be dangerous: the name may still lead to the old server.
-  rm -rf -- "$root$STATE/nats-1/jetstream"
+  # --replace would be dangerous: the name may still lead to the old server.
+  [ ! -e "$root$STATE/nats-1/jetstream" ] || set_data_aside
+  say 'Note: the services do not start at boot until this installer has finished'
   start_services fleet-nats
   wait_until nats_answers
   with_progress 'restoring the data' run_restore || die "$(init_failure)"
   cp -- "$work/output" "$work/restored"
   # Devices with a password may have connected already. They report their state when NATS starts again.
   systemctl stop fleet-nats.service
+  for service in $services; do set_start_at_boot enable "$service"; done
+  rm -f -- "$root$RESTORE_MARK"
+}
+
+# The data that an interrupted restore has left may have been completed by hand and used since, so it is never deleted.
+set_data_aside() {
+  aside=$(mktemp -d "$root$STATE/nats-1/before-restore.XXXXXX")
+  mv -- "$root$STATE/nats-1/jetstream" "$aside"
+  say "Note: the data of the earlier attempt is now in ${aside#"$root"}; delete that folder when you no longer need it"
 }
 
 # `fleetctl nats check` would need the callout. fleetctl exits with 4 if a server has data, and with 5 if none answers.

@@ -106,6 +106,37 @@ async function assertBackupIsChecked(world: InstallSandbox, restore: readonly st
   assertEquals(await world.tree(), before);
 }
 
+/** Expects an installed server without data. */
+async function assertFailedRestoreIsSafe(world: InstallSandbox, install: readonly string[]): Promise<void> {
+  const restore = [...install, "--restore", world.path("backup")];
+  const enabled = async () =>
+    Object.keys(await world.tree(world.device("/etc/systemd/system/multi-user.target.wants")));
+  const services = await enabled();
+  await world.write(world.path("backup/backup.json"), "{}");
+  // The installer runs `fleetctl nats restore` through `env`, so this stand-in decides how the restore ends.
+  await world.write(world.path("fakes/env"), "#!/bin/sh\necho 'fleetctl: no room'; exit 1\n", 0o755);
+  await refuses(world, restore, 1, "no room");
+  assertEquals(await enabled(), []);
+  await refuses(world, install, 1, "a restore has not finished");
+
+  // Someone finishes the restore by hand.
+  const store = world.device("/var/lib/harmony-control/nats-1");
+  await world.write(`${store}/jetstream/bucket`, "live data", 0o600);
+  await world.tell("fleet-operator.service.active", "active");
+  await refuses(world, restore, 1, "this server has a fleet's data");
+
+  await world.tell("fleet-operator.service.active", "inactive");
+  // This restore succeeds, and replaces the installed fleetctl, so that the final check needs no server.
+  const wrapper = shellQuote(world.device("/usr/local/bin/fleetctl"));
+  await world.write(world.path("fakes/env"), `#!/bin/sh\necho '#!/bin/sh' >${wrapper}\n`, 0o755);
+  const { code, err, out } = await world.live(restore);
+  assertEquals(code, 0, err);
+  const aside = /before-restore\.\w+/.exec(out)?.[0];
+  assertEquals(await Deno.readTextFile(`${store}/${aside}/jetstream/bucket`), "live data");
+  assertEquals(await enabled(), services);
+  assert(!("/var/lib/harmony-control/restoring" in await world.tree()));
+}
+
 // The lab's scenarios `production-guide-*`, `control-plane` and `lost-server` start the services.
 Deno.test("--control-plane refuses bad input, installs once and uninstalls", () =>
   InstallSandbox.use(async (world) => {
@@ -210,4 +241,6 @@ Deno.test("--control-plane refuses bad input, installs once and uninstalls", () 
     assertEquals(await installedWith("2.9.10"), "2.10.4", "the installed server stays");
     await Deno.remove(server);
     assertEquals(await installedWith("2.10.3"), "2.11.1");
+
+    await assertFailedRestoreIsSafe(world, ["--from", release, "--control-plane"]);
   }));
