@@ -118,6 +118,34 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
   await folder.save(0o600);
 }
 
+/**
+ * Tells whether the server lost its data between two backups: a bucket's revision has gone back, and no entry is left from
+ * the time of the earlier backup. A restore sets revisions back too, but its entries keep their times.
+ */
+export function isDataLostBetween(earlier: Folder, later: Folder): boolean {
+  const laterStates = archivedStates(later);
+  let hasGoneBack = false;
+  for (const [name, before] of archivedStates(earlier)) {
+    const after = laterStates.get(name);
+    if (after === undefined) continue;
+    const startsEarlier = Date.parse(String(after.first_ts)) <= Date.parse(String(before.last_ts));
+    if (after.messages !== 0 && startsEarlier) return false;
+    hasGoneBack ||= Number(after.last_seq) < Number(before.last_seq);
+  }
+  return hasGoneBack;
+}
+
+/** Reads the state of each archived bucket. A damaged manifest gives none, so that it cannot prevent new backups. */
+function archivedStates(folder: Folder): Map<BucketName, StreamFacts["state"]> {
+  try {
+    const archived = folder.json(MANIFEST_FILE, manifest)?.buckets.filter(({ sha256 }) => sha256 !== undefined);
+    return new Map(archived?.map(({ name, state }) => [name, state]));
+  } catch (error) {
+    if (!isFleetError(error)) throw error;
+    return new Map();
+  }
+}
+
 export interface RestoreOptions {
   /** Whether buckets with data may be deleted. */
   readonly replace?: boolean;

@@ -4,13 +4,13 @@
  * @module
  */
 import { existsSync, statfsSync, statSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { streamName } from "../../contracts/subjects.ts";
 import { streamFacts } from "../../lib/bus/admin/stream_archive.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
-import { MANIFEST_FILE } from "./backup.ts";
+import { isDataLostBetween, MANIFEST_FILE } from "./backup.ts";
 import { savedAuthorityKey } from "./backup_keys.ts";
 import { Folder } from "./folder.ts";
 import { lockFolder } from "./folder_change.ts";
@@ -26,6 +26,7 @@ const MIB = 1_024 ** 2;
  * deleted, because it may be the last copy of a fleet's keys.
  *
  * @returns the new subfolder
+ * @throws {FleetError} `E_STATE` if the server has lost its data, so that the last good backup stays the newest
  */
 export async function rotateBackups(
   parent: Folder,
@@ -47,6 +48,13 @@ export async function rotateBackups(
       const key = savedAuthorityKey(new Folder(join(parent.path, name)));
       return key === null || key === savedAuthorityKey(folder);
     });
+    const [previous] = superseded;
+    if (previous !== undefined && isDataLostBetween(new Folder(join(parent.path, previous)), folder)) {
+      await remove(parent, [basename(folder.path)]);
+      const problem = `the server has lost its data since the backup ${previous}`;
+      const advice = "restore that backup, or move the earlier backups away to go on with the current data";
+      throw new FleetError(`Cannot back up to ${parent.path}: ${problem}; ${advice}`, { code: "E_STATE" });
+    }
     await remove(parent, superseded.slice(keep - 1));
     return folder;
   } finally {

@@ -154,6 +154,28 @@ Deno.test("--keep spares the backups of another fleet in the same folder", async
   assertEquals(namesIn(parent.dir), [".lock", saved[0], saved[2]]);
 });
 
+Deno.test("--keep refuses a server that has lost its data, until any of its backups is restored", async () => {
+  await using plane = await startControlPlane();
+  await using parent = await tempFolder();
+  const command = `${asAdmin(plane)} nats backup ${parent.dir} --keep 2`;
+  // The second round overwrites every entry, which is no loss.
+  for (let round = 0; round < 2; round++) {
+    await fill(plane);
+    await succeeds(command);
+  }
+  const good = namesIn(parent.dir);
+  await plane.server.kill9();
+  await Deno.remove(`${plane.dir}/data`, { recursive: true });
+  await plane.server.restart();
+  await (await plane.connect("operator")).ensureBuckets(BUCKET_SPECS, 1_000, 1);
+  await fails(command, 4, `lost its data since the backup ${good[2]}`);
+  await fill(plane);
+  await fails(command, 4, "lost its data");
+  assertEquals(namesIn(parent.dir), good);
+  await succeeds(`${asAdmin(plane)} nats restore ${parent.dir}/${good[1]} --replace`);
+  await succeeds(command);
+});
+
 async function operatorOf(plane: ControlPlane) {
   const config = await loadConfig(`${plane.dir}/operator/operator.json`);
   return startOperator({ config, connect: () => plane.connect("operator", STEADY_WATCH) });
