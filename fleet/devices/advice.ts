@@ -43,7 +43,9 @@ const CHECK_UPDATER = [
   commandStep("if 'fleet-updater status' reports a corrupt journal", shell`fleet-updater repair`),
 ];
 
-/** Problems that need a site visit come first. Empty for a healthy device. */
+/**
+ * Lists a device's problems and their remedies. Problems that need a site visit come first. Empty for a healthy device.
+ */
 export function deviceAdvice(details: DeviceDetails): Advice[] {
   const { metadata: { name }, spec, status } = details.device;
   if (spec.retired !== undefined) {
@@ -352,7 +354,7 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
         "or give the release an https URL",
       ]);
     case "UpdaterUnavailable":
-      // At that step, startup() has already said so in more detail.
+      // If the agent is waiting at the `updater` step, `startup()` has already reported the problem in more detail.
       return status.step === "updater" ? undefined : advise(code, "The agent cannot reach its updater", CHECK_UPDATER);
     case "Paused":
       return advise(code, `Release ${desiredRelease} is paused`, [
@@ -391,7 +393,10 @@ function ignoredIntent({ device, upgradeIntent, heartbeat, nowMs }: DeviceDetail
 const FIX_PACKAGES = "wait for a fixed package, or repair it on the device, as root: apt-get --fix-broken install";
 const FIND_CONFLICT = "on the device, find the package to hold, pin or fix: apt-get -s full-upgrade";
 
-/** The other reasons clear up without help, or need more explanation than one line. */
+/**
+ * The remedy for a failed system upgrade, by reason. The other reasons clear up without help, or need more explanation
+ * than one line.
+ */
 const SYSTEM_UPGRADE_STEPS: Readonly<Partial<Record<SystemUpgradeReason, string>>> = {
   DiskFull: "free up space on that file system, as root: apt-get clean; apt autoremove --purge",
   ReadOnlyFileSystem: "mount it if it is not mounted; otherwise the disk may be failing, so read the kernel's log",
@@ -408,7 +413,7 @@ const SYSTEM_UPGRADE_STEPS: Readonly<Partial<Record<SystemUpgradeReason, string>
   RebootRefused: "on the device, see what is blocking the reboot: systemd-inhibit --list; lslocks | grep dpkg",
 };
 
-/** Only the latest upgrade counts: a success supersedes earlier failures. */
+/** Advises on a failed system upgrade. Only the latest upgrade counts: a success supersedes earlier failures. */
 function failedSystemUpgrade({ device, systemUpgrades }: DeviceDetails): Advice | undefined {
   const [latest] = systemUpgrades.found.filter(({ isReboot }) => !isReboot).flatMap(({ status }) =>
     reportedValue(status) ?? []

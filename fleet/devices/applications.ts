@@ -13,7 +13,7 @@ import type { WorkloadHealth } from "../deployments/health.ts";
 const FIRST_INSTALL_MS = 3_600_000;
 
 /**
- * Adds `applications` to a device's next status. An offline device gets none, because nobody knows how it is.
+ * Adds `applications` to a device's next status. An offline device gets none, because its health is unknown.
  *
  * @param health Undefined if the device has no deployments
  */

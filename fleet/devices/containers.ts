@@ -18,11 +18,11 @@ type Row = ResourceRow<Device>;
 export type DeviceContainer = DeploymentStatus["containers"][number] & {
   readonly device: string;
   readonly deployment: string;
-  /** If false, the other fields show what the device last reported. */
+  /** Whether the device is online. If false, the other fields show what the device last reported. */
   readonly isOnline: boolean;
-  /** Absent unless it runs and its device is online. */
+  /** How long the container has been running. Absent unless it is running and its device is online. */
   readonly uptimeMs?: number | undefined;
-  /** Set if it is the previous container, which runs again after a change has failed. `state` is that of the change. */
+  /** Set if the previous container runs again after a failed change. `state` still describes the failed change. */
   readonly isRestored?: true | undefined;
 };
 
@@ -49,13 +49,16 @@ export function containersOf({ deployments = [], metadata, status }: Row, nowMs:
   );
 }
 
-/** The device's clock may be wrong, so it only measures the time from the start to the report. */
+/**
+ * Computes a container's uptime. The device's clock may be wrong, so it measures only the time from the start to the
+ * report, and the broker's clock measures the rest.
+ */
 function uptimeMs(startedAt: string | undefined, { receivedAtMs, updatedAt }: ReceivedStatus, nowMs: number) {
   if (startedAt === undefined) return undefined;
   return Math.max(0, Date.parse(updatedAt) - Date.parse(startedAt)) + Math.max(0, nowMs - receivedAtMs);
 }
 
-/** Such as `web: ImageUnavailable`. The failures of a retired device are not shown. */
+/** Lists a device's failed deployments, such as `web: ImageUnavailable`. Empty for a retired device. */
 export function deploymentFailures({ deployments = [], spec }: Row): string[] {
   if (spec.retired !== undefined) return [];
   return deployments.filter(({ phase }) => phase === "failed")
@@ -94,7 +97,7 @@ function reportedContainers({ deployments = [] }: Row) {
   return deployments.flatMap(({ containers }) => containers);
 }
 
-/** What a device runs, in one line. */
+/** The columns that summarize a device's containers and images. */
 export const APPLICATION_COLUMNS: readonly Column<Row>[] = [
   { title: "CONTAINERS", cell: countCell },
   {
@@ -121,7 +124,7 @@ function isOldRunning(
   return startedAt !== undefined && (nextImage !== undefined || isRolledBack(report));
 }
 
-/** How many containers run or have completed, of how many. */
+/** Shows how many of a device's containers are running or have completed, such as `2/3`. */
 function countCell(row: Row): CellValue {
   if (!row.deployments?.length) return undefined;
   const containers = reportedContainers(row);

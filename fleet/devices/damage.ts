@@ -1,6 +1,6 @@
 /**
  * Remembers that an updater found its agent's file damaged. The release installs again within moments and overwrites
- * that report, but the disk is probably wearing out, so a condition keeps it in view.
+ * that report, but the disk is probably wearing out, so a condition keeps the damage visible.
  *
  * @module
  */
@@ -13,7 +13,7 @@ export const DAMAGE_SHOWN_MS = 3 * 24 * 3_600_000;
 
 export interface Damage {
   readonly message: string;
-  /** In the broker's time. */
+  /** When the damage stops being shown, by the broker's clock. */
   readonly shownUntilMs: number;
 }
 

@@ -48,9 +48,9 @@ import { type HeartbeatReport, nextVitals } from "./vitals.ts";
 /** A device info, and when the broker received it. */
 export type InfoReport = InfoMembers & Pick<DeviceInfo, "metered"> & {
   readonly receivedAtMs: number;
-  /** Differs for each agent process. */
+  /** A hash that identifies the agent process. */
   readonly process?: number;
-  /** Differs for each boot. */
+  /** A hash that identifies the machine's current boot. */
   readonly boot?: number;
 };
 
@@ -61,33 +61,33 @@ export type UpgradeStatusReport = UpgradeReport & UpgradeFacts;
 export interface DeviceFacts {
   readonly nowMs: number;
   readonly watchedSinceMs: number | null;
-  /** Set if the broker's clock has stepped since the heartbeat. */
+  /** When the broker's clock jumped, if it has done so since the last heartbeat. */
   readonly steppedAtMs?: number | undefined;
   readonly device: Device;
   readonly info: InfoReport | null;
   readonly heartbeat: HeartbeatReport | null;
   readonly intent: (IntentFacts & { readonly receivedAtMs?: number }) | null;
   readonly upgrade: UpgradeStatusReport | null;
-  /** When it was last sent an entry of its desired state that it has not answered. */
+  /** When the device was last sent a desired-state entry that it has not answered. */
   readonly entryAtMs?: number | undefined;
-  /** The health of its deployments, if it has any. */
+  /** The health of the device's deployments, if it has any. */
   readonly workloadHealth?: WorkloadHealth | undefined;
-  /** When a system upgrade succeeded on it, if this operator has seen that. */
+  /** When a system upgrade succeeded on the device, if this operator has seen that. */
   readonly systemUpgradedAtMs?: number | undefined;
   /** How many packages the upgrade of `systemUpgradedAtMs` kept back. */
   readonly keptPackages?: number | undefined;
   readonly systemChangedAtMs?: number | undefined;
-  /** When it accepted the order of a reboot task, if this operator has seen that. */
+  /** When the device accepted the order of a reboot task, if this operator has seen that. */
   readonly rebootOrderedAtMs?: number | undefined;
-  /** From the record of its key, if that has been read. */
+  /** When and with which token the device joined. Absent until the record of its key has been read. */
   readonly joined?: DeviceStatus["joined"];
-  /** Whether its newest heartbeats come from several machines. */
+  /** Whether the device's newest heartbeats come from several machines. */
   readonly idIsShared: boolean;
-  /** See {@link nextVitals}. */
+  /** How many restarts of the agent this operator has seen in a row. See {@link nextVitals}. */
   readonly restarts?: number | undefined;
   /** Problems of documents that cannot be read, each with its bucket's name. */
   readonly malformed: readonly string[];
-  /** Null while the group source fails; no release is then selected. */
+  /** The device's groups. Null while the group source fails; no release is then selected. */
   readonly groups: readonly string[] | null;
   readonly groupsProblem?: string | undefined;
 }
@@ -104,7 +104,10 @@ export interface ReleaseFacts {
 /** The writes that a device needs. */
 export interface DevicePlan {
   readonly status: DeviceStatus;
-  /** The status records a failure whose report the attempt will overwrite, so it must be stored first. */
+  /**
+   * Whether the status must be stored before the attempt, because the status records a failure whose report the attempt
+   * will overwrite.
+   */
   readonly statusFirst: boolean;
   /** The attempt to write over the intent; null when there is nothing to write. */
   readonly attempt: AttemptContent | null;
@@ -212,8 +215,8 @@ export function onlyAnnouncesAttempt(previous: DeviceStatus | undefined, { attem
 }
 
 /**
- * Null if the attempt must wait until the rollout has chosen its canaries. That takes only a moment, so no status is
- * written.
+ * Decides on an attempt, within what the rollout's gate allows. Null if the attempt must wait until the rollout has
+ * chosen its canaries. That takes only a moment, so no status is written.
  */
 function decideAtGate(gate: Gate, heartbeat: HeartbeatReport | null, facts: AttemptFacts): AttemptDecision | null {
   const decision = decideAttempt(facts);
@@ -236,14 +239,17 @@ function awaitingRepairReport(decision: AttemptDecision, replacedAtMs: number | 
   return { ...decision, write: null, recheckAtMs: replacedAtMs + DEVICE_INFO_SETTLE_MS };
 }
 
-/** A download may take hours, so while the device prepares an upgrade, the timeout counts from its last heartbeat. */
+/**
+ * When the timeout of an unfinished upgrade phase starts to count, or null if no upgrade is running. A download may
+ * take hours, so while the device prepares an upgrade, the timeout counts from its last heartbeat.
+ */
 function openPhaseAtMs({ heartbeat, upgrade }: DeviceFacts): number | null {
   if (upgrade === null || isTerminalPhase(upgrade.phase)) return null;
   if (upgrade.phase !== "preparing") return upgrade.receivedAtMs;
   return Math.max(upgrade.receivedAtMs, heartbeat?.receivedAtMs ?? 0);
 }
 
-/** Null while the device's groups are unknown. */
+/** Selects the release that a device should run. Null while the device's groups are unknown. */
 function desiredRelease(facts: DeviceFacts, { releases, unreadable }: ReleaseFacts): DesiredRelease | null {
   const { device, groups } = facts;
   if (groups === null) return null;

@@ -54,7 +54,7 @@ export function deviceStateAt(device: Device, nowMs: number): DeviceState {
   return excuse !== undefined && nowMs < fromMs ? "excused" : state;
 }
 
-/** From when a device counts as silent, which lies in the future while an excuse lasts. */
+/** From when a device counts as silent, if it does. The time is in the future while the device is excused. */
 export function silentFromMs(device: Device): number | undefined {
   const { fromMs, state } = timedState(device);
   return state === "silent" ? fromMs : undefined;

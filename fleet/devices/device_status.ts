@@ -25,12 +25,12 @@ export interface UpgradeReport extends Omit<DeviceUpgrade, "releaseName" | "upda
 export interface DesiredReport {
   readonly reason: DesiredReason;
   readonly releaseName?: string;
-  /** Its identity on this device, if the device has an artifact. */
+  /** The release's identity on this device, if the release has an artifact for the device. */
   readonly releaseIdentity?: string | undefined;
   readonly tiedReleases?: readonly string[];
 }
 
-/** The cached members of a device info. */
+/** The fields of a device info that the operator caches. */
 export type InfoMembers = Pick<
   DeviceInfo,
   | "agentVersion"
@@ -51,7 +51,7 @@ export interface DeviceStatusFacts {
   readonly nowMs: number;
   readonly generation: number;
   readonly info: InfoMembers | null;
-  /** From the heartbeat. */
+  /** What blocks the agent, according to its heartbeat. */
   readonly blocked?: string | undefined;
   readonly vitals?: VitalsStatus;
   readonly joined?: DeviceStatus["joined"];
@@ -120,12 +120,18 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
   });
 }
 
-/** Keeps the stored text if it names this time. Every plan asks, and formatting a date costs far more than parsing one. */
+/**
+ * Formats a time, reusing the stored text if that names the same time. Every plan calls this function, and formatting a
+ * date costs far more than parsing one.
+ */
 function instantOr(stored: string | undefined, atMs: number): string {
   return stored !== undefined && Date.parse(stored) === atMs ? stored : new Date(atMs).toISOString();
 }
 
-/** The count of the latest successful upgrade. The operator may have seen none, or only an earlier one than the stored. */
+/**
+ * How many packages the latest successful system upgrade kept back. The stored count stays if this operator has seen no
+ * upgrade, or only an earlier one.
+ */
 function nextKeptPackages(previous: DeviceStatus | undefined, facts: DeviceStatusFacts): number | undefined {
   const { keptPackages, systemUpgradedAtMs: seenMs } = facts;
   const isStoredLater = seenMs === undefined || Date.parse(previous?.systemUpgradedAt ?? "") > seenMs;
@@ -150,7 +156,7 @@ function reportedBy(info: InfoMembers, heartbeatBlocked: string | undefined, pre
     packageProblem: (updater ?? fallback)?.packageProblem,
     capabilities: updater?.capabilities ?? fallback?.capabilities,
     step: step === "ready" ? undefined : step,
-    // Before READY the info says what blocks the start; after it only heartbeats do.
+    // Until the agent is ready, the device info says what blocks its start. Afterwards only heartbeats report a block.
     blocked: step === "ready" ? heartbeatBlocked : info.blocked ?? heartbeatBlocked,
   };
 }

@@ -63,7 +63,7 @@ export function nextFailures(
   const identity = upgrade?.releaseIdentity;
   if (upgrade === null || identity === undefined) return { failedIdentities, notRetried };
   if (upgrade.phase === "complete") {
-    // Most devices have no failure to clear, and a digest in every plan would be costly.
+    // Most devices have no failure to clear, and computing a digest in every plan would be costly.
     const candidate = notRetried.length === 0 ? undefined : candidateOf(upgrade, revision);
     return {
       failedIdentities: failedIdentities.filter((known) => known !== identity),
@@ -87,7 +87,10 @@ function candidateOf({ targetVersion, artifactSha256 }: FailureReport, revision:
   return candidateIdentity({ version: targetVersion, revision, sha256: artifactSha256 });
 }
 
-/** Prunes a full list to what releases still offer. If it stays full, the device gets no further attempts. */
+/**
+ * Once the list of failures is full, drops those that no release offers any more. If the list stays full, the device
+ * gets no further attempts.
+ */
 function withoutGone(notRetried: readonly string[], releases: readonly AgentRelease[]): readonly string[] {
   if (notRetried.length < NOT_RETRIED_MAX) return notRetried;
   const released = new Set<string>();
@@ -161,9 +164,9 @@ export function replacedSinceMs({ device, info, nowMs, upgrade }: RepairFacts, v
 }
 
 /**
- * Root has replaced the agent. That counts as a failure of every release that now offers the replaced binary, because
- * the device may have no release at this moment, and the report may name an earlier revision or none. The failure is
- * recorded only once, when the report is new, so that `release retry` still works.
+ * Records that root has replaced the agent. That counts as a failure of every release that now offers the replaced
+ * binary, because the device may have no release at this moment, and the report may name an earlier revision or none.
+ * The failure is recorded only once, when the report is new, so that `release retry` still works.
  */
 export function withReplacedAgent(
   failures: FailureMemory,

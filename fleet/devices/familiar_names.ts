@@ -45,7 +45,9 @@ export function sortedBySiteAndHost<Row>(rows: readonly Row[], deviceOf: DeviceO
 
 /** Matches a suggested command as a whole, so that it stays fit for pasting, or else a word that may be an id. */
 const COMMAND_OR_WORD_REGEXP = /(?:fleetctl|install\.sh) [^']*|(?<=^|[ (])[a-z0-9-]+(?=[,;:.)]*(?: |$))/g;
-/** An id such as `canary` or `12` cannot be told from the words and counts around it. */
+/**
+ * Matches a plain word or number. An id such as `canary` or `12` cannot be told from the words and counts around it.
+ */
 const PLAIN_WORD_REGEXP = /^(?:[a-z]+|\d+)$/;
 
 /**

@@ -7,7 +7,8 @@ import type { DeviceStatus } from "../../contracts/membership/device_resource.ts
 import { GOOD_BINARIES_MAX } from "../../contracts/rollouts/wave_limits.ts";
 
 /**
- * A binary is judged when the device moves on from it: only then is it known how its whole stay went.
+ * Adds `goodBinaries` to a device's next status. A binary is judged when the device switches away from it, because only
+ * then is it known whether the binary ran well to the end.
  *
  * @param status The next status, still without the list
  */
@@ -24,10 +25,13 @@ export function withGoodBinaries(status: DeviceStatus, previous: DeviceStatus | 
   return good.length === 0 ? status : { ...status, goodBinaries: good.slice(-GOOD_BINARIES_MAX) };
 }
 
-/** The report of an attempt and the info of its agent may arrive in either order. */
+/**
+ * The digest of the binary that the device is switching away from, if any. The report of an attempt and the device info
+ * of the new agent may arrive in either order.
+ */
 function binaryLeft({ agentVersion, binarySha256, upgrade }: DeviceStatus, next: DeviceStatus): string | undefined {
   const hasMovedOn = upgrade?.attemptId !== next.upgrade?.attemptId || agentVersion !== next.agentVersion;
-  // An operator that lags behind another still sees the attempt before, or the agent before this attempt.
+  // An operator that lags behind another may still see the previous attempt, or the agent that this attempt replaced.
   const isBehind = (next.upgrade?.updatedAt ?? "") < (upgrade?.updatedAt ?? "");
   if (!hasMovedOn || isBehind) return undefined;
   // An older agent does not report its binary.

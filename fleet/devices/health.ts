@@ -1,7 +1,7 @@
 /**
- * Decides whether a device is healthy. Each state in a closed list is judged here by name, so a new one does not compile
- * until somebody has judged it, and one from a newer program is a problem. The verdict does not depend on the time, which
- * lets it be counted when the device changes.
+ * Decides whether a device is healthy. Each state in a closed list is judged here by name, so a new one does not
+ * compile until somebody has judged it, and one from a newer program is a problem. The verdict does not depend on the
+ * time, so counts need updating only when a device changes.
  *
  * @module
  */
@@ -15,7 +15,10 @@ import type { DesiredReason } from "../releases/attempt.ts";
 import { diskUseText } from "./machine_health.ts";
 import { cannotMeter } from "./metering.ts";
 
-/** One fault tends to show as several of these, so a device is reported for the first alone. */
+/**
+ * The problems that can keep an agent from working. One fault tends to cause several of them, so only the first that
+ * applies is reported.
+ */
 const SYMPTOMS = [
   "DevicesSilent",
   "ReportsUnreadable",
@@ -52,12 +55,12 @@ export type DeviceProblemCode = (typeof DEVICE_PROBLEMS)[number];
 
 export interface DeviceProblem {
   readonly code: DeviceProblemCode;
-  /** May quote the device. */
+  /** More about the problem. The text may come from the device. */
   readonly detail?: string | undefined;
   readonly since?: string | undefined;
 }
 
-/** Null is healthy. */
+/** Maps each state to the problem that it indicates, or to null if the state is healthy. */
 type Verdicts<State extends string> = Readonly<Record<State, DeviceProblemCode | null>>;
 
 const LIVENESS_VERDICTS: Verdicts<Liveness> = {
@@ -107,10 +110,13 @@ const DEFERRAL_VERDICTS: Verdicts<DeferReason> = {
   DiskLow: "DisksFull",
 };
 
-/** A device has each of these only while it applies. Any other type is unknown on a device. */
+/**
+ * The problem that each condition indicates. A device has a condition only while it applies. Any other type is reported
+ * as `UnknownState`.
+ */
 const CONDITION_VERDICTS: Partial<Verdicts<ConditionType>> = {
   OnHold: null,
-  // The step of its start is the sign.
+  // The starting agent is already judged by its startup `step`.
   AgentReplaced: null,
   AgentDamaged: "AgentsDamaged",
   Accepted: "Unreadable",
@@ -122,12 +128,15 @@ const CONDITION_VERDICTS: Partial<Verdicts<ConditionType>> = {
   LoginInClear: "LoginInClear",
 };
 
-/** Includes `Unknown` devices that have reported before: a restart of NATS erases the heartbeats of silent devices. */
+/**
+ * Whether a device has stopped reporting. Includes `Unknown` devices that have reported before: a restart of NATS
+ * erases the heartbeats of silent devices.
+ */
 export function isSilent({ agentVersion, liveness }: DeviceStatus): boolean {
   return liveness === "Unknown" ? agentVersion !== undefined : liveness !== "Online";
 }
 
-/** Empty if the device is known to be healthy, or is retired. Each code appears once. */
+/** Lists a device's problems. Empty if the device is known to be healthy, or is retired. Each code appears once. */
 export function deviceProblems(device: Device): DeviceProblem[] {
   const { metadata, spec, status } = device;
   if (spec.retired !== undefined) return [];
@@ -147,7 +156,7 @@ export function isSymptom(code: DeviceProblemCode): boolean {
   return SYMPTOMS.some((symptom) => symptom === code);
 }
 
-/** Where two have the same code, the more telling one comes first. */
+/** Lists every sign of a problem in a status. Of two signs with the same code, the more informative comes first. */
 function signs(status: DeviceStatus): (DeviceProblem | undefined)[] {
   const { blocked, desiredReason, fullDisks, liveness, packageProblem, restartingSince, sharedIdSince, step } = status;
   const isReady = step === undefined || step === "ready";
@@ -155,9 +164,9 @@ function signs(status: DeviceStatus): (DeviceProblem | undefined)[] {
     applies && code !== null ? { code, detail, since } : undefined;
   const hasNoUpdater = isReady ? status.updaterVersion === undefined : step === "updater" && blocked !== undefined;
   const taken = status.diskUse && diskUseText(status.diskUse);
-  // What a silent device last said about its machine may be long over. 'describe' still shows it.
+  // What a silent device last said about its machine may be long out of date. 'describe' still shows it.
   const isHeard = !isSilent(status);
-  // Every upgrade starts an agent.
+  // Every upgrade starts an agent, so an agent that is not ready yet is normal during an upgrade.
   const isStarting = blocked === undefined && isOpen(status.upgrade?.phase);
   return [
     sign(true, isSilent(status) ? "DevicesSilent" : LIVENESS_VERDICTS[liveness], undefined, status.livenessSince),
@@ -199,13 +208,13 @@ function judged(verdicts: Partial<Verdicts<string>>, state: string, detail: stri
 /** Whether something else about the device accounts for the sign. */
 function isExplained(code: DeviceProblemCode, device: Device): boolean {
   if (code === "AgentsBlocked") return device.status?.quarantined === true;
-  // Two machines that take turns look like one that restarts.
+  // Two machines that report under one id look like one machine whose agent restarts.
   if (code === "AgentsRestarting") return device.status?.sharedIdSince !== undefined;
   // Whoever works on a held device may stop its updater.
   return code === "UpdatersUnreachable" && isHeld(device);
 }
 
-/** As the operator last saw it. */
+/** Whether the device was on hold when the operator last wrote its status. */
 export function isHeld(device: Device): boolean {
   return conditionOf(device, "OnHold") !== undefined;
 }

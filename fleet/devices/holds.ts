@@ -16,7 +16,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 const HOLD_LOOK_MS = 600_000;
 
 export interface ActiveHold extends DeviceHold {
-  /** Set on the device, where alone it can be ended early. */
+  /** Whether the hold was set on the device. Such a hold can be ended early only there. */
   readonly isLocal: boolean;
 }
 
@@ -25,7 +25,7 @@ interface Holdable {
   readonly status?: { readonly localHold?: DeviceHold | undefined };
 }
 
-/** The holds in force, the longest first. A retired device has none: it must not be able to keep its containers. */
+/** The holds in force, the longest first. A retired device has none: a hold must not let it keep its containers. */
 export function activeHolds({ spec, status }: Holdable, nowMs: number): ActiveHold[] {
   if (spec.retired !== undefined || (spec.hold ?? status?.localHold) === undefined) return [];
   return [spec.hold, status?.localHold]
@@ -47,7 +47,7 @@ export function holdWaitMs({ until }: DeviceHold, nowMs: number): number {
   return Math.min(Date.parse(until) - nowMs, HOLD_LOOK_MS);
 }
 
-/** `until 2026-01-31T12:00:00.000Z, set on the device: new disk` */
+/** Describes a hold, such as `until 2026-01-31T12:00:00.000Z, set on the device: new disk` */
 export function holdText({ isLocal, reason, until }: ActiveHold): string {
   return `until ${until}${isLocal ? ", set on the device" : ""}: ${reason}`;
 }

@@ -12,7 +12,7 @@ export function hostColumn<Row>(inventoryOf: (row: Row) => Inventory | undefined
   return { title: "HOST", isAlias: true, cell: (row) => inventoryOf(row)?.hostName };
 }
 
-/** The columns show only the first of several addresses, to keep the table narrow. */
+/** The columns that identify a machine. They show only the first of several addresses, to keep the table narrow. */
 export function machineColumns<Row>(inventoryOf: (row: Row) => Inventory | undefined): Column<Row>[] {
   return [
     { title: "IP", optional: 2, cell: (row) => inventoryOf(row)?.addresses?.[0] },

@@ -163,7 +163,7 @@ function withCurrentLiveness(device: Device, heard: Heard | undefined, nowMs: nu
   return { ...device, status: { ...device.status, liveness, livenessSince: new Date(heard.atMs).toISOString() } };
 }
 
-/** Adds only what {@link livenessColumns} show. */
+/** Loads device rows with only the data that {@link livenessColumns} show. */
 export async function loadLiveness(
   devices: readonly Device[],
   fleet: Pick<FleetAccess, "heartbeatTimes" | "nowMs">,

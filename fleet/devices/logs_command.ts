@@ -7,7 +7,10 @@ import type { DeploymentReason } from "../../contracts/deployments/fleet_deploym
 import { type Failure, serviceOf } from "../deployments/rolled_back.ts";
 import { logsAction, type SuggestedAction } from "../display/suggestions.ts";
 
-/** After any other failure, the program has not run and so has printed nothing. */
+/**
+ * The failures that a container's output can explain. After any other failure, the program has not run and so has
+ * printed nothing.
+ */
 const REASONS_WITH_OUTPUT: readonly string[] = [
   "ContainerFailed",
   "ContainerRestarts",

@@ -36,14 +36,17 @@ function largestFirst(use: DiskUse): DiskPart[] {
   return DISK_PARTS.filter((part) => use[part]).sort((one, other) => (use[other] ?? 0) - (use[one] ?? 0));
 }
 
-/** `volumes 18.6 GiB, images 4.0 GiB, other 2.9 GiB` */
+/** Lists what uses a disk, largest part first, such as `volumes 18.6 GiB, images 4.0 GiB, other 2.9 GiB` */
 export function diskUseText(use: DiskUse): string | undefined {
   const parts = largestFirst(use).map((part) => `${part} ${byteSize(MIB * (use[part] ?? 0))}`);
   if (use.inodesPct !== undefined) parts.unshift(`too many files (${use.inodesPct}% of the inodes)`);
   return joined([joined(parts), use.podmanDisk ? "on Podman's own disk" : undefined]);
 }
 
-/** The heartbeat's verdicts count too, because the operator may be older than the agent. */
+/**
+ * Combines the machine's health from the status and the heartbeat. The heartbeat's verdicts count too, because the
+ * operator may be older than the agent.
+ */
 function machineOf({ device: { status }, heartbeat }: MachineDetails) {
   const vitals: Heartbeat["vitals"] = heartbeat.kind === "value" ? heartbeat.value.vitals : { freeBytes: {} };
   return {
@@ -57,7 +60,10 @@ function machineOf({ device: { status }, heartbeat }: MachineDetails) {
   };
 }
 
-/** The broker's time dates the boot, because the device's clock may be wrong. Whole minutes hide the link's delay. */
+/**
+ * When the machine booted, by the broker's clock, because the device's may be wrong. Rounding down to a minute hides
+ * the network delay.
+ */
 function bootedAt(heardAtMs: number, upS: number): string {
   return new Date(Math.max(0, Math.floor((heardAtMs - 1_000 * upS) / MINUTE_MS) * MINUTE_MS)).toISOString();
 }
@@ -93,7 +99,7 @@ export function absencesSection({ status }: Device): Block {
   return { title: "Offline periods", hint: "(of half an hour or more)", blocks: [table] };
 }
 
-/** What to do about the largest part. */
+/** How to free disk space, depending on what uses the most. */
 const REMEDIES: Readonly<Record<Exclude<DiskPart, "other">, (device: string) => Step>> = {
   images: () => "use smaller images, or images that share their layers",
   volumes: () => "deploy a job that deletes old data from the volumes, or a version of the application that does",

@@ -7,7 +7,10 @@ import type { DeviceInfo } from "../../contracts/devices/device.ts";
 import type { Device, DeviceStatus } from "../../contracts/membership/device_resource.ts";
 import { type Cell, toned } from "../display/blocks.ts";
 
-/** Adds what the agent reports to a device's next status. It is false only while the agent has yet to follow the spec. */
+/**
+ * Adds `metered`, as the agent reports it, to a device's next status. False is recorded only while the spec asks for
+ * metering that the agent has not begun.
+ */
 export function withMetered(
   next: DeviceStatus,
   { device, info }: { readonly device: Device; readonly info: Pick<DeviceInfo, "metered"> | null },
@@ -22,7 +25,7 @@ export function cannotMeter({ metadata, spec, status }: Device): boolean {
     status.observedGeneration === metadata.generation;
 }
 
-/** What is asked of a device, and what it does. Undefined if it has nothing to do with metering. */
+/** Shows whether metering is requested and whether it is in effect. Undefined if neither is the case. */
 export function meteringCell(device: Device): Cell | string | undefined {
   const [isAsked, isMetered] = [device.spec.metered === true, device.status?.metered === true];
   if (isAsked === isMetered) return isAsked ? "yes" : undefined;

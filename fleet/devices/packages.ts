@@ -24,13 +24,13 @@ const RELATIONS: Readonly<Record<string, readonly number[]>> = {
 /** The most devices that a warning names. */
 const NAMED_MAX = 3;
 
-/** Completes "Expected …". */
+/** Describes a valid query, for an error message that begins with "Expected". */
 export const PACKAGE_QUERY_FORM =
   "a source package, alone or with <, <=, =, !=, >= or > and a version, such as 'openssl<3.0.15-1'";
 
 export interface PackageQuery {
   readonly name: string;
-  /** Absent if every version matches. */
+  /** The version to compare with, and the results of the comparison that match. Absent if every version matches. */
   readonly bound?: { readonly signs: readonly number[]; readonly version: string };
 }
 
@@ -96,7 +96,10 @@ function examples(ids: readonly string[]): string {
   return ` (${ids.slice(0, NAMED_MAX).join(", ")}${ids.length > NAMED_MAX ? ", …" : ""})`;
 }
 
-/** Upstream advisories give no epoch, so `openssh<9.8` would find none of the devices that have `1:9.2p1-2`. */
+/**
+ * Warns if a query has no epoch but an installed version has one. Upstream advisories give no epoch, so `openssh<9.8`
+ * would find none of the devices that have `1:9.2p1-2`.
+ */
 function epochWarning({ bound }: PackageQuery, installed: readonly string[]): string | undefined {
   const example = installed.find((version) => /^[1-9]\d*:/.test(version));
   if (bound === undefined || bound.version.includes(":") || example === undefined) return undefined;

@@ -1,5 +1,5 @@
 /**
- * How long ago a task last upgraded a device's operating system. One that found nothing to do counts, unless the
+ * How long ago a task last upgraded a device's operating system. A task that found nothing to do counts, unless the
  * device has no apt source.
  *
  * @module
@@ -13,7 +13,10 @@ export const UNPATCHED_DAYS = [7, 30, 90] as const;
 /** After this many days the age stands out in a list. */
 const OVERDUE_AFTER_DAYS = 30;
 
-/** Includes a device that has never been upgraded, but not a retired one, which no task reaches. */
+/**
+ * Whether a device has had no system upgrade since `sinceMs`. Includes a device that has never been upgraded, but not a
+ * retired one, which no task reaches.
+ */
 export function isUnpatchedSince({ spec, status }: Device, sinceMs: number): boolean {
   return spec.retired === undefined && !(Date.parse(status?.systemUpgradedAt ?? "") >= sinceMs);
 }

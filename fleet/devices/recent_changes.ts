@@ -23,14 +23,14 @@ export const SYSTEM_SUBJECT = "system";
 const SYSTEM_UPGRADE_SPAN_MS = 15 * 60_000;
 
 export interface RecentChange {
-  /** As in a finding: `deployment/web`. */
+  /** What was changed, named as in a finding: `deployment/web`. */
   readonly subject: string;
-  /** Such as `version 1.2.0 of release/agent`. */
+  /** Describes the change, such as `version 1.2.0 of release/agent`. */
   readonly title: string;
-  /** Of an agent or a workload. Undefined for a secret or a label. */
+  /** The version of the agent or workload. Undefined for a secret or a label. */
   readonly version?: string | undefined;
   readonly atMs: number;
-  /** How long before the trouble that was. */
+  /** The time from the change until the device fell silent or crashed. */
   readonly beforeMs: number;
 }
 
@@ -38,7 +38,7 @@ type Installed = Omit<RecentChange, "beforeMs">;
 
 /** What the history says about one deployment. */
 interface DeploymentPast {
-  /** Newest first. */
+  /** The deployment's rollouts, newest first. */
   readonly rollouts: readonly RolloutHistoryRecord[];
   readonly edits: readonly DeploymentChangeRecord[];
 }
@@ -63,8 +63,9 @@ export class DeploymentPasts {
 }
 
 /**
- * Latest first. Empty for a device that is off at its usual hours. If such a device has not come back, a change of any
- * age may have broken its boot, so its last change is always among them.
+ * Lists what a device installed shortly before it fell silent or crashed, latest first. Empty for a device that is off
+ * at its usual hours. If such a device has not come back, a change of any age may have broken its boot, so its last
+ * change is always included.
  *
  * @param crashedAtMs When its containers crashed, if it is online
  */
@@ -93,7 +94,7 @@ export async function readRecentChanges(
     if (name === undefined) continue;
     installed.push(...deploymentChanges(device, onDevice, await pasts.of(name), { fromMs, atMs }));
   }
-  // What an online device installed after the crash is a remedy, and no cause.
+  // What an online device installed after the crash cannot have caused the crash.
   return installed.filter(({ atMs }) => isSilent(status) || atMs <= troubleAtMs)
     .map((change) => ({ ...change, beforeMs: Math.max(0, troubleAtMs - change.atMs) }))
     .sort((a, b) => b.atMs - a.atMs);
@@ -121,8 +122,8 @@ function switchedAtMs({ entry, status }: DeploymentOnDevice, { absences = [] }: 
   if (status.value.reason === "Pulling") return sentAtMs;
   // A device that was off when its entry was written installed it after its return.
   const absence = absences.find(({ from, until }) => Date.parse(from) <= sentAtMs && sentAtMs < Date.parse(until));
-  // An entry or a report may have been written again since. But each change begins a new phase, whose age the device's
-  // clock measures even if it is wrong.
+  // The entry or the report may have been rewritten since the change, so their times can be too late. But each change
+  // begins a new phase, and even a wrong device clock measures the age of that phase correctly.
   const phaseAgeMs = Math.max(0, Date.parse(status.value.updatedAt) - Date.parse(status.value.since));
   return Math.min(absence ? Date.parse(absence.until) : sentAtMs, status.receivedAtMs - phaseAgeMs);
 }
@@ -134,8 +135,8 @@ interface Period {
 }
 
 /**
- * A report names a workload and a digest of values, but not which of them is new. What the device ran before shows that,
- * and the history has the names of the secrets and labels.
+ * Lists the recent changes of one deployment on a device. A report names a workload and a digest of values, but not
+ * which of them is new. What the device ran before shows that, and the history has the names of the secrets and labels.
  */
 function deploymentChanges(
   device: Device,
@@ -152,7 +153,7 @@ function deploymentChanges(
 
   const edits = mayValuesBeNew ? editsFor(device, subject, past, period.atMs) : [];
   const changes = edits.filter(({ atMs }) => atMs >= period.fromMs);
-  // A device may take an edit long after it was made, as when it was switched off.
+  // A device may apply an edit long after it was made, as when it was switched off.
   if (areOnlyValuesNew && changes.length === 0) {
     changes.push(edits[0] ?? { subject, title: `a new secret or label in ${subject}`, atMs: period.atMs });
   }
@@ -166,7 +167,8 @@ function deploymentChanges(
     changes.push({ subject, title: `${title} of ${subject}`, version, atMs: startedMs });
   }
 
-  // Only the last switch has a time of its own. The start of its rollout stands in for that of an earlier change.
+  // Only the latest change has a known time of installation. An earlier one is dated by its rollout's start or its
+  // edit.
   const [latest, ...earlier] = latestOfEach(changes);
   return latest === undefined ? [] : [{ ...latest, atMs: period.atMs }, ...earlier];
 }
@@ -181,7 +183,7 @@ function whatIsNew(ranWell: readonly string[], version: string | undefined, valu
   };
 }
 
-/** The edits of secrets and labels that concern the device and were made until that time, latest first. */
+/** The edits of secrets and labels that concern the device and were made by `untilMs`, latest first. */
 function editsFor({ metadata, spec: { groups } }: Device, subject: string, past: DeploymentPast, untilMs: number) {
   const edits = past.edits.flatMap(({ at, valueChange: edit }): Installed[] => {
     const atMs = Date.parse(at);
@@ -194,7 +196,7 @@ function editsFor({ metadata, spec: { groups } }: Device, subject: string, past:
   return latestOfEach(edits);
 }
 
-/** Latest first. A secret that was edited twice is named once. */
+/** Sorts changes latest first, and keeps one for each title, so a secret that was edited twice is named once. */
 function latestOfEach(changes: readonly Installed[]): Installed[] {
   const sorted = changes.toSorted((a, b) => b.atMs - a.atMs);
   return sorted.filter(({ title }, index) => sorted.findIndex((other) => other.title === title) === index);

@@ -9,7 +9,10 @@ import { shell } from "../../lib/shell_command.ts";
 
 type Matcher = (device: Device) => boolean;
 
-/** Every word must match. The words are prepared once, because a fleet may have 100,000 devices. */
+/**
+ * Builds a device filter from a search text. Every word must match. The words are prepared once, because a fleet may
+ * have 100,000 devices.
+ */
 export function deviceSearch(text = ""): Matcher {
   const words = text.split(/[\s,]+/).filter(Boolean);
   const matchers = [...words.map(wordMatcher), ...words.flatMap((word, index) => pairMatcher(word, words[index + 1]))];
@@ -23,7 +26,7 @@ function hasText({ metadata: { annotations = {}, labels = {}, name }, status }: 
     Object.values(labels).some(has) || Object.values(annotations).some(has);
 }
 
-/** "till 7" does not find till-12, even if that stands in shop 7. */
+/** Matches a word and the number after it as a pair, so that "till 7" does not find till-12 in shop 7. */
 function pairMatcher(word: string, number = ""): Matcher[] {
   if (!/^[a-z]+$/i.test(word) || !/^\d{1,3}$/.test(number)) return [];
   const followedBy = (digits: string) => new RegExp(`${word}[-_ ]?0*${digits}(?![\\da-z])`, "i");
@@ -44,8 +47,9 @@ function wordMatcher(word: string): Matcher {
 }
 
 /**
- * A short number at the end of a word must match a whole number. Otherwise "till-1" would find till-12, and "till 7"
- * every till, because most ids contain a 7. In a mix of letters and digits, such as the start of an id, it need not.
+ * Builds the pattern for one search word. A short number at the end of the word must match a whole number. Otherwise
+ * "till-1" would find till-12, and "till 7" every till, because most ids contain a 7. This rule does not apply to a mix
+ * of letters and digits, such as the start of an id.
  */
 function wordPattern(word: string): RegExp {
   const escaped = (text: string) => text.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&");
@@ -91,13 +95,16 @@ export function imageUsers(groups: readonly ImageGroup[], wanted: string) {
   return { found, unknown: devicesWith(({ image }) => image === undefined).difference(found) };
 }
 
-/** A retired device does not count, because its successor usually has the same host name. */
+/**
+ * Finds the devices with a host name. A retired device does not count, because its successor usually has the same host
+ * name.
+ */
 export function withHostName(devices: readonly Device[], hostName: string): Device[] {
   const wanted = hostName.toLowerCase();
   return devices.filter(({ spec, status }) => !spec.retired && status?.inventory?.hostName?.toLowerCase() === wanted);
 }
 
-/** Ends a message about an unknown device. */
+/** A hint to append to a message about an unknown device, in case the user gave a host name. */
 export function hostNameHint(name: string): string {
   return ` (if that is a host name, find the id with: ${shell`fleetctl get devices --search ${name}`})`;
 }

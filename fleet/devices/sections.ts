@@ -39,11 +39,11 @@ export interface DeviceDetails {
   readonly upgradeStatus: Reported<AgentUpgradeStatus>;
   readonly upgradeIntent: Reported<AgentUpgradeAttempt>;
   readonly deployments: Listing<readonly DeploymentOnDevice[]>;
-  /** The deployments that target it. */
+  /** The deployments that target the device. */
   readonly placed: readonly FleetDeployment[];
-  /** Whether the release of its last upgrade is known to be paused or held. */
+  /** Whether the release of the device's last upgrade is known to be paused or held. */
   readonly isReleaseStopped: boolean;
-  /** What it installed shortly before it fell silent, latest first. Empty unless it is silent. */
+  /** What the device installed shortly before it fell silent, latest first. Empty unless it is silent. */
   readonly recentChanges?: readonly RecentChange[];
   readonly systemUpgrades: Listing<readonly SystemUpgradeOnDevice[]>;
   readonly nowMs: number;

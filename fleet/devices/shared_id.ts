@@ -13,7 +13,7 @@ export const SHARED_ID_ALTERNATIONS = 3;
 
 /** A heartbeat's position in the sequence of one agent process. */
 export interface Beat {
-  /** See {@link bootNumber}. */
+  /** A hash of the boot id. See {@link bootNumber}. */
   readonly boot: number;
   readonly sequence: number;
 }
@@ -21,21 +21,21 @@ export interface Beat {
 /** What is remembered of a device's heartbeats. */
 export interface BeatHistory {
   readonly last: Beat;
-  /** Null if `last` continues the heartbeat before it. */
+  /** The interrupted sequence that is being watched. Null if `last` continues the heartbeat before it. */
   readonly watch: Watch | null;
 }
 
-/** The wait for an interrupted sequence to go on. */
+/** Tracks an interrupted sequence of heartbeats, to see whether it resumes. */
 interface Watch {
   readonly interrupted: Beat;
-  /** How many heartbeats have come since. */
+  /** How many heartbeats have come since the interruption. */
   readonly waited: number;
   /**
-   * After this many heartbeats, the sequence's machine counts as gone. It doubles each time, until every machine has
-   * sent a heartbeat within the wait.
+   * After this many heartbeats, the sequence's machine counts as gone. The limit doubles each time, until every machine
+   * has sent a heartbeat within the wait.
    */
   readonly patience: number;
-  /** How many watched sequences in a row have gone on. */
+  /** How many watched sequences in a row have resumed. */
   readonly alternations: number;
 }
 

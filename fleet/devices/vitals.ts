@@ -1,6 +1,6 @@
 /**
- * When the figures in a heartbeat are a problem; the operator and `describe` judge them alike. A status shows only the
- * verdicts, because figures such as free bytes change with every heartbeat.
+ * Decides when the figures in a heartbeat are a problem; the operator and `describe` judge them alike. A status shows
+ * only the verdicts, because figures such as free bytes change with every heartbeat.
  *
  * @module
  */
@@ -18,22 +18,28 @@ import { bootNumber } from "./shared_id.ts";
 
 /** How long an agent must run before its restarts are forgotten, in ms: several times its start timeout. */
 export const AGENT_STEADY_AFTER_MS = 30 * 60_000;
-/** Restarts of one version, with no steady run between them, that make a loop. An installation and a reboot are fewer. */
+/**
+ * How many restarts of one version, with no steady run between them, count as a restart loop. An installation and a
+ * reboot cause fewer.
+ */
 export const RESTARTS_IN_A_ROW_MIN = 4;
 /** A status records a new measurement of a disk only if a part has changed by this share of the whole. */
 const DISK_USE_STEP = 0.05;
 
-/** Differs for each agent process. */
+/** A hash that identifies an agent process. */
 export function processNumber({ bootId, startedAt }: { readonly bootId: string; readonly startedAt: string }): number {
   return bootNumber(bootId + startedAt) >>> 2;
 }
 
-/** Identifies a boot in a soak. */
+/** A hash that identifies a boot, so that a reboot during a rollout's soak can be detected. */
 export function bootMark({ bootId }: { readonly bootId: string }): number {
   return bootNumber(bootId) >>> 2;
 }
 
-/** Sorted mount points. Boot partitions are small by design, and a system upgrade checks them itself. */
+/**
+ * The sorted mount points with less free space than an installation reserves. Boot partitions are left out: they are
+ * small by design, and a system upgrade checks them itself.
+ */
 export function fullDisks({ freeBytes }: Heartbeat["vitals"]): string[] {
   return Object.entries(freeBytes)
     .filter(([mount, free]) => free < INSTALL_RESERVE_BYTES && !mount.startsWith("/boot"))
@@ -58,7 +64,7 @@ export interface HeartbeatReport {
   readonly loginInClear?: true;
   readonly credentialsExpireAt?: string;
   readonly fullDisks?: string[];
-  /** `near` is too full to end a finding, and not full enough to begin one. */
+  /** How full the disk is. `over` raises the disk warning, while `near` only keeps an existing warning. */
   readonly diskLevel?: "near" | "over";
   readonly diskUse?: DiskUse;
   readonly memoryLow?: true;
@@ -70,7 +76,7 @@ export interface HeartbeatReport {
 
 type HeartbeatFacts = Omit<HeartbeatReport, "receivedAtMs">;
 
-// Most devices share one of these two, which saves memory.
+// Most devices share one of these two objects, which saves memory.
 const NEW_AGENT: HeartbeatFacts = Object.freeze({});
 const STEADY_AGENT: HeartbeatFacts = Object.freeze({ isSteady: true });
 
@@ -98,7 +104,10 @@ interface AgentProcess {
   readonly process?: number;
 }
 
-/** Counts a new device info. An upgrade or a rollback starts another version, which gets a fresh count. */
+/**
+ * Updates the count of agent restarts when a new device info arrives. An upgrade or a rollback starts another version,
+ * which gets a fresh count.
+ */
 export function nextRestarts(restarts: number, before: AgentProcess, after: AgentProcess): number {
   if (before.agentVersion !== after.agentVersion) return 0;
   return before.process === after.process ? restarts : restarts + 1;
@@ -126,14 +135,15 @@ export type VitalsStatus = Pick<
 >;
 
 /**
- * Only an operator that saw the restarts can set `restartingSince`, but all of them keep and clear it by the same
- * documents, so they never undo each other's writes.
+ * Computes the fields of a device's next status that come from its heartbeat. Only an operator that saw the restarts
+ * can set `restartingSince`, but all operators keep and clear that field based on the same documents, so they never
+ * undo each other's writes.
  */
 export function nextVitals(
   previous: DeviceStatus | undefined,
   { heartbeat, info, nowMs, restarts = 0 }: VitalsFacts,
 ): VitalsStatus {
-  // Kept when the heartbeat is lost, because they may be why the device is silent.
+  // These fields are kept when the heartbeat is lost, because they may be why the device is silent.
   const { clockWrong, credentialsExpireAt, fullDisks, heartbeatIntervalMs, memoryLow, tooHot } = heartbeat ??
     previous ?? {};
   const mayStayFull = heartbeat === null || heartbeat.diskLevel === "near";
@@ -155,7 +165,10 @@ export function nextVitals(
   });
 }
 
-/** Few heartbeats carry a measurement, so the status keeps the last one until the picture changes. */
+/**
+ * Chooses the disk measurement to store. Few heartbeats carry one, so the status keeps the stored measurement until a
+ * new one differs noticeably.
+ */
 function nextDiskUse(stored: DiskUse | undefined, measured: DiskUse | undefined): DiskUse | undefined {
   if (stored === undefined || measured === undefined) return measured ?? stored;
   const stepMiB = DISK_USE_STEP * DISK_PARTS.reduce((sum, part) => sum + (measured[part] ?? 0), 0);

@@ -32,7 +32,7 @@ const INSPECT_CONTAINERS: WorkloadHelp = {
 
 const NOT_A_TARGET = "or change the deployment so that it does not target this device";
 
-/** Any other reason gets `INSPECT_CONTAINERS`. */
+/** The advice for each reason why a deployment fails. Any other reason gets `INSPECT_CONTAINERS`. */
 const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   PodmanDisabled: { steps: ["on the device, as root: run install.sh --podman", NOT_A_TARGET] },
   NotGranted: { steps: ["on the device, as root: run install.sh with those options", NOT_A_TARGET] },
@@ -104,7 +104,7 @@ export function workloadAdvice({ deployments, device }: DeviceDetails): Advice[]
 
 /**
  * Advice on the cause of a deployment's failures, which its status does not record. To avoid reading the whole fleet,
- * it looks at one device: the device that holds the rollout, or else the last device that failed.
+ * it looks at one device: the device that caused the rollout's hold, or else the last device that failed.
  */
 export async function causeAdvice({ metadata, spec, status }: FleetDeployment, fleet: FleetAccess): Promise<Advice[]> {
   const deviceId = status?.rollout?.hold?.device ?? lastFailureOf(status).device;
