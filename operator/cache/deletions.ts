@@ -6,7 +6,10 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
  */
 export const DELETION_KEPT_MS = 21 * 24 * 3_600_000;
 
-/** The names of resources whose deletion was seen. No watch reports a purged marker, so they expire by age. */
+/**
+ * The names of resources whose deletion was seen. The names expire by age, because no watch reports that a delete
+ * marker was purged.
+ */
 export class Deletions {
   readonly #clock: Clock;
   readonly #seenAtMs = new Map<string, number>();

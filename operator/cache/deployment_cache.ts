@@ -37,7 +37,7 @@ import { type ResourceChange, resourceChange } from "./fleet_cache.ts";
 
 export interface KnownDeployment extends PlacedDeployment {
   readonly resource: FleetDeployment;
-  /** Of its workload and revision. */
+  /** Identifies the deployment's workload and revision. */
   readonly identity: string;
   readonly workloadGeneration: number;
 }
@@ -51,12 +51,18 @@ interface DeviceRecord extends HeldDesired {
   health: WorkloadHealth | undefined;
 }
 
-/** Filled by the informers, and by the operator's own writes. Putting null removes a document. */
+/**
+ * Caches the deployments, and each device's desired state and reports. Filled by the informers, and by the operator's
+ * own writes. Putting null removes a document.
+ */
 export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   readonly deletions: Deletions;
-  /** By name, as of each deployment's last step. */
+  /** The survey of each deployment's devices at the last step of its rollout, by the deployment's name. */
   readonly surveys = new Map<string, DeploymentSurvey>();
-  /** By name, also of deployments that cannot be read. `seen` is the resource that the verdict is about. */
+  /**
+   * The verdict on removing each deployment from devices, by name. Unreadable deployments have a verdict too. `seen` is
+   * the resource that the verdict is about.
+   */
   readonly removals = new Map<string, RemovalVerdict & { readonly seen?: StoredMetadata }>();
   readonly #byName = new Map<string, KnownDeployment>();
   readonly #names = new Map<string, string>();
@@ -120,7 +126,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     }
   }
 
-  /** The workloads and values that a device has taken. */
+  /** The changes of workloads and values that a device has applied. */
   changesOn(id: string): TakenChange[] {
     const { entries } = this.held(id);
     return [...this.reports(id)].flatMap(([uid, report]) => takenChanges(uid, deviceEntry(entries.get(uid)), report));
@@ -158,7 +164,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return this.#secretUses.has(`${uid} ${version}`);
   }
 
-  /** Scans the fleet until it finds one. */
+  /** Finds any device's entry for this generation of a deployment. May scan the whole fleet. */
   entryOfGeneration(uid: string, generation: number | undefined): DesiredDeployment | undefined {
     if (generation === undefined) return undefined;
     const contents = this.#devices.values().map(({ entries }) => entries.get(uid)?.content);
@@ -196,7 +202,11 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return change;
   }
 
-  /** @param isDeleted False if it has only vanished or become unreadable */
+  /**
+   * Removes a deployment from the cache.
+   *
+   * @param isDeleted False if the deployment has only vanished or become unreadable
+   */
   dropDeployment(name: string, isDeleted: boolean): void {
     const before = this.#byName.get(name);
     if (before !== undefined) this.#names.delete(before.uid);
@@ -220,11 +230,15 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     this.#forgetIfEmpty(id, record);
   }
 
-  /** @returns false if the device has too many reports */
+  /**
+   * Caches a device's report, or removes the report if `report` is null.
+   *
+   * @returns false if the device has too many reports
+   */
   putReport(id: string, uid: string, report: HeldReport | null): boolean {
     const record = this.#record(id);
     const { entries, reports } = record;
-    // A device writes its keys itself: it must not fill the operator's memory.
+    // A device writes these keys itself, so a limit keeps it from filling the operator's memory.
     if (report !== null && !reports.has(uid) && !entries.has(uid) && reports.size >= DESIRED_ENTRIES_MAX) return false;
     if (report === null) reports.delete(uid);
     else reports.set(uid, report);

@@ -22,7 +22,7 @@ const DESIRED_MAX_BYTES = documentMaxBytes(BUCKETS.desiredState);
 /** Characters of a device's error that the operator keeps, so that a fleet-wide failure cannot exhaust its memory. */
 export const DEPLOYMENT_ERROR_KEPT_MAX_CHARS = 256;
 
-/** An entry of a device. */
+/** A cached entry of a device's desired state. */
 export interface HeldEntry extends EntryFacts {
   readonly receivedAtMs: number;
   /** Absent if its workload cannot be read. */
@@ -34,7 +34,7 @@ export interface HeldReport extends Report {
   readonly revision: number;
   /** The deployment's name, if the device knows it. */
   readonly name?: string;
-  /** The boot in which the agent wrote it; see {@link bootNumber}. */
+  /** The boot in which the agent wrote the report; see {@link bootNumber}. */
   readonly boot?: number;
 }
 

@@ -26,7 +26,7 @@ interface DocumentOf {
 }
 /** A bucket with one document per device. */
 export type DeviceBucket = keyof DocumentOf;
-/** In the order in which they are first listed. */
+/** The per-device buckets, in the order in which they are first listed. */
 export const DEVICE_BUCKETS: readonly DeviceBucket[] = [
   BUCKETS.deviceInfo,
   BUCKETS.deviceHeartbeat,
@@ -37,13 +37,13 @@ export const DEVICE_BUCKETS: readonly DeviceBucket[] = [
 /** A cached document. */
 export interface HeldDocument<B extends DeviceBucket = DeviceBucket> {
   readonly revision: number;
-  /** When the broker received it. */
+  /** When the broker received the document. */
   readonly receivedAtMs: number;
-  /** Null when it cannot be read. */
+  /** The decoded document, or null if it cannot be read. */
   readonly value: DocumentOf[B] | null;
-  /** Why it cannot be read. */
+  /** Why the document cannot be read. */
   readonly problem?: string;
-  /** Heartbeats only. */
+  /** The boot and sequence number of a heartbeat. Other documents have none. */
   readonly beat?: Beat;
 }
 
@@ -68,9 +68,10 @@ export function affectsStatus(device: Device | null, before: HeldDocument | null
 }
 
 /**
- * Rollouts treat the time of a device info as the start of the agent. So an info that only brings a new address or the
- * like keeps the earlier time. Otherwise a device that has run a change for a long time would seem to have just started
- * it.
+ * Returns the new device info, with the time of the previous info if only the inventory has changed.
+ *
+ * Rollouts treat the time of an info as the start of the agent. A device that has run a change for a long time must not
+ * seem to have just started the change because it got a new address.
  */
 export function continuedInfo(before: InfoReport, after: InfoReport): InfoReport {
   const { inventory, receivedAtMs } = before;

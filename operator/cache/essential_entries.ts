@@ -9,8 +9,8 @@ import { isLarger } from "../../fleet/space/budgets.ts";
 import type { DeploymentCache } from "./deployment_cache.ts";
 
 /**
- * An entry may wait for space only if it gives the device an additional deployment, or a larger workload that is not
- * yet stable.
+ * Whether an entry must be written even if its bucket is full. An entry may wait for space only if it gives the device
+ * an additional deployment, or a larger workload that is not yet stable.
  */
 export function isEssentialEntry(
   cache: Pick<DeploymentCache, "held" | "reports">,

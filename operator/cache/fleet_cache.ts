@@ -31,7 +31,7 @@ export interface DeviceRecord {
   /** Why the resource cannot be read; then `device` is null. */
   deviceProblem: string | null;
   documents: { [B in DeviceBucket]: HeldDocument<B> | null };
-  /** The group source's last answer. */
+  /** The device's groups, as the group source last reported them. */
   groups: readonly string[] | null;
   beats?: BeatHistory;
   /** How often its agent has restarted since it last ran steadily. */
@@ -43,7 +43,10 @@ export interface DeviceRecord {
 /** How a resource differs from the one before it. */
 export type ResourceChange = "none" | "status" | "spec";
 
-/** Filled by the informers, and by the operator's own writes. */
+/**
+ * Caches the devices, their documents and the agent releases. Filled by the informers, and by the operator's own
+ * writes.
+ */
 export class FleetCache {
   readonly #devices = new Map<string, DeviceRecord>();
   readonly #releases = new Map<string, AgentRelease>();
@@ -51,9 +54,9 @@ export class FleetCache {
   readonly #byGroup = new Map<string, Set<string>>();
   /** The `resourceVersion` that the device informer reported last. */
   watchedVersion: string | null = null;
-  /** How far that informer has got. */
+  /** How far the device informer's watch has caught up with the store. */
   readonly deviceWatch: WatchProgress;
-  /** The mark of the last step of the broker's clock; see `fleet/liveness/clock_step.ts`. */
+  /** The position of the mark that records the last jump of the broker's clock; see `fleet/liveness/clock_step.ts`. */
   clockStep: Position | null = null;
   readonly deletions: Deletions;
   /**
@@ -107,7 +110,11 @@ export class FleetCache {
     return this.#releases.get(name);
   }
 
-  /** @returns what changed, and the releases whose counts changed with it */
+  /**
+   * Caches a device's resource, and updates the counts and indexes.
+   *
+   * @returns what changed, and the releases whose counts changed with it
+   */
   putDevice(device: Device): { change: ResourceChange; releases: string[] } {
     const record = this.#record(device.metadata.name);
     const change = resourceChange(record.device, device);
@@ -154,7 +161,9 @@ export class FleetCache {
     return releases;
   }
 
-  /** Null removes the document. */
+  /**
+   * Caches a device's document, or removes it if `document` is null. Also updates the count of the agent's restarts.
+   */
   putDocument<B extends DeviceBucket>(bucket: B, id: string, document: HeldDocument<B> | null): void {
     const record = this.#record(id);
     const infoBefore = record.documents[BUCKETS.deviceInfo]?.value;
@@ -168,7 +177,7 @@ export class FleetCache {
       record.documents[BUCKETS.deviceInfo] = { ...info, value: continuedInfo(infoBefore, info.value) };
     }
     if (record.restarts && bucket === BUCKETS.deviceHeartbeat && beat?.value?.isSteady) record.restarts = 0;
-    // A rollback starts the previous agent again, so a few retries of a bad release would look like its restart loop.
+    // A rollback starts the previous agent again, so a few retries of a bad release would look like a restart loop.
     if (record.restarts && upgrade?.value?.rolledBack && upgrade.revision !== upgradeBefore?.revision) {
       record.restarts = 0;
     }
@@ -176,15 +185,19 @@ export class FleetCache {
   }
 
   /**
-   * A task has rebooted the device. The reboot was ordered, so several such reboots in a row do not count as a restart
-   * loop.
+   * Resets the count of a device's restarts after a task has rebooted the device. Several ordered reboots in a row must
+   * not count as a restart loop.
    */
   forgetRestarts(id: string): void {
     const record = this.#devices.get(id);
     if (record?.restarts) record.restarts = 0;
   }
 
-  /** @returns whether the device's id has started or stopped looking shared */
+  /**
+   * Adds a heartbeat to the device's history.
+   *
+   * @returns whether the verdict on several machines sharing the device's id has changed
+   */
   putBeat(id: string, beat: Beat): boolean {
     const record = this.#record(id);
     const before = isShared(record.beats);
@@ -226,8 +239,8 @@ export class FleetCache {
   }
 
   /**
-   * The devices on which a release wins, whatever their status says so far. A device in two of the release's groups is
-   * yielded twice.
+   * The devices for which this release is the selected one, whatever their status says so far. A device in two of the
+   * release's groups is yielded twice.
    */
   *targetsOf({ metadata, spec }: AgentRelease): Generator<Device> {
     for (const group of spec.allowedGroups) {
@@ -240,7 +253,7 @@ export class FleetCache {
     }
   }
 
-  /** Scans the whole fleet. */
+  /** The ids of the devices that match. Scans the whole fleet. */
   idsWhere(matches: (record: DeviceRecord) => boolean): Set<string> {
     return new Set(this.#devices.values().filter(matches).map(({ id }) => id));
   }
@@ -249,7 +262,7 @@ export class FleetCache {
     return this.#devices.values().map(({ id, device }) => [id, device?.metadata.resourceVersion] as const);
   }
 
-  /** Includes unreadable releases. */
+  /** The names of all releases, including the unreadable ones. */
   releaseNames(): Set<string> {
     return new Set([...this.#releases.keys(), ...this.#unreadableReleases]);
   }
@@ -296,7 +309,10 @@ export class FleetCache {
   }
 }
 
-/** Labels and the identity annotation count as spec. Versions are opaque: they can be compared for equality, but not ordered. */
+/**
+ * Tells which part of a resource has changed. Labels and the identity annotation count as spec. Versions are opaque:
+ * they can be compared for equality, but not ordered.
+ */
 export function resourceChange(
   before: ResourceOf[ResourceKind] | null,
   after: ResourceOf[ResourceKind],

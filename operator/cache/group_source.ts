@@ -26,7 +26,8 @@ const GROUPS_CATCH_UP_MS = 10_000;
 /** Looks up the groups of devices. */
 export interface GroupAnswers {
   /**
-   * A failure is always an error, never an empty list, which would take the device away from its release.
+   * Returns a device's groups. A failure is always an error, never an empty list, which would take the device away from
+   * its release.
    *
    * @throws {FleetError} `transient` if the source is unavailable, `permanent` if its data must be fixed. Either way
    * planning is retried and changes nothing meanwhile
@@ -34,10 +35,10 @@ export interface GroupAnswers {
   groupsOf(device: Device): Promise<readonly string[]>;
 }
 
-/** Its own `groupsOf` answers from a cache: that costs no request, but may lag. */
+/** A source of groups. `groupsOf` answers from a cache, which costs no request but may lag. */
 export interface GroupSource extends GroupAnswers {
   /**
-   * Bypasses the cache, for irreversible decisions: a group revoked before the call authorizes nothing.
+   * Reads groups without the cache, for irreversible decisions: a group revoked before the call authorizes nothing.
    *
    * @param deviceIds The devices that will be looked up. Default the whole fleet
    * @throws {FleetError} as {@link GroupAnswers.groupsOf}
@@ -85,7 +86,7 @@ export class BucketGroupSource implements GroupSource {
   readonly #options: BucketGroupSourceOptions;
   readonly #clock: Clock;
   readonly #bucket: Bus["bucket"];
-  /** A delete marker is held as an empty list. */
+  /** The groups of each device. A delete marker is cached as an empty list. */
   readonly #held = new Map<string, Held>();
   readonly #informer: Informer<BusEntry>;
   readonly #malformed: MalformedLog;
@@ -96,7 +97,7 @@ export class BucketGroupSource implements GroupSource {
   /** The newest revision that the informer has reported. */
   #watchedRevision = 0;
   #waitUntilMs = 0;
-  /** Aborts when waiting is over. */
+  /** Aborts when lookups need no longer wait for the informer to sync. */
   #waiting = new AbortController();
 
   constructor(options: BucketGroupSourceOptions) {
@@ -172,7 +173,10 @@ export class BucketGroupSource implements GroupSource {
     unlisten();
   }
 
-  /** A listing in progress is worth waiting for: an error would end up in every device's status. */
+  /**
+   * Starts the period in which lookups wait for the informer to sync. If they failed at once, the error would end up in
+   * every device's status.
+   */
   #beginWait(): void {
     this.#waitUntilMs = this.#clock.monotonicMs() + (this.#options.catchUpMs ?? GROUPS_CATCH_UP_MS);
     if (this.#waiting.signal.aborted) this.#waiting = new AbortController();
@@ -183,7 +187,10 @@ export class BucketGroupSource implements GroupSource {
     if (waitMs > 0) await pause(this.#clock, waitMs, this.#waiting.signal);
   }
 
-  /** Notes the revision of every entry, deletions included, so that {@link read} can detect a lagging replica. */
+  /**
+   * Watches the bucket. Notes the revision of every entry, deletions included, so that {@link read} can detect a
+   * lagging replica.
+   */
   async *#watch(signal: AbortSignal, onLoss: () => void): AsyncIterable<WatchEvent> {
     // Each listing starts from zero: the bucket may have been recreated with lower revisions.
     this.#watchedRevision = 0;
@@ -215,7 +222,7 @@ export class BucketGroupSource implements GroupSource {
   }
 }
 
-/** A retired device, or one without a document, has no groups. */
+/** Looks up a device's groups. A retired device, or one without a document, has no groups. */
 function groupsIn(held: ReadonlyMap<string, Held>, { metadata: { name: deviceId }, spec }: Device): readonly string[] {
   if (spec.retired !== undefined) return [];
   const groups = held.get(deviceKey(deviceId)) ?? [];

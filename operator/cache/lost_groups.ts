@@ -12,7 +12,8 @@ import type { FleetCache } from "./fleet_cache.ts";
 import { deviceSpecGroups, type GroupSource } from "./group_source.ts";
 
 /**
- * A device that has deployments has had groups, and deleting them leaves a marker.
+ * Checks that a device's groups have not been lost. A device that has deployments once had groups, and deleting those
+ * groups would have left a marker.
  *
  * @throws {FleetError} if the bucket of groups has neither a document nor a marker for such a device
  */

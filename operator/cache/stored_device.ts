@@ -14,7 +14,10 @@ interface DeviceStores {
   readonly groups: Pick<GroupSource, "read">;
 }
 
-/** The stored Device: from its watch if that proves to be current, or else by a read. Concurrent calls share the proof. */
+/**
+ * Returns the stored Device: from the watch if the watch proves to be current, or else by a read. Concurrent calls
+ * share one check of the watch.
+ */
 export async function readDevice({ fleet, store }: DeviceStores, id: string): Promise<Device | null> {
   const watched = await fleet.deviceWatch.catchUp() ? fleet.device(id)?.watched : null;
   return watched ?? await store.get("Device", id);

@@ -37,15 +37,21 @@ import { type LoginVerdict, verifyToken } from "./verify_token.ts";
 
 interface Login extends Waiting {
   readonly message: IncomingRequest;
-  /** Whether the issuer's keys were fetched again for it. */
+  /** Whether the issuer's keys were fetched again for this login. */
   readonly isRetry: boolean;
-  /** Whether it came through {@link KEYS_ONLY_GROUP}. */
+  /** Whether the request came through {@link KEYS_ONLY_GROUP}. */
   readonly isCopy: boolean;
 }
 
-/** An overloaded callout has no time to log each dropped request. */
+/**
+ * Shortest interval between warnings about dropped requests, in ms. An overloaded callout has no time to log each
+ * dropped request.
+ */
 const DROPS_LOG_GAP_MS = 10_000;
-/** Longest wait for the revocations at the start, in ms. After it, tokens are admitted without them. */
+/**
+ * Longest wait for the revocations at the start, in ms. After that, tokens are admitted although the revocations are
+ * unknown.
+ */
 const REGISTRY_WAIT_MS = 2_000;
 
 /**
@@ -60,7 +66,7 @@ const NO_REGISTRY: LoginVerdict = { admitted: false, reason: "NoRegistry" };
 export class Callout implements Monitored {
   /** Requests by their result. */
   readonly counts = { admitted: 0, refused: 0, dropped: 0, malformed: 0 };
-  /** The answers to devices that join or ask, by state. */
+  /** Counts the answers to devices that join or ask whether they are approved, by state. */
   readonly answers = { admitted: 0, waiting: 0, refused: 0 };
   readonly #config: CalloutConfig;
   readonly #log: Logger;
@@ -90,7 +96,7 @@ export class Callout implements Monitored {
     this.#slowQueue = new LoginQueue({ ...queueing, handle: (login) => this.#answerKey(login, login.request) });
   }
 
-  /** Why it is not answering all logins, or null if it is. */
+  /** Why the callout is not answering all logins, or null if it is. */
   notReady(): string | null {
     if (this.#issuerKeys?.current === null) return "waiting for the issuer's keys";
     if (!this.#subscribed?.connected) return "waiting for NATS";
@@ -130,7 +136,11 @@ export class Callout implements Monitored {
     this.#log.info("auth callout stopped", this.counts);
   }
 
-  /** @throws {FleetError} `E_BUS_CLOSED` if the connection ends for good */
+  /**
+   * Keeps the registry current, sends heartbeats and disconnects revoked devices, until the signal aborts.
+   *
+   * @throws {FleetError} `E_BUS_CLOSED` if the connection ends for good
+   */
   async #followRegistry(signal: AbortSignal): Promise<void> {
     const { registry: settings } = this.#config;
     if (settings === null) return this.#registryTried.resolve();

@@ -51,7 +51,7 @@ export interface CalloutConfig extends CalloutSettings {
   readonly keys: CalloutKeys;
   /** The content of `tokens.jwksFile`. */
   readonly savedKeySet: KeySet | null;
-  /** Null if no device may log in by key. */
+  /** The connections and receipts that logins by key need. Null if no device may log in by key. */
   readonly registry: {
     readonly nats: NatsSettings;
     readonly system?: NatsSettings | undefined;

@@ -22,7 +22,10 @@ import type { Registry } from "./registry.ts";
 
 /** Pause between checks until the device is disconnected, in ms. */
 const LOOK_GAP_MS = 1_000;
-/** Afterwards the pauses grow by this factor, because each check makes the servers go through all their connections. */
+/**
+ * Once the device is disconnected, the pauses grow by this factor, because each check makes the servers go through all
+ * their connections.
+ */
 const GAP_FACTOR = 4;
 const GAP_MAX_MS = 6 * 3_600_000;
 const PACING = { concurrency: 8, retry: { minMs: 100, maxMs: 2_000 }, sliceMs: Infinity };
@@ -32,7 +35,10 @@ export interface Servers {
   kick(connection: ClientConnection): Promise<void>;
 }
 
-/** Call it before the registry runs. Ends when the signal aborts, or the connection is closed for good. */
+/**
+ * Disconnects devices as the registry learns of their revocations, so it must be called before the registry runs. Ends
+ * when the signal aborts, or the connection is closed for good.
+ */
 export async function evict(registry: Registry, system: NatsSettings, log: Logger, signal: AbortSignal): Promise<void> {
   const connecting = connectCallout(system, log, signal, "peers");
   const evictions = new Evictions(
@@ -95,9 +101,10 @@ export class Evictions {
   }
 
   /**
-   * A handover revokes an id only until one callout has acted. A lagging callout never sees that revocation, and may
-   * have admitted the old key meanwhile, so it closes the id's connections once. The successor may lose its connection
-   * too, and logs in again.
+   * Closes the connections of a device id once, after the id was handed over to another key.
+   *
+   * A handover revokes the id only until one callout has acted. A lagging callout never sees that revocation, and may
+   * have admitted the old key meanwhile. The new key may lose its connection too, and then logs in again.
    */
   closeOnce(deviceId: string): void {
     this.#handedOver.add(deviceId);
@@ -108,8 +115,8 @@ export class Evictions {
   }
 
   /**
-   * A device with a password is not kicked, because it would reconnect at once. If it stays connected, it at least
-   * learns that it is retired.
+   * Closes those of a device's connections that a callout admitted. A device with a password is not kicked, because it
+   * would reconnect at once. If it stays connected, it at least learns that it is retired.
    */
   async #kick(deviceId: string, found: readonly ClientConnection[]): Promise<void> {
     const admitted = found.filter(({ isFromCallout }) => isFromCallout);
@@ -119,8 +126,11 @@ export class Evictions {
   }
 
   /**
-   * The checks never stop, because a login may have been under way, or another callout may not know of the revocation
-   * yet.
+   * Checks a revoked device for connections, and either closes them or records the result. The checks go on for as long
+   * as the device is revoked, because a login may have been under way, or another callout may not know of the
+   * revocation yet.
+   *
+   * @returns the pause before the next check in ms, or null if the device is no longer revoked
    */
   async #look(deviceId: string): Promise<number | null> {
     if (!this.#registry.isRevoked(deviceId)) {

@@ -18,7 +18,7 @@ import type { Registry } from "./registry.ts";
 /** Pause between checks of a callout that is not ready, in ms. They cost no request. */
 const READY_POLL_MS = 250;
 
-/** Runs until the signal aborts. */
+/** Writes heartbeats whenever the callout is ready, until the signal aborts. */
 export async function sendHeartbeats(
   registry: Pick<Registry, "bucket" | "isCurrent">,
   isReady: () => boolean,

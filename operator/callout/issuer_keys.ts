@@ -23,7 +23,11 @@ export interface KeySet {
   readonly ids: readonly (string | undefined)[];
 }
 
-/** @throws {Error} unless the document is a JSON Web Key Set with at least one key */
+/**
+ * Parses the issuer's keys.
+ *
+ * @throws {Error} unless the document is a JSON Web Key Set with at least one key
+ */
 export function keySet(document: unknown): KeySet {
   const find = createLocalJWKSet(document as JSONWebKeySet);
   const { keys } = document as JSONWebKeySet;
@@ -38,7 +42,7 @@ export async function fetchKeySet(settings: TokenSettings, signal: AbortSignal):
 
 interface IssuerKeysOptions {
   readonly fetch: (signal: AbortSignal) => Promise<KeySet>;
-  /** Used until the first fetch succeeds. */
+  /** The keys to use until the first fetch succeeds. */
   readonly initial: KeySet | null;
   /** Keeps a changed set for the next start. */
   readonly save: (keys: KeySet) => Promise<void>;
@@ -64,7 +68,7 @@ export class IssuerKeys {
     return this.#current;
   }
 
-  /** Resolves when a fetch that starts after this call has succeeded or failed. */
+  /** Requests a fetch of the keys. Resolves when a fetch that starts after this call has succeeded or failed. */
   refresh(): Promise<void> {
     this.#wakeUp.wake();
     return this.#nextFetch.promise;
@@ -98,7 +102,7 @@ export class IssuerKeys {
       await save(current);
       this.#saved = current;
     } catch (error) {
-      // Not the message, which names a new temporary file each time.
+      // Log the error's code, because its message names a new temporary file each time.
       const fields = { code: isFleetError(error) ? error.code : errorText(error), keyIds: current.ids };
       log.state("save", "cannot write tokens.jwksFile", fields, "warn");
     }

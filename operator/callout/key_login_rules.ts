@@ -95,7 +95,7 @@ export function tokenIdOf(token: string): string {
   return token.split(".")[0] ?? "";
 }
 
-/** Null unless the token has the secret of its record. */
+/** Checks a join token against its record. Returns null if there is no record, or the secret is wrong. */
 export function provenToken(token: string, record: TokenRecord | undefined): ProvenToken | null {
   return record?.secretSha256 === tokenDigest(token) ? { tokenId: tokenIdOf(token), fleetId: record.fleetId } : null;
 }

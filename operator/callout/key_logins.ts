@@ -154,7 +154,9 @@ export class KeyLogins {
     }
   }
 
-  /** The device gets its answer even if this fails. */
+  /**
+   * Records that a join token has refused a key. A failure is only logged, so that the device still gets its answer.
+   */
   async #countRefusal(tokenId: string, key: string): Promise<void> {
     try {
       await this.#joins.hold(() => recordRefusal(this.#registry.bucket, tokenId, key, this.#clock.nowMs()));
@@ -163,7 +165,10 @@ export class KeyLogins {
     }
   }
 
-  /** Stores what a waiting device says about itself, for whoever approves it. It gets its answer even if this fails. */
+  /**
+   * Stores what a waiting device says about itself, for whoever approves it. The device gets its answer even if this
+   * fails.
+   */
   async #keepInventory({ key, token }: KeyRequest, record: KeyRecord): Promise<void> {
     const inventory = claimedInventory(token);
     if (inventory === undefined || sameJson(inventory, record.inventory)) return;
@@ -207,9 +212,9 @@ export class KeyLogins {
   }
 
   /**
-   * First spends a use in the key's name, then writes the key's record. Whoever spends the next use first makes sure
-   * that this record exists. So a key spends exactly one use, even if a callout stops in between or the device asks
-   * several callouts.
+   * Joins a key with a token. First records in the token that the key has spent a use, and then writes the key's
+   * record. A callout that spends the token's next use first makes sure that this record exists. So a key spends
+   * exactly one use, even if a callout stops between the two writes or the device asks several callouts.
    */
   async #join({ client, key }: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
     const { bucket } = this.#registry;
@@ -239,7 +244,10 @@ export class KeyLogins {
     }
   }
 
-  /** Undefined if the key has a record already, other than the one at `replacedRevision`. */
+  /**
+   * Writes and returns the record of a key that joins. Returns undefined if the key already has a record, other than
+   * the one at `replacedRevision`.
+   */
   async #register(
     key: string,
     tokenId: string,
@@ -265,12 +273,17 @@ export class KeyLogins {
   }
 }
 
-/** For a WebSocket the server reports the header `X-Forwarded-For`, which any client can send. */
+/**
+ * The client's address, if it can be trusted. For a WebSocket the server reports the header `X-Forwarded-For`, which
+ * any client can send.
+ */
 function addressOf({ address, isWebSocket }: KeyRequest["client"]): string | undefined {
   return isWebSocket ? undefined : address;
 }
 
-/** The log would redact a field that is named after a token. */
+/**
+ * The log fields for a key. The token's id is called `joinedWith`, because the log redacts fields named after tokens.
+ */
 function logFields(key: string, { address, deviceId, tokenId }: KeyRecord) {
   return { deviceId, key, joinedWith: tokenId, address };
 }

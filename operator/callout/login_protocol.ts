@@ -28,19 +28,21 @@ export interface CalloutKeys {
 export interface LoginRequest {
   readonly serverId: string;
   readonly serverKey: string;
-  /** The server makes one up for each login, so that an answer cannot be replayed. */
+  /** A key that the server generates for each login, so that an answer cannot be replayed. */
   readonly userKey: string;
   readonly token: string;
-  /** Empty unless the client logs in by key. The server has not checked the signature. */
+  /** The client's public key, or empty unless the client logs in by key. The server has not checked the signature. */
   readonly key: string;
   readonly signature: string;
   /** The server's challenge to this connection. */
   readonly nonce: string;
-  /** It proves nothing: the client chooses its own name, and over a WebSocket its address too. */
+  /**
+   * Describes the client, but proves nothing: the client chooses its own name, and over a WebSocket its address too.
+   */
   readonly client: { readonly address: string; readonly name: string; readonly isWebSocket?: boolean };
 }
 
-/** For a device that has come to join, or to ask whether it is approved. */
+/** The answer to a device that wants to join, or asks whether it is approved. */
 export interface KeyAnswer {
   readonly key: string;
   readonly answer: JoinAnswer;
@@ -61,8 +63,10 @@ const requestClaims = object({
 });
 
 /**
- * The request's signature is not checked: a server signs with a key that it makes up at each start, so anyone could.
- * What vouches for a request is that no client may publish to {@link LOGIN_SUBJECT}.
+ * Decrypts and decodes an authorization request.
+ *
+ * The signature is not checked: a server signs with a key that it generates at each start, so anyone could sign. What
+ * vouches for a request is that no client may publish to {@link LOGIN_SUBJECT}.
  *
  * @throws {Error} if it is malformed or meant for other keys
  */
@@ -94,7 +98,7 @@ export function openRequest({ encryption, signing }: CalloutKeys, sealed: Uint8A
   };
 }
 
-/** A limit of -1 is none. */
+/** The permissions and limits of a user JWT. A limit of -1 means unlimited. */
 function userRights({ publish, subscribe }: SubjectPermissions): object {
   return { type: "user", version: 2, pub: publish, sub: subscribe, subs: -1, data: -1, payload: -1 };
 }
@@ -124,7 +128,11 @@ function answerClaims({ answer, key }: KeyAnswer, nowS: number): object {
   };
 }
 
-/** @param random In [0, 1) */
+/**
+ * Signs the answer to a request, and encrypts it for the server.
+ *
+ * @param random A number in [0, 1), which decides how early the login expires
+ */
 export function sealAnswer(
   { encryption, signing }: CalloutKeys,
   { serverId, serverKey, userKey }: LoginRequest,

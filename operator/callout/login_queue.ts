@@ -15,12 +15,12 @@ export const CALLOUT_CONCURRENCY = 4;
 
 export interface Waiting {
   readonly sizeBytes: number;
-  /** On the monotonic clock. */
+  /** When the request arrived, on the monotonic clock. */
   readonly arrivedMs: number;
 }
 
 interface LoginQueueOptions<T> {
-  /** Must not reject. */
+  /** Handles one request. Must not reject. */
   readonly handle: (request: T) => Promise<void>;
   readonly onDrop: () => void;
   readonly ageMaxMs: number;

@@ -8,7 +8,7 @@ import { createHmac, timingSafeEqual } from "node:crypto";
 import { ID_SUFFIX_CHARS, type KeyRecord } from "../../fleet/logins/records.ts";
 
 const SECRET_MIN_CHARS = 32;
-/** Without i, l, o and u, which people misread. */
+/** The characters of an id's suffix. They exclude i, l, o and u, which people misread. */
 const ID_LETTERS = "0123456789abcdefghjkmnpqrstvwxyz";
 
 export type Membership = Pick<KeyRecord, "deviceId" | "fleetId" | "tokenId">;
@@ -27,7 +27,10 @@ export class Receipts {
     if (this.#secret.length < SECRET_MIN_CHARS) throw new Error(`it must have at least ${SECRET_MIN_CHARS} characters`);
   }
 
-  /** The same at every callout and every try, yet no client can choose a key that yields an existing device's id. */
+  /**
+   * Derives a new device's id from its key. The id is the same at every callout and every try, yet no client can choose
+   * a key that yields an existing device's id.
+   */
   deviceId(prefix: string, key: string): string {
     const bytes = this.#mac(`id ${key}`).subarray(0, ID_SUFFIX_CHARS);
     return `${prefix}-${Array.from(bytes, (byte) => ID_LETTERS[byte % ID_LETTERS.length]).join("")}`;
@@ -38,7 +41,7 @@ export class Receipts {
     return `${facts}_${this.#mac(`receipt ${key} ${facts}`).toString("hex")}`;
   }
 
-  /** Null unless a callout issued the receipt for this key. */
+  /** Returns the membership that a receipt proves, or null unless a callout issued the receipt for this key. */
   verify(key: string, receipt: string): Membership | null {
     const membership = claimedMembership(receipt);
     const [given, expected] = [Buffer.from(receipt), Buffer.from(this.issue(key, membership))];

@@ -30,7 +30,7 @@ interface RegistrySource {
 }
 
 export class Registry {
-  /** All three by their key in the bucket. */
+  /** The records of the devices' keys. This cache and the next two are indexed by the entry's key in the bucket. */
   readonly #keys = new Map<string, KeyRecord>();
   readonly #revoked = new Set<string>();
   readonly #waiting = new Map<string, KeyRecord>();
@@ -42,7 +42,7 @@ export class Registry {
   #bucket: KvBucket | undefined;
   /** Called for each revocation, and again with each listing. A malformed one revokes too, and comes without a record. */
   onRevocation: (deviceId: string, record: RevocationRecord | undefined) => void = () => {};
-  /** Called when a handover has taken the id from a key that the cache admitted under it until now. */
+  /** Called when a handover takes a device id away from a key that could log in with that id until now. */
   onHandover: (deviceId: string) => void = () => {};
 
   constructor(source: RegistrySource, clock: Clock, log: Logger) {
@@ -71,7 +71,11 @@ export class Registry {
     return this.#informer.isCurrent;
   }
 
-  /** @throws {FleetError} until the revocations are known: no key is admitted without them */
+  /**
+   * The `device-logins` bucket.
+   *
+   * @throws {FleetError} until the revocations are known: no key is admitted without them
+   */
   get bucket(): KvBucket {
     if (this.#bucket !== undefined && this.#firstLook.hasSynced) return this.#bucket;
     throw new FleetError("the registry has not been read yet", { code: "E_BUS_NO_BUCKET", retry: "transient" });

@@ -12,7 +12,7 @@ import type { TokenSettings } from "../../fleet/logins/callout_settings.ts";
 /** How far a token's `nbf` may lie ahead, in ms: the issuer's clock may differ from the callout's. */
 const TOKEN_CLOCK_TOLERANCE_MS = 60_000;
 
-/** `docs/troubleshooting/reasons.md` says what to do about each. */
+/** The reasons for refusing an access token. `docs/troubleshooting/reasons.md` says what to do about each. */
 export const REFUSAL_REASONS = [
   "NoToken",
   "MalformedToken",
@@ -76,14 +76,20 @@ function refusalOf(error: unknown): Refusal {
   return refuse("MalformedToken");
 }
 
-/** Zitadel gives roles as the keys of an object; most other issuers list them. */
+/**
+ * Whether a claim equals or contains a value. Zitadel gives roles as the keys of an object; most other issuers list
+ * them.
+ */
 function grants(claim: unknown, value: string): boolean {
   if (Array.isArray(claim)) return claim.includes(value);
   if (typeof claim !== "object" || claim === null) return claim === value;
   return Object.hasOwn(claim, value) && Boolean(Reflect.get(claim, value));
 }
 
-/** A name that starts with a slash is a JSON Pointer (RFC 6901). Dots cannot separate keys, because some contain dots. */
+/**
+ * Looks up a claim by name. A name that starts with a slash is a JSON Pointer (RFC 6901). Dots cannot separate keys,
+ * because some contain dots.
+ */
 function claimOf(claims: JWTPayload, name: string): unknown {
   if (!name.startsWith("/") || Object.hasOwn(claims, name)) return claims[name];
   const keys = name.slice(1).split("/").map((key) => key.replaceAll("~1", "/").replaceAll("~0", "~"));
@@ -98,7 +104,7 @@ interface Trust {
   readonly isRevoked: (deviceId: string) => boolean;
 }
 
-/** Never rejects. */
+/** Verifies an access token, and returns the admitted device or the reason for the refusal. Never rejects. */
 export async function verifyToken(
   token: string,
   { findKey, isRevoked }: Trust,

@@ -23,7 +23,11 @@ export async function listEntries(bucket: KvBucket, filter: string, onEntry: (en
   return lastRevision;
 }
 
-/** Spares an entry that was written again since it was listed. @returns the number purged */
+/**
+ * Purges the entries, except those that were written again since they were listed.
+ *
+ * @returns the number purged
+ */
 export async function purgeEntries(
   space: BucketSpace,
   bucket: BucketName,

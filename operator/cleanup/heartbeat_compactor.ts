@@ -31,7 +31,10 @@ const REFUSED_PAUSE_MS = 3_600_000;
 const SPAN_PER_ENTRY = 250;
 /** Revisions that any bucket may span. They add about 5 ms to a listing. */
 const SPAN_MIN = 250_000;
-/** Revisions beyond the limit from which the bucket is rebuilt. Compacting it would block it for seconds or minutes. */
+/**
+ * The bucket is rebuilt if it exceeds its span limit by more revisions than this. A compaction would then block the
+ * bucket for seconds or minutes.
+ */
 export const REBUILD_EXCESS = 50_000_000;
 /** Requests in flight: enough to hide the round trips, too few to delay other requests. */
 const CONCURRENCY = 16;
@@ -60,7 +63,8 @@ interface Move {
 }
 
 /**
- * Plans the removal of every entry up to a revision. Only the newest value of a device or of the mark is copied.
+ * Plans the removal of every entry up to a revision. Only the newest value of a device or of the mark of a clock step
+ * is copied.
  *
  * @param entries Values and delete markers
  */
@@ -83,7 +87,10 @@ function planMoves(entries: Iterable<BusEntry>, untilRevision: number): Move[] {
   ].filter(({ entry }) => entry.revision <= untilRevision);
 }
 
-/** Any number of operators can compact at once: they write the same copies, and a purge spares later writes. */
+/**
+ * Compacts the heartbeat bucket. Any number of operators can compact at once: they write the same copies, and a purge
+ * spares later writes.
+ */
 export class HeartbeatCompactor {
   readonly #context: Pick<OperatorContext, "bucket" | "clock" | "log">;
   readonly #space: BucketSpace;
@@ -127,7 +134,10 @@ export class HeartbeatCompactor {
     }
   }
 
-  /** The signal ends a compaction early, but not a rebuild, which would then lose heartbeats. */
+  /**
+   * Rebuilds or compacts the bucket if it spans too many revisions. The signal ends a compaction early, but not a
+   * rebuild, which would then lose heartbeats.
+   */
   async check(signal?: AbortSignal): Promise<void> {
     await this.#rebuildIfNeeded();
     const extent = await this.#space.extent(BUCKET);
@@ -147,7 +157,9 @@ export class HeartbeatCompactor {
     this.#context.log.debug("heartbeats compacted", { entries: moves.length });
   }
 
-  /** Also finishes a rebuild that was interrupted. */
+  /**
+   * Rebuilds the bucket if it spans too many revisions to be compacted. Also finishes a rebuild that was interrupted.
+   */
   async #rebuildIfNeeded(): Promise<void> {
     const extent = await this.#space.extent(BUCKET);
     if (excessOf(extent) > REBUILD_EXCESS) await this.#empty(extent.lastRevision);
@@ -161,8 +173,8 @@ export class HeartbeatCompactor {
   }
 
   /**
-   * Listing the bucket, or purging its oldest entry, would make the server look up every revision. Reading a key and
-   * emptying the whole bucket do not.
+   * Reads the entries that must be kept into memory, and empties the bucket. Listing the bucket, or purging its oldest
+   * entry, would make the server look up every revision. Reading a key and emptying the whole bucket do not.
    */
   async #empty(lastRevision: number): Promise<void> {
     const bucket = await this.#context.bucket(BUCKET);

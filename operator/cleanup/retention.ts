@@ -37,15 +37,21 @@ export interface Retention {
   readonly keepsNewest?: true;
   /** The markers that still prove something. Default none. */
   readonly neededMarkers?: () => IsNeeded | Promise<IsNeeded>;
-  /** For a bucket in which a device can create keys: what it keeps even beyond its budget. */
+  /**
+   * Finds the entries that a device keeps even beyond its budget. Set for buckets in which a device can create keys.
+   */
   readonly neededOfDevice?: (deviceId: string) => Promise<IsNeeded>;
-  /** Takes the place of the sweep. @returns the number of entries purged */
+  /**
+   * Frees space in a way that is specific to the bucket, instead of the usual sweep.
+   *
+   * @returns the number of entries purged
+   */
   readonly makeRoom?: () => Promise<number>;
 }
 
 type Context = Pick<OperatorContext, "bucket" | "fleet" | "space" | "store" | "time">;
 
-/** `task-plan` has no rules: nothing deletes from it, and its entries expire. */
+/** The retention rules of the buckets. `task-plan` has no rules: nothing deletes from it, and its entries expire. */
 export function retentions(context: Context, deployments: DeploymentCache): Retention[] {
   const taskBuckets = new Map(TASK_WORKLOADS.map(({ intentBucket, statusBucket }) => [intentBucket, statusBucket]));
   return [
@@ -77,7 +83,7 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     { bucket: BUCKETS.deviceHeartbeat },
     {
       bucket: BUCKETS.deviceGroups,
-      // The group source's filter, so that the newest entry that it has seen is the one that stays.
+      // This is also the group source's filter, so `keepsNewest` keeps the newest entry that the group source has seen.
       filter: "*",
       keepsNewest: true,
       // Without its marker, a deleted key looks lost, and the device keeps its containers.
@@ -86,7 +92,7 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
   ];
 }
 
-/** Applies the rule for the markers of resources to the caches' copies of them. */
+/** Drops old deletions from the caches, by the same rule that lets a sweep purge their delete markers. */
 export function expireDeletions({ fleet }: Pick<Context, "fleet">, deployments: DeploymentCache): void {
   const names = deployments.referencedNames();
   deployments.deletions.expire((name) => names.has(name));
@@ -110,7 +116,10 @@ async function purgeOrphanedPackageLists({ bucket, fleet, space }: Context): Pro
   return purged;
 }
 
-/** Workloads are removed only for a deletion that was seen, so its marker must outlive them. */
+/**
+ * Tells which delete markers of resources must stay. Workloads are removed only for a deletion that was seen, so the
+ * marker must outlive the workloads.
+ */
 function neededDeletions(deployments: DeploymentCache): IsNeeded {
   const names = deployments.referencedNames();
   return (marker) => {
@@ -141,13 +150,19 @@ async function neededResults(context: Context, intentBucket: BucketName, id: str
   };
 }
 
-/** The marker of an intent keeps its run from releasing the device twice. */
+/**
+ * Tells which delete markers of intents must stay. Until a run has ended, the marker keeps the run from sending the
+ * device a second intent.
+ */
 async function neededIntentMarkers(context: Context): Promise<IsNeeded> {
   const { ended } = await listRuns(context);
   return (key) => !ended.has(splitKey(key)[1]);
 }
 
-/** A run has `ended` once its record is old enough for every operator to know. A missing run may be in neither set. */
+/**
+ * Lists the UIDs of the ended and the running task runs. A run has `ended` once its record is old enough for every
+ * operator to know. A missing run may be in neither set.
+ */
 async function listRuns(context: Context): Promise<Record<"ended" | "running", ReadonlySet<string>>> {
   const recorded = await listKeys(context, BUCKETS.taskHistory, "*", context.time.nowMs() - MARKER_MIN_AGE_MS);
   const running = new Set<string>();
@@ -158,7 +173,10 @@ async function listRuns(context: Context): Promise<Record<"ended" | "running", R
   return { ended: recorded.difference(running), running };
 }
 
-/** Reads the bucket, because a cache may lag behind the entries that are being judged. */
+/**
+ * Lists the keys that were last written no later than `untilMs`. Reads the bucket, because a cache may lag behind the
+ * entries that are being judged.
+ */
 async function listKeys(
   { bucket }: Context,
   name: BucketName,

@@ -149,7 +149,7 @@ class Sweep {
     this.#watchedSinceMs = context.time.watchedSinceMs;
   }
 
-  /** After an outage, however short, what was found to be needed may have changed. */
+  /** Whether the sweep must stop. After an outage, however short, other entries may be needed than before. */
   get isInterrupted(): boolean {
     const { isCurrent, time } = this.#context;
     return this.#signal.aborted || !isCurrent() || time.watchedSinceMs !== this.#watchedSinceMs;

@@ -14,12 +14,19 @@ import { type Listed, listEntries, purgeEntries } from "./entries.ts";
 /** How full a trim leaves the history, in percent. A trim reads the whole bucket, so the next must not follow at once. */
 export const HISTORY_TRIMMED_PERCENT = 60;
 
-/** The operators' heartbeat and disk probe, and the time of the last restore. Each has one small entry. */
+/**
+ * Matches the keys of the operators' heartbeat and disk probe, and the time of the last restore. Each has one small
+ * entry.
+ */
 const NEVER_DROPPED = /^(operator|restore)\./;
-/** The key of a run has one token. */
+/** Matches the keys of runs, which contain no dot, and the keys of schedules' ticks. */
 const OF_TASKS = /^([^.]+$|tick\.)/;
 
-/** @returns the number of entries that it dropped */
+/**
+ * Drops the oldest records if the history is crowded.
+ *
+ * @returns the number of entries dropped
+ */
 export async function trimHistory(context: Pick<OperatorContext, "bucket" | "space">): Promise<number> {
   const { space } = context;
   if (space === undefined) return 0;
@@ -34,7 +41,10 @@ export async function trimHistory(context: Pick<OperatorContext, "bucket" | "spa
   return await purgeEntries(space, BUCKETS.taskHistory, excess([...entries.values()], budgetBytes));
 }
 
-/** Tasks and rollouts each get half of the budget, plus whatever the other kind leaves unused. */
+/**
+ * Selects the oldest entries that exceed the budget. Tasks and rollouts each get half of the budget, plus whatever the
+ * other kind leaves unused.
+ */
 function excess(oldestFirst: readonly Listed[], budgetBytes: number): Listed[] {
   const { rollouts = [], tasks = [] } = Object.groupBy(
     oldestFirst,
