@@ -44,7 +44,11 @@ exit codes:
   78  invalid configuration; all errors are listed
 `;
 
-/** @throws {FleetError} `E_USAGE` */
+/**
+ * Parses the arguments of `fleet-agent`.
+ *
+ * @throws {FleetError} `E_USAGE`
+ */
 export function parseCommandLine(args: readonly string[]): Invocation {
   let values: {
     config?: string | undefined;

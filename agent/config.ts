@@ -46,7 +46,10 @@ export const LOOP_IDLE_MS = 90_000;
 export const DRAIN_MUTATION_TIMEOUT_MS = 40_000;
 /** Interval between checks of the containers when nothing has changed, in ms: each one starts Podman's service. */
 export const WORKLOAD_RESYNC_MS = 60_000;
-/** How long new containers must run for a change to succeed, in ms. A drain waits for this and for the longest stop. */
+/**
+ * How long new containers must run for a change to succeed, in ms. A drain may have to wait this long, in addition to
+ * the time that a container takes to stop.
+ */
 export const CONTAINER_PROVEN_MS = 5_000;
 /** Initial delay before retrying a failed container, in ms. */
 export const WORKLOAD_RETRY_MIN_MS = 2_000;
@@ -58,7 +61,7 @@ export const CONTAINER_LOG_MAX_BYTES = 10 * 1_024 * 1_024;
 const CONTAINER_LOG_MIN_BYTES = 64 * 1_024;
 /** Number of unused images pulled by the agent that are kept for rollback. */
 export const UNUSED_IMAGES_KEPT = 2;
-/** Fetched images that the agent remembers. */
+/** Maximum number of pulled images that the agent keeps track of. */
 export const FETCHED_IMAGES_MAX = 1_024;
 
 const podman = object({
@@ -133,7 +136,7 @@ const agentConfigShape = object({
 });
 
 interface PodmanSettings {
-  /** Undefined for the default socket of the agent's user. */
+  /** The path of Podman's socket. Undefined for the default socket of the agent's user. */
   readonly socket: string | undefined;
   readonly logMaxBytes: number;
   readonly registryAuthFile: string | undefined;
@@ -142,7 +145,9 @@ interface PodmanSettings {
 
 /** The configuration with its defaults filled in. */
 export interface AgentConfig {
-  /** With `join`, it is empty until the agent has read or learnt it. */
+  /**
+   * The device's id. With `join`, it is empty until the agent has read the id from disk or received it from the server.
+   */
   readonly deviceId: string;
   /** Set if the device joins with a token, and logs in with its own key. */
   readonly join?: { readonly fleetId: string };
@@ -151,7 +156,7 @@ export interface AgentConfig {
   /** Prefix of all managed paths; empty for none. */
   readonly root: string;
   readonly paths: ManagedPaths;
-  /** Null when the agent manages no workloads. */
+  /** The Podman settings. Null when the agent manages no workloads. */
   readonly podman: PodmanSettings | null;
   readonly logs: { readonly enabled: boolean };
   readonly logLevel: (typeof LOG_LEVELS)[number];

@@ -111,7 +111,11 @@ function joiningOf(config: Settings, facts: DeviceFacts, notifier: Notifier, log
   });
 }
 
-/** @param directory Where the token is stored, if anywhere */
+/**
+ * Creates the keeper of access tokens. Returns null if no `identity` is configured.
+ *
+ * @param directory Where the token is stored, if anywhere
+ */
 function tokensOf({ deviceId, identity }: AgentConfig, log: Logger, directory: string | null): TokenKeeper | null {
   if (identity === undefined) return null;
   return new TokenKeeper({
@@ -141,7 +145,11 @@ function loansOf(config: AgentConfig, log: Logger): ReserveLoans {
   return new ReserveLoans({ reserve, freezer, clock: systemClock, log });
 }
 
-/** @param parts Left out by a self-test, which runs beside the agent that owns them */
+/**
+ * Creates the container engine. Returns null when the agent manages no workloads.
+ *
+ * @param parts Left out by a self-test, because the running agent owns the saved logs and the disk reserve
+ */
 function engineOf(
   config: AgentConfig,
   log: Logger,
@@ -193,7 +201,7 @@ async function runSelfTest(
     // the device would be locked out hours later.
     connector: () => {
       const auth = member ? memberAuth(member) : configuredAuth(config, tokensOf(config, silentLogger, null));
-      // A copy, because the self-test writes nothing.
+      // The route is copied to drop its setter, because the self-test must write nothing.
       const lastRoute = { ...storedRoute(config.paths.agentStateDirectory) };
       return connector(config, "fleet-agent self-test", auth, { lastRoute });
     },

@@ -1,6 +1,6 @@
 /**
- * Answers to the service manager while a device waits to join, which may take days. A service that takes that long to
- * start holds up the boot, so the agent says READY early. Its status still names a startup step.
+ * Keeps the service manager informed while a device waits to join, which may take days. A service that takes that long
+ * to start delays the boot, so the agent sends READY early. The service's status still names a startup step.
  *
  * @module
  */
@@ -20,7 +20,7 @@ export type HostPorts = Pick<
 >;
 
 /**
- * Resolves with the device's id.
+ * Waits until the device has joined the fleet, and resolves with the device's id.
  *
  * @param starting Aborted when the agent's loops take over the watchdog, or the agent stops
  */
@@ -35,13 +35,13 @@ export async function awaitJoining(
   const joined = new AbortController();
   const waiting = AbortSignal.any([starting, joined.signal]);
   let saying: Promise<void> | undefined;
-  // Two agents would make two keys.
+  // Without the lock, two agents could each generate a device key.
   const lock = await takeLock(ports, paths);
   try {
     await reporter.enter("nats", "joining the fleet");
     return await joining.join(async (problem) => {
       await reporter.wait(stepOf(problem, clock), withClock(problem, clock), null);
-      // The next try does not wait for this, because it asks the updater, which may hang.
+      // The next attempt to join does not wait for `sayReadyEarly`, which asks the updater and so may hang.
       saying ??= sayReadyEarly(ports, waiting, starting).then((hasSaid) => {
         if (!hasSaid) saying = undefined;
       });
@@ -52,12 +52,16 @@ export async function awaitJoining(
   }
 }
 
-/** @returns whether it has said READY, which it does only while the device is still waiting to join */
+/**
+ * Sends READY and starts feeding the watchdog, unless the wait has ended or this agent is an uncommitted upgrade.
+ *
+ * @returns whether READY was sent
+ */
 async function sayReadyEarly(ports: HostPorts, waiting: AbortSignal, starting: AbortSignal): Promise<boolean> {
   const { client, clock, log, notifier, watchdogMs } = ports;
   // A release that cannot read the device's key must be rolled back, not committed.
   if (await isCandidate(client, waiting) || waiting.aborted) return false;
-  // It rejects only when the agent no longer needs it.
+  // The notification rejects only when `starting` aborts, and READY is then no longer needed from here.
   await notifier.notify({ ready: true }, starting).catch(() => {});
   if (watchdogMs === null) return true;
   const progress = new LoopProgress(clock, Infinity);

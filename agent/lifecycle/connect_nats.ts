@@ -34,7 +34,8 @@ interface ConnectOptions {
 export function stepOf(error: unknown, clock: Clock): ReadinessStep {
   if (clockProblem(clock.nowMs()) !== null) return "clock";
   if (!(error instanceof BusConnectError)) return "nats";
-  // An older updater would blame the release for a step that it does not know. The message names these two hops.
+  // An older updater would blame the release for a step that it does not know, so these two steps are reported as
+  // `network`. The error message still names the proxy or the WebSocket.
   return error.step === "proxy" || error.step === "websocket" ? "network" : error.step;
 }
 
@@ -43,7 +44,11 @@ export function withClock(error: Error, clock: Clock): string {
   return clockError === null ? error.message : `${clockError.message}, and ${error.message}`;
 }
 
-/** @throws {StartupError} of class `environment` when the window runs out */
+/**
+ * Connects to NATS, retrying within the startup's retry window and reporting each failed attempt.
+ *
+ * @throws {StartupError} of class `environment` when the window runs out
+ */
 export async function connectNats(options: ConnectOptions, signal: AbortSignal): Promise<Bus> {
   const { clock, connect, reporter, window } = options;
   await reporter.enter("nats", "connecting to NATS");
@@ -91,7 +96,11 @@ export interface AgentBuckets {
   readonly upgradeStatus: KvBucket;
 }
 
-/** A device never creates buckets. @throws {FleetError} `E_BUS_NO_BUCKET` if one is missing or forbidden; `E_BUS_*` */
+/**
+ * Opens the buckets that READY requires. A device never creates buckets.
+ *
+ * @throws {FleetError} `E_BUS_NO_BUCKET` if one is missing or forbidden; `E_BUS_*`
+ */
 export async function openBuckets(bus: Pick<Bus, "bucket">): Promise<AgentBuckets> {
   const [desiredState, deviceInfo, upgradeIntent, upgradeStatus] = await Promise.all([
     bus.bucket(BUCKETS.desiredState),

@@ -60,7 +60,7 @@ async function attempt<T>(
   }
 }
 
-/** The transaction whose switch is stopping this agent, if that is why it is stopping. */
+/** Returns the upgrade transaction that the updater is activating, if that is why this agent is being stopped. */
 async function activation(options: DrainOptions): Promise<TransactionView | undefined> {
   const { client, deviceId } = options;
   const state = await attempt(
@@ -108,7 +108,7 @@ export async function drain(options: DrainOptions): Promise<void> {
   await notifier.notify({ stopping: true, status: "drained" });
 }
 
-/** Null if the file is missing or unreadable, which only costs one number in a status. */
+/** Reads `last-drain.json`. Returns null if the file is missing or unreadable; the status then lacks the drain time. */
 export async function readLastDrain(fs: FileSystem, path: string, log: Logger): Promise<LastDrain | null> {
   try {
     const bytes = await fs.readFile(path, LAST_DRAIN_MAX_BYTES);
@@ -120,7 +120,11 @@ export async function readLastDrain(fs: FileSystem, path: string, log: Logger): 
   }
 }
 
-/** @throws {FleetError} `E_FS_*` */
+/**
+ * Durably replaces `last-drain.json`.
+ *
+ * @throws {FleetError} `E_FS_*`
+ */
 export async function writeLastDrain(fs: FileSystem, path: string, drain: LastDrain): Promise<void> {
   await replaceFile(fs, path, new TextEncoder().encode(`${canonicalJson(drain)}\n`), { mode: 0o640 });
 }

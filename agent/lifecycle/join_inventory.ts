@@ -1,6 +1,6 @@
 /**
- * Asks the updater for its part of the inventory that a request to join carries. It only informs whoever approves the
- * device, so an updater that is down or hangs must not hold up the request.
+ * Asks the updater for its part of the inventory that a request to join carries. The inventory only informs whoever
+ * approves the device, so an updater that is down or hangs must not hold up the request.
  *
  * @module
  */
@@ -10,7 +10,7 @@ import { WakeUp } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { UpdaterClient } from "../upgrade/updater_client.ts";
 
-/** How long a request to join waits for the updater, in ms. A healthy one answers within a few. */
+/** How long a request to join waits for the updater, in ms. A healthy updater answers within a few ms. */
 export const INVENTORY_WAIT_MS = 1_000;
 
 export class JoinInventory {
@@ -24,7 +24,7 @@ export class JoinInventory {
     this.#clock = clock;
   }
 
-  /** The updater's latest answer. One that comes too late serves the next request. */
+  /** Asks the updater for the inventory, and returns its latest answer. A late answer is kept for the next call. */
   async read(signal: AbortSignal): Promise<Inventory | undefined> {
     if (this.#isAsking) return this.#known;
     const answered = new WakeUp(this.#clock);

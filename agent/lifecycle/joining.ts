@@ -1,7 +1,7 @@
 /**
  * Joins the fleet with a token, and from then on logs in with the device's key. The server refuses a login without a
  * reason, so a device that keeps being refused asks why on a second connection, and then pauses for longer each time.
- * No answer makes it give up its key or its id.
+ * No answer makes the device give up its key or its id.
  *
  * @module
  */
@@ -21,9 +21,12 @@ import type { JoiningFiles, LoginPause, Member } from "./joining_files.ts";
 /** The first pause is this many times `natsReconnectMinMs`: 5 s. */
 const FIRST_PAUSE_FACTOR = 10;
 const PAUSE_GROWTH = 1.5;
-/** Longest pause while a person may approve the device at any moment, in ms. Asking then costs as much as heartbeats. */
+/**
+ * Longest pause between requests to join while the device awaits approval, in ms. At this interval, the requests cost
+ * as much as heartbeats.
+ */
 export const WAITING_PAUSE_MAX_MS = 2 * 60_000;
-/** Longest pause of a device that is turned down, in ms. */
+/** Longest pause between the requests of a device that the server has refused, in ms. */
 const REFUSED_PAUSE_MAX_MS = 3_600_000;
 /**
  * How many logins must be refused before a device asks why. One refusal means nothing, because the server refuses every
@@ -50,7 +53,7 @@ function keptOut(message: string): BusConnectError {
   return new BusConnectError("nats", message, { code: "E_BUS_AUTH" });
 }
 
-/** install.sh recognises these messages by their first words. */
+/** Turns a "waiting" or "refused" answer into a setback. install.sh recognises the messages by their first words. */
 function setbackOf(answer: Exclude<JoinAnswer, { state: "admitted" }>): Setback {
   if (answer.state === "waiting") {
     const error = keptOut(`Cannot join yet: run '${shell`fleetctl device approve ${answer.deviceId}`}'`);
@@ -68,11 +71,15 @@ export function memberAuth({ fleetId, key, receipt }: Member): KeyAuth {
 interface JoiningOptions {
   readonly fleetId: string;
   readonly files: JoiningFiles;
-  /** @throws {FleetError} without an answer */
+  /**
+   * Asks the server whether the device is admitted.
+   *
+   * @throws {FleetError} if no answer arrives
+   */
   readonly ask: (auth: KeyAuth, signal: AbortSignal) => Promise<JoinAnswer>;
   /** Called with the reason when the server refuses a device that has already joined. */
   readonly onKeptOut: (problem: string) => void;
-  /** A reboot ends a pause, so that a person on site need not wait for it. */
+  /** The ID of the current boot. A reboot ends a pause between logins, so that a person on site need not wait. */
   readonly bootId: string;
   readonly bounds: Pick<AgentBounds, "natsReconnectMinMs" | "natsReconnectMaxMs">;
   readonly clock: Clock;
@@ -89,7 +96,7 @@ export class Joining implements LoginHooks, Disposable {
   #asking: Promise<void> | null = null;
   /** The last pause, before jitter. */
   #pauseMs = 0;
-  /** No login is tried before that monotonic time. */
+  /** The current pause: no login is tried before the monotonic time `untilMs`, and `problem` says why. */
   #quiet = { untilMs: -Infinity, problem: "" };
 
   constructor(options: JoiningOptions) {
@@ -102,7 +109,8 @@ export class Joining implements LoginHooks, Disposable {
   }
 
   /**
-   * Resolves with the device's id, at once if it has joined before. It outlasts any fault of network, server or disk.
+   * Joins the fleet and resolves with the device's id, at once if the device has joined before. Retries after any fault
+   * of the network, the server or the disk.
    *
    * @param onWait Awaited before each pause
    */
@@ -123,7 +131,10 @@ export class Joining implements LoginHooks, Disposable {
     }
   }
 
-  /** Throws when an administrator has approved the device under another id, because the agent must then restart. */
+  /**
+   * Waits until the signal aborts. Throws when an administrator has approved the device under another id, because the
+   * agent must then restart.
+   */
   async run(signal: AbortSignal): Promise<void> {
     const renamed = await Promise.race([aborted(signal), this.#renamed.promise]);
     if (renamed !== undefined) throw renamed;
@@ -156,8 +167,8 @@ export class Joining implements LoginHooks, Disposable {
   }
 
   /**
-   * A device deletes its token after joining. If it later loses its id, it asks with its key, which the server may
-   * know.
+   * Sends a request to join. A device deletes its token after joining, so a device that later loses its id asks with
+   * its key alone, which the server may know.
    */
   async #askToJoin(key: DeviceKey, token: string | null, signal: AbortSignal): Promise<JoinAnswer> {
     const { ask, fleetId } = this.#options;
@@ -211,7 +222,7 @@ export class Joining implements LoginHooks, Disposable {
   #resume(pause: LoginPause | null): void {
     const { bootId, clock } = this.#options;
     if (pause?.bootId !== bootId) return;
-    // The clock may have been set back since.
+    // The clock may have been set back since the pause was stored.
     const leftMs = Math.min(pause.endMs - clock.nowMs(), pause.lengthMs);
     // The stored pause ended long ago, so its refusal no longer counts, and the backoff starts over.
     if (leftMs < -REFUSED_PAUSE_MAX_MS) return;

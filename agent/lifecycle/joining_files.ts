@@ -24,11 +24,17 @@ export interface Member extends Membership {
   readonly key: DeviceKey;
 }
 
-/** The pause of a device that is kept out. It is stored because an agent that cannot log in exits every few minutes. */
+/**
+ * The pause between the logins of a refused device. It is stored because an agent that cannot log in exits every few
+ * minutes.
+ */
 const loginPause = object({ bootId: shortText, problem: detail, lengthMs: integer(0), endMs: integer(0) });
 export type LoginPause = Decoded<typeof loginPause>;
 
-/** A damaged file counts as missing. A disk that fails throws `E_FS_*`, so that a good key is never replaced. */
+/**
+ * Reads and writes the device's key, token, membership and login pause. A damaged file counts as missing. A disk that
+ * fails throws `E_FS_*`, so that a good key is never replaced.
+ */
 export class JoiningFiles {
   readonly #fs: FileSystem;
   readonly #directory: string;
@@ -47,13 +53,15 @@ export class JoiningFiles {
     this.#pause = `${directory}/login-pause.json`;
   }
 
-  /** Null unless the device has joined this fleet. Changes nothing. */
+  /**
+   * Reads the device's key and membership, and writes nothing. Returns null unless the device has joined this fleet.
+   */
   async readMember(fleet: string): Promise<Member | null> {
     const [key, joined] = [await this.#readKey(), await this.#readJson(this.#membership, membership)];
     return key === null || joined?.fleetId !== fleet ? null : { ...joined, key };
   }
 
-  /** Makes a key if there is none. */
+  /** Returns the device's key once it is durable on disk. Generates a key if there is none. */
   async durableKey(): Promise<DeviceKey> {
     await makeDirectoryDurably(this.#fs, this.#directory, 0o700);
     const key = await this.#readKey();

@@ -68,7 +68,10 @@ export class OfflineWorkloads implements AsyncDisposable {
     this.#running ??= this.#run(this.#ending.signal);
   }
 
-  /** This loop must end before the loop that follows READY starts. If it hangs, the service manager restarts the agent. */
+  /**
+   * Stops the offline loop and waits for it, because it must end before the regular workload loop starts. If the loop
+   * hangs, the service manager restarts the agent.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#ending.abort();
     await this.#running;

@@ -39,7 +39,11 @@ export class ReadinessReporter {
     await this.#notifier.notify({ status: formatReadinessStatus(step, message) });
   }
 
-  /** @param leftMs How much longer the step will retry; null for indefinitely */
+  /**
+   * Reports that a step has failed and will be retried.
+   *
+   * @param leftMs How much longer the step will retry; null for indefinitely
+   */
   async wait(step: ReadinessStep, error: unknown, leftMs: number | null): Promise<void> {
     const why = bounded(errorText(error));
     this.#state = { step, blocked: why };

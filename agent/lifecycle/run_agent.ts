@@ -24,7 +24,7 @@ export interface AgentOptions {
   readonly config: AgentConfig;
   readonly facts: DeviceFacts;
   readonly ports: AgentPorts;
-  /** Runs after READY on a device that has joined with a token. */
+  /** The loop that watches for a change of the device's id. It runs after READY, if the device joined with a token. */
   readonly joining?: Loop | null;
   readonly onReady?: (session: Session) => void;
 }
@@ -48,7 +48,7 @@ class Loops {
     return this.#failure.promise;
   }
 
-  /** Does nothing if the loop has been started before. */
+  /** Starts a loop, unless it has been started before. */
   start(loop: Loop): void {
     if (this.#running.has(loop)) return;
     const running = loop.run(this.#ending.signal).catch((error) => {
@@ -67,7 +67,7 @@ class Loops {
 }
 
 /**
- * Runs the agent until the signal aborts. Before READY it then stops immediately; after READY it drains.
+ * Runs the agent until the signal aborts. An abort before READY stops the agent at once; a later abort drains it first.
  *
  * @throws {StartupError} if it does not become READY; the failure class determines the exit code
  */

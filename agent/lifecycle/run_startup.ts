@@ -58,9 +58,9 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
   await reporter.enter("device-info", "publishing device info");
   await askUpdaterOnce(options, session, signal);
   await window.retry("device-info", () => session.publishInfo(), signal);
-  // An agent that keeps crashing forwards a pending upgrade first. It does not if Podman is down: the new agent would
-  // not become READY either, and its release would be blamed. If Podman breaks during an agent upgrade, the rollback
-  // waits for Podman and blocks system upgrades meanwhile. That case is left to root on the device.
+  // An agent that keeps crashing forwards a pending upgrade first. That step is skipped if Podman is down: the new
+  // agent would not become READY either, and its release would be blamed. If Podman breaks during an agent upgrade, the
+  // rollback waits for Podman and blocks system upgrades meanwhile. That case is left to root on the device.
   if (options.starts.mayBeCrashing && podmanError === null) await session.forwardIntentFirst(signal);
   onVisible(session);
   if (podmanError !== null) await awaitPodman(options, window, session, podmanError, signal);
@@ -193,7 +193,10 @@ function previousVersion(paths: ManagedPaths, previousPath: string): string | un
   }
 }
 
-/** The compiled version must equal the target while `activating`; in other phases a mismatch is only logged. */
+/**
+ * Compares this agent's version with the updater's transaction. The compiled version must equal the target while
+ * `activating`; in other phases a mismatch is only logged.
+ */
 export function judgeVersion(
   compiled: string,
   transaction: TransactionView | null,

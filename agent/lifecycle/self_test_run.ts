@@ -25,13 +25,13 @@ interface SelfTestPorts {
   readonly facts: Pick<DeviceFacts, "version" | "arch" | "form">;
   /** Runs only {@link LOGIN_CHECKS}, so that the result says whether the device can log in. */
   readonly isLoginOnly?: boolean;
-  /** Told why a check is being retried, which can go on for minutes. Default silent. */
+  /** Logs why a check is being retried, which can go on for minutes. By default, nothing is logged. */
   readonly log?: Logger;
   readonly clock: Clock;
   readonly loadConfig: () => Promise<AgentConfig>;
   readonly connector: (config: AgentConfig) => Connector;
   readonly updater: (config: AgentConfig) => UpdaterClient;
-  /** Null when the agent manages no workloads. */
+  /** Creates the container engine. Returns null when the agent manages no workloads. */
   readonly engine: (config: AgentConfig) => ContainerEngine | null;
 }
 
@@ -43,7 +43,7 @@ interface Context {
   buckets?: AgentBuckets;
 }
 
-/** Undefined if the check passed. */
+/** The outcome of a check. Undefined if the check passed. */
 type Result = Pick<SelfTestCheck, "result" | "reason"> | void;
 
 interface Check {
@@ -58,7 +58,7 @@ function need<T>(value: T | undefined): T {
   return value;
 }
 
-/** In startup order. */
+/** The checks of the self-test, in startup order. */
 const CHECKS: readonly Check[] = [
   {
     name: "config",
@@ -142,12 +142,13 @@ const RETRY_CODES = [
 ];
 
 /**
- * A server that stays at its consumer limit does not fail the check. Agents of earlier releases may hold every consumer,
- * and only replacing them frees one. READY still requires a snapshot.
+ * Checks that the device can list its desired state. A server that stays at its consumer limit does not fail the check.
+ * Agents of earlier releases may hold every consumer, and only replacing them frees one. READY still requires a
+ * snapshot.
  */
 async function checkSnapshot(context: Context, _ports: SelfTestPorts, signal: AbortSignal): Promise<Result> {
   const { desiredState } = need(context.buckets);
-  // The values would only load the link: the `keys` check has shown that the device may read them.
+  // Fetching the values would waste traffic: the `keys` check has shown that the device may read them.
   const keys = desiredState.withoutValues?.() ?? desiredState;
   const take = () => snapshotMap(keys, desiredStateFilter(need(context.config).deviceId));
   try {
@@ -159,7 +160,7 @@ async function checkSnapshot(context: Context, _ports: SelfTestPorts, signal: Ab
   }
 }
 
-/** Anything but an environment failure is blamed on this version. */
+/** Classifies the error of a failed check. Anything but an environment failure is blamed on this version. */
 function classOf(error: unknown): FailureClass {
   return isFleetError(error) && error.failureClass === "environment" ? "environment" : "version";
 }

@@ -52,7 +52,9 @@ import type { ReadinessReporter } from "./readiness.ts";
 import type { TokenKeeper } from "./token_keeper.ts";
 import { LoopProgress } from "./watchdog.ts";
 
-/** How long a crashing agent waits for the updater to take an attempt, in ms. It normally does so at once. */
+/**
+ * How long a crashing agent waits for the updater to accept an upgrade, in ms. The updater normally accepts at once.
+ */
 const HANDOVER_MS = 10_000;
 
 /** The agent's connections to the outside: `main.ts` creates the real ones, tests pass fakes. */
@@ -61,25 +63,25 @@ export interface AgentPorts {
   readonly log: Logger;
   readonly notifier: Notifier;
   readonly connect: Connector;
-  /** Without it, the agent keeps to the configured servers. */
+  /** The ports for following a server migration. Without them, the agent keeps to the configured servers. */
   readonly moves?: MovePorts;
   /** Set if the agent gets its own access tokens. */
   readonly tokens?: Pick<TokenKeeper, "lockoutMs"> | null;
   readonly client: UpdaterClient;
-  /** Null when the agent manages no workloads. */
+  /** The container engine. Null when the agent manages no workloads. */
   readonly engine: ContainerEngine | null;
-  /** Without it, Podman's files count as other when the disk is nearly full. */
+  /** Measures Podman's disk use. If absent, the report on a nearly full disk counts Podman's files as "other". */
   readonly podmanSpace?: (() => Promise<PodmanSpace>) | undefined;
-  /** Without it, the agent takes over nothing from an earlier ID. */
+  /** The device's earlier IDs. If absent, the agent takes over nothing that was created under an earlier ID. */
   readonly formerIds?: FormerIds;
-  /** Absent if the device serves no logs. */
+  /** Answers requests for logs. Absent if the device serves no logs. */
   readonly logs?: Pick<LogService, "serve"> | undefined;
   /** Takes the single-agent lock without waiting; null if another process holds it. */
   readonly lock: (path: string) => Promise<ProcessLock | null>;
   readonly fileSystem: FileSystem;
   /** Source of randomness in [0, 1). */
   readonly random: () => number;
-  /** Null if the service manager has no watchdog for this process. */
+  /** The watchdog's interval, in ms. Null if the service manager has no watchdog for this process. */
   readonly watchdogMs: number | null;
   /** How often the agent has started since boot, if the service manager reports it. */
   readonly restarts: number | undefined;
@@ -115,7 +117,7 @@ export class Session {
   readonly upgrades: IntentLoop;
   readonly heartbeats: HeartbeatLoop;
   readonly statuses: StatusPublisher;
-  /** Null when the agent manages no workloads. */
+  /** The loop that manages the containers. Null when the agent manages no workloads. */
   readonly workloads: WorkloadLoop | null;
   readonly moves: MoveFollower | null;
   readonly #options: SessionOptions;
@@ -225,7 +227,11 @@ export class Session {
     });
   }
 
-  /** @throws {FleetError} `E_BUS_*` */
+  /**
+   * Gathers the device info and publishes it.
+   *
+   * @throws {FleetError} `E_BUS_*`
+   */
   async publishInfo(): Promise<void> {
     await this.#readSupport();
     await this.#deviceInfo.publish({
@@ -294,7 +300,7 @@ export class Session {
     this.heartbeats.wake();
   }
 
-  /** The desired state or an intent has changed. */
+  /** Notifies the loops that the desired state or an intent has changed. */
   #onNewOrders(): void {
     this.heartbeats.onChange();
     this.#rereads.onChange();
@@ -379,7 +385,7 @@ export class Session {
       blocked: () => this.#blocked(),
       publishInfo: async () => {
         await this.publishInfo();
-        // On a slow link, the heartbeat must not wait for the list.
+        // On a slow link, the heartbeat must not wait for the package list.
         void this.#packages.publish();
       },
       onProgress: () => this.progress.record("heartbeat"),

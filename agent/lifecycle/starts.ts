@@ -1,8 +1,8 @@
 /**
  * `starts.json`: how often the agent has started, and how many of its last runs crashed. A crash cannot write anything,
- * so each start counts as one until the agent ends in order.
+ * so each start counts as a crash until the agent exits cleanly.
  *
- * The file is not synced: a crash loop would wear the disk, and losing it only restarts the count.
+ * The file is not synced: a crash loop would wear the disk, and losing the file only restarts the count.
  *
  * The agent counts its own crashes, because systemd does not pass its count on.
  *
@@ -23,10 +23,10 @@ const CRASH_LOOP_MIN = 2;
 const name = text({ what: "text", maxChars: 256 });
 const startsFile = object({
   bootId: name,
-  /** Starts of any version in that boot. */
+  /** The number of starts during the boot `bootId`, by agents of any version. */
   starts: integer(1),
   version: name,
-  /** Runs of that version in a row that have not ended in order, across boots. */
+  /** The number of consecutive runs of `version` that did not exit cleanly, across boots. */
   crashes: integer(0),
 });
 type StartsFile = Decoded<typeof startsFile>;
@@ -34,9 +34,12 @@ type StartsFile = Decoded<typeof startsFile>;
 export interface Starts {
   /** Starts since boot, including this one; undefined if the disk does not keep the count. */
   readonly sinceBoot: number | undefined;
-  /** Also true if crashes cannot be counted: a full disk must not keep an undo away. */
+  /**
+   * Whether the agent may be in a crash loop. Also true if crashes cannot be counted, because a full disk must not
+   * prevent the replacement of a crashing release.
+   */
   readonly mayBeCrashing: boolean;
-  /** Records that this run was no crash. */
+  /** Records that this run did not crash. */
   endInOrder(): Promise<void>;
 }
 

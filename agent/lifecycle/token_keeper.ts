@@ -31,7 +31,7 @@ export const TOKEN_RENEWAL_GRACE_MS = 10 * 60_000;
 interface TokenStore {
   readonly fileSystem: FileSystem;
   readonly directory: string;
-  /** A stored token is ignored once this changes. */
+  /** Identifies the device and the issuer. A token that was stored for another owner is ignored. */
   readonly owner: string;
 }
 
@@ -62,7 +62,10 @@ const RETRY_AFTER_JITTER = 0.5;
 const RENEW_FROM = 0.5;
 const RENEW_UNTIL = 0.8;
 
-/** Idle until the first connection attempt. Its times are monotonic, since a device's clock may jump. */
+/**
+ * Obtains and renews the device's access token, starting at the first connection attempt. Deadlines use the monotonic
+ * clock, since a device's wall clock may jump.
+ */
 export class TokenKeeper implements TokenSource, Disposable {
   readonly #options: TokenKeeperOptions;
   readonly #closing = new AbortController();
@@ -72,7 +75,7 @@ export class TokenKeeper implements TokenSource, Disposable {
   #loading: Promise<void> | null = null;
   #renewing: Promise<void> | null = null;
   #dueMs = Infinity;
-  /** Until then, the issuer is not asked: the backoff after a failure, or its `Retry-After`. */
+  /** The monotonic time before which the issuer is not asked, because of a backoff or the issuer's `Retry-After`. */
   #quietUntilMs = -Infinity;
   /** When this process last asked the issuer, by the monotonic clock and by the wall clock. */
   #asked = { monotonicMs: -Infinity, nowMs: -Infinity };
@@ -128,7 +131,10 @@ export class TokenKeeper implements TokenSource, Disposable {
     return this.#token.expiresMs - this.#options.clock.monotonicMs();
   }
 
-  /** The monotonic clock stands still while the machine is suspended, and the token may have expired meanwhile. */
+  /**
+   * Time since the last request to the issuer, in ms. The wall clock counts too, because the monotonic clock stands
+   * still while the machine is suspended, and the token may expire meanwhile.
+   */
   #sinceAskedMs(): number {
     const { clock } = this.#options;
     return Math.max(clock.monotonicMs() - this.#asked.monotonicMs, clock.nowMs() - this.#asked.nowMs);
@@ -141,7 +147,7 @@ export class TokenKeeper implements TokenSource, Disposable {
     }
   }
 
-  /** Joins a renewal in progress. Never rejects. */
+  /** Renews the token, or waits for the renewal that is already in progress. Never rejects. */
   #renew(): Promise<void> {
     return this.#renewing ??= this.#request().finally(() => {
       this.#renewing = null;

@@ -17,9 +17,11 @@ export class LoopProgress {
   readonly #lastProgressMs = new Map<string, number>();
 
   /**
+   * Creates a tracker of when each loop last made progress.
+   *
    * @param stallMs Time without progress after which a loop counts as stalled
-   * @param isBacklogged Whether answers from NATS are queued on a slow link. Any loop may be waiting for one, and a restart
-   *   would only throw away what has arrived.
+   * @param isBacklogged Whether answers from NATS are queued on a slow link. Any loop may be waiting for one, and a
+   * restart would only throw away what has arrived.
    */
   constructor(clock: Clock, stallMs: number, isBacklogged: () => boolean = () => false) {
     this.#clock = clock;

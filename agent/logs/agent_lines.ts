@@ -1,5 +1,5 @@
 /**
- * The agent's own recent lines. They are kept in memory, because its account may not read the journal.
+ * The agent's own recent log lines. They are kept in memory, because the agent's account may not read the journal.
  *
  * @module
  */

@@ -19,7 +19,7 @@ const FILE_DRIVERS = ["k8s-file", "json-file"];
 const inspected = object({
   Id: anyString,
   Name: anyString,
-  /** `STORAGE/DRIVER-containers/ID/userdata` */
+  /** The container's folder in Podman's storage: `STORAGE/DRIVER-containers/ID/userdata`. */
   StaticDir: anyString,
   State: object({ StartedAt: anyString, ExitCode: integer(Number.MIN_SAFE_INTEGER) }),
   Config: object({ Labels: optional(nullable(map(anyString, anyString, 4_096))) }),
@@ -31,13 +31,16 @@ export interface OwnContainer {
   readonly owner: Ownership;
   readonly hasRun: boolean;
   readonly exitCode: number;
-  /** Its last `tail` lines within the bounds. Null unless it logs to a file: a system user may not read the journal. */
+  /**
+   * Reads the container's last `tail` lines within the bounds. Returns null unless the container logs to a file,
+   * because a system user may not read the journal.
+   */
   read(tail: number, bounds?: LogBounds): Promise<LogEnd | null>;
 }
 
 export interface ContainerOutput {
   /**
-   * Null if there is no such container, or it is not this agent's.
+   * Looks up a container. Returns null if there is no such container, or it is not this agent's.
    *
    * @throws {FleetError} `E_ENGINE_*`
    */

@@ -19,12 +19,14 @@ interface DeviceLogs {
   /** The logger that the agent must use. */
   readonly log: Logger;
   readonly service?: LogService;
-  /** Must be told of each container before it is removed. */
+  /** Saves the last lines of containers. Its `save` must be called before a container is removed. */
   readonly lastWords?: LastWords;
 }
 
 /**
- * @param socket Podman's; null when the agent manages no workloads
+ * Creates the log service and the logger that feeds it. If logs are disabled, returns only the given logger.
+ *
+ * @param socket Podman's socket; null when the agent manages no workloads
  * @param home The home folder of the agent's account
  */
 export function deviceLogs(

@@ -22,7 +22,11 @@ const TOO_OLD = "its updater is too old to read them; upgrade harmony-fleet-upda
 const NO_PREVIOUS_BOOT = "its journal has no previous boot: either this is its first boot, or it keeps the journal " +
   "in memory only (set Storage=persistent in /etc/systemd/journald.conf.d/90-persistent.conf)";
 
-/** @throws {FleetError} `E_NOT_FOUND` if there is no previous boot; otherwise `E_HOST_LOG` or `E_DECODE` */
+/**
+ * Fetches lines of one of the host's logs.
+ *
+ * @throws {FleetError} `E_NOT_FOUND` if there is no previous boot; otherwise `E_HOST_LOG` or `E_DECODE`
+ */
 export type HostOutput = (query: Omit<HostLogRequest, "protocol" | "request">, signal: AbortSignal) => Promise<HostLog>;
 
 export function hostOutput(updaterSocket: string): HostOutput {

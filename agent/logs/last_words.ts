@@ -26,7 +26,7 @@ import { NewestLines } from "./newest_lines.ts";
 
 const SAVED_LINES_MAX = 200;
 const SAVED_MAX_BYTES = 32 * 1_024;
-/** Containers whose lines are kept: 2 MiB in all. */
+/** Maximum number of containers whose lines are kept, which makes 2 MiB in all. */
 const SAVED_CONTAINERS_MAX = 64;
 /** How long saving may delay a removal, in ms. A rollback waits for it. */
 const SAVE_TIMEOUT_MS = 2_000;
@@ -58,7 +58,11 @@ export class LastWords {
     }
   }
 
-  /** Null if none are kept. @throws {FleetError} `E_FS_*`, `E_DECODE` */
+  /**
+   * Reads the saved lines of a removed container. Returns null if none are saved.
+   *
+   * @throws {FleetError} `E_FS_*`, `E_DECODE`
+   */
   async read(container: ContainerPath): Promise<Decoded<typeof savedLines> | null> {
     const { directory, fileSystem } = this.#options;
     const name = (await this.#files()).findLast((file) => file.endsWith(suffixOf(container)));
@@ -91,7 +95,7 @@ export class LastWords {
     for (const file of files) if (!staying.includes(file)) await fileSystem.remove(`${directory}/${file}`);
   }
 
-  /** Oldest first. */
+  /** Lists the files of saved lines, oldest first. */
   async #files(): Promise<string[]> {
     const names = await this.#options.fileSystem.list(this.#options.directory);
     return names.filter((name) => /^\d+-\w+\.json$/.test(name)).sort((one, other) => parseInt(one) - parseInt(other));
@@ -99,8 +103,9 @@ export class LastWords {
 }
 
 /**
- * Podman resets the code at each restart, so a container that crashed in a loop may show 0. If the agent has stopped it
- * during a run, it shows the code of that signal, which a reader would take for a kill for lack of memory.
+ * Describes how a container exited, as part of a sentence. Podman resets the exit code at each restart, so a container
+ * that crashed in a loop may show 0. A container that the agent stopped shows the code of the stop signal, which is
+ * left out because it would look like an out-of-memory kill.
  */
 function exitText(exitCode: number, { failedWith, wasStopped }: Ending): string {
   const isFromStop = wasStopped && STOPPED_EXIT_CODES.includes(exitCode);

@@ -12,33 +12,36 @@ import type { LogLine } from "../../contracts/containers/logs.ts";
 import { fileSystemError } from "../../lib/durable/file_system.ts";
 import { type Cursor, firstAfter } from "./cursor.ts";
 
-/** How much of the end is read at first, in bytes: what a follower normally needs. */
+/** How much of the file's end is read at first, in bytes. That is normally enough for a client that follows the log. */
 const NEAR_BYTES = 32 * 1_024;
-/** How much is read if that is not enough, in bytes: more than fits in an answer. */
+/** How much is read if `NEAR_BYTES` is not enough, in bytes: more than fits in an answer. */
 const FAR_BYTES = 1_024 * 1_024;
 /**
- * From this line length on, in bytes, the end that is shown is so far from the line's start that the start is not
- * needed.
+ * The length above which a line is shown even if its start was not read, in bytes. Only the end of such a line is
+ * shown.
  */
 const LONG_LINE_BYTES = 32 * 1_024;
-/** A line that begins this early in a window may have a part before the window, in bytes: conmon's records have 8 KiB. */
+/**
+ * A line that begins within this many bytes of a window's start may have an earlier part outside the window. conmon
+ * splits lines into records of 8 KiB.
+ */
 const LEAD_BYTES = 9 * 1_024;
-/** How much of a file's start tells it from another log, in bytes: the time of its first record. */
+/** How many bytes at a file's start identify the log. They contain the time of its first record. */
 const MARK_BYTES = 32;
 
-/** Time, stream, `F` for the end of a line or `P` for an earlier part, and text. */
+/** Matches one record: time, stream, `F` for the end of a line or `P` for an earlier part, and text. */
 const RECORD_REGEXP = /^([\dT:-]{19})(?:\.(\d+))?(Z|[+-][\d:]{5}) (stdout|stderr) ([FP]) (.*)$/s;
 
 /** A line of a log, before it is cut to size. */
 export interface PrintedLine extends LogLine {
-  /** Whether it is still being written, or its start is out of reach. Its end then matters most. */
+  /** Whether the line is still being written, or its start was not read. Such a line is shortened from the front. */
   readonly isPartial?: boolean;
-  /** With this as `before`, a read ends with the line before this one. */
+  /** The line's position in the log. A read with this position as `before` ends with the previous line. */
   readonly position?: string | undefined;
 }
 
 export interface LogEnd {
-  /** Oldest first. */
+  /** The lines that were read, oldest first. */
   readonly lines: readonly PrintedLine[];
   /** Whether wanted lines lie too far back to be read. */
   readonly isCut: boolean;
@@ -50,7 +53,7 @@ export interface LogEnd {
 
 export interface LogBounds {
   readonly after?: Cursor | undefined;
-  /** A position from an earlier read. */
+  /** Limits the read to the lines before this position, which comes from an earlier read. */
   readonly before?: string | undefined;
 }
 
@@ -75,7 +78,7 @@ async function readLines(path: string, maxBytes: number, tail: number, { after, 
   // A line that begins a window may start in the middle of a secret. It is left out, unless it is so long that only
   // its end will be shown.
   const isShown = (line: JoinedLine) => !lacksStart(line) || (isFar && line.bytes.length > LONG_LINE_BYTES);
-  // The lines before such a line are left out with it, so that the next read finds them all in their order.
+  // When a line is left out, so are the lines before it, so that the next read returns them all in order.
   const shown = wanted.slice(wanted.findLastIndex((line) => line.endsLine && !isShown(line)) + 1).filter(isShown);
   const lines = shown.slice(-tail).map((line) => (
     { ...printed(line, lacksStart(line)), position: positionAt(line.endsLine ? line.offset : bytes.length) }
@@ -83,7 +86,7 @@ async function readLines(path: string, maxBytes: number, tail: number, { after, 
   // A cursor that is not in the window may lie further back, even if the times suggest otherwise.
   const hasCursor = from > 0 && (isFar || records[from - 1]?.atUs === after?.afterUs);
   const hasAll = isWhole || (hasCursor && wanted.every(isShown)) || lines.length === tail;
-  // After a window without lines, the next one overlaps it, and so has whole the lines that were left out.
+  // If this window yields no lines, the next window overlaps it, and so contains the omitted lines in full.
   const beforeLines = lines[0]?.position ?? positionAt(Math.floor(bytes.length / 2));
   const earlier = isWhole && shown.length <= tail ? undefined : beforeLines;
   return { lines, isCut: !hasAll, cursorUs: records.at(-1)?.atUs ?? 0, earlier };
@@ -91,12 +94,16 @@ async function readLines(path: string, maxBytes: number, tail: number, { after, 
 
 interface LogWindow {
   readonly bytes: Buffer;
-  /** Its offset in the file. */
+  /** The window's offset in the file. */
   readonly start: number;
   readonly mark: string;
 }
 
-/** @param before A position, `OFFSET/MARK`. Without it, the window ends with the file */
+/**
+ * Reads a window of the log file: up to `maxBytes` that end at `before`.
+ *
+ * @param before A position, `OFFSET/MARK`. Without it, the window ends with the file
+ */
 async function readWindow(path: string, maxBytes: number, before: string | undefined): Promise<LogWindow> {
   try {
     const file = await open(path);
@@ -121,15 +128,15 @@ async function readWindow(path: string, maxBytes: number, before: string | undef
 
 interface LogRecord {
   readonly atUs: number;
-  /** Where it starts in the window. */
+  /** The record's offset in the window. */
   readonly offset: number;
   readonly stream: string;
   readonly endsLine: boolean;
-  /** One character per byte, since a character of the text may straddle two records. */
+  /** The record's text, with one character per byte, since a UTF-8 character may straddle two records. */
   readonly bytes: string;
 }
 
-/** Skips what is no record, such as the zeros that a power failure leaves. */
+/** Parses a window into records. Skips anything else, such as the zeros that a power failure leaves. */
 function recordsOf(window: Buffer): LogRecord[] {
   const records: LogRecord[] = [];
   let offset = 0;

@@ -8,10 +8,10 @@ import { LOG_ANSWER_MAX_BYTES, type LogLine, type LogRequest } from "../../contr
 import type { LogEnd } from "./log_file.ts";
 import { NewestLines } from "./newest_lines.ts";
 
-/** What the lines of an answer may take, in bytes. The rest is for its other members. */
+/** Maximum size of an answer's lines, in bytes. It leaves room for the answer's other fields. */
 const LINES_MAX_BYTES = LOG_ANSWER_MAX_BYTES - 1_024;
 
-/** Includes both ends. */
+/** A range of time that includes both ends. */
 interface TimeRange {
   readonly sinceUs: number;
   readonly untilUs: number;
@@ -42,7 +42,7 @@ export function pageOf(read: Omit<LogEnd, "cursorUs">, tail: number, { sinceUs, 
   const cut = lacksSome || newest.isCut || undefined;
   if (lines.length < wanted.length) return { lines, cut, earlier: wanted[wanted.length - lines.length]?.position };
   // A device without a clock writes lines with an old time after each boot. So a few old lines do not end the search,
-  // but a read that has nothing else does.
+  // but a read that contains only old lines does.
   const isPastRange = read.lines.length > 0 && recent.length === 0;
   return { lines, cut, earlier: isPastRange ? undefined : read.earlier };
 }

@@ -38,7 +38,7 @@ import { hasTimeRange, pageOf, timeRangeOf } from "./log_page.ts";
 
 /** How long one request may take, in ms: less than `fleetctl` waits. */
 const READ_TIMEOUT_MS = 10_000;
-/** How long an answer may take to leave, in ms: twice as long as the largest one needs at 32 kbit/s. */
+/** Timeout for sending an answer, in ms: twice as long as the largest answer needs at 32 kbit/s. */
 const SEND_TIMEOUT_MS = 130_000;
 /** How many requests may be pending. They are answered one by one, to limit the load on a small device. */
 const REQUESTS_MAX = 8;
@@ -47,7 +47,7 @@ interface LogServiceOptions {
   readonly deviceId: string;
   readonly agent: Pick<AgentLines, "lines">;
   readonly host: HostOutput;
-  /** Null when the agent manages no workloads. */
+  /** The logs of current and removed containers. Null when the agent manages no workloads. */
   readonly containers: { readonly output: ContainerOutput; readonly lastWords: Pick<LastWords, "read"> } | null;
   readonly clock: Clock;
   readonly log: Logger;
@@ -69,7 +69,7 @@ export class LogService {
     this.#options = options;
   }
 
-  /** Serves until the signal aborts. Never fails, because a device works without it. */
+  /** Serves logs until the signal aborts. Never fails, because a device works without the log service. */
   async serve(bus: Pick<Bus, "flush" | "serve">, signal: AbortSignal): Promise<void> {
     const { deviceId, log } = this.#options;
     const onRequest = (request: IncomingRequest) => this.#take(request, bus, signal);
@@ -102,7 +102,7 @@ export class LogService {
     );
   }
 
-  /** Any failure becomes a refusal. */
+  /** Answers one request for logs. Any failure becomes a refusal. */
   async answer(request: Uint8Array, signal: AbortSignal): Promise<LogAnswer> {
     try {
       const wanted = decodeBytes(logRequest, request, LOG_REQUEST_MAX_BYTES);
@@ -120,7 +120,7 @@ export class LogService {
     const after = afterUs === undefined ? undefined : { afterUs, nowUs };
     const { cursorUs, hostCursor, late, origin, ...end } = await this.#find(request, { after, before }, signal);
     const { cut, earlier, lines } = pageOf(end, tail, timeRangeOf(request, nowUs));
-    // A follower asks every second, and never goes back.
+    // A client that follows the log asks every second and never pages back, so it gets no paging fields.
     const forPaging = after === undefined && { earlier, nowUs };
     // If the log is empty, the client keeps its old cursor: a rollback may bring back the container whose log it was
     // following.
@@ -131,7 +131,7 @@ export class LogService {
   async #find(request: LogRequest, bounds: LogBounds, signal: AbortSignal): Promise<Found> {
     const { afterHostCursor: after, before, container, host, previous, tail } = request;
     const { agent, containers } = this.#options;
-    // Any of the lines may turn out to be outside a range of time.
+    // With a time range, as many lines as possible are read, because any of them may fall outside the range.
     const count = hasTimeRange(request) ? LOG_LINES_MAX : Math.max(1, tail);
     if (host !== undefined) {
       const everyBoot = hasTimeRange(request) || undefined;
@@ -152,7 +152,7 @@ export class LogService {
       return { ...linesWithin(saved.lines, bounds), origin: saved.origin };
     }
     const slot = { deployment: container.deployment, container: container.name };
-    // During a trial, the replacement is the one that runs.
+    // While a replacement container is being tried out, it runs in place of the old one, so its log is read.
     const successor = await containers.output.open(successorName(slot), signal);
     const present = successor?.hasRun ? successor : await containers.output.open(podmanName(slot), signal);
     if (present === null) throw notFound(`it has no container ${path}`);
@@ -164,7 +164,7 @@ export class LogService {
   }
 }
 
-/** For lines that are in memory. Their times serve as their positions. */
+/** Selects the lines within the bounds from a log that is in memory. The lines' times serve as their positions. */
 function linesWithin(all: readonly LogLine[], { after, before }: LogBounds): LogEnd {
   const lines = all.map((line) => ({ ...line, position: `${line.atUs}` }));
   const end = before === undefined ? lines.length : Math.max(0, lines.findIndex(({ position }) => position === before));

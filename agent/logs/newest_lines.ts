@@ -1,5 +1,5 @@
 /**
- * The newest lines of a log, within a number and a size.
+ * Keeps the newest lines of a log, up to a maximum count and a maximum size.
  *
  * @module
  */
@@ -16,13 +16,17 @@ export class NewestLines {
   #bytes = 0;
   #isCut = false;
 
-  /** @param maxBytes Of the lines as JSON */
+  /**
+   * Creates an empty buffer of lines.
+   *
+   * @param maxBytes The maximum total size of the lines, as JSON
+   */
   constructor(maxLines: number, maxBytes: number) {
     this.#maxLines = maxLines;
     this.#maxBytes = maxBytes;
   }
 
-  /** Oldest first. Each is printable, and within the wire's limit. */
+  /** The kept lines, oldest first. Each is printable, and at most `LOG_LINE_MAX_CHARS` long. */
   get lines(): LogLine[] {
     return this.#kept.map(({ line }) => line);
   }

@@ -13,9 +13,9 @@ import { engineError } from "../podman/engine_error.ts";
 import { anyString } from "../podman/podman_answers.ts";
 import { PODMAN_ANSWER_MAX_BYTES } from "../podman/podman_http.ts";
 
-/** Shorter lines of a secret are not hidden, in characters: a `}` would turn up everywhere. */
+/** Minimum length of a secret's line for it to be hidden, in characters. A line such as `}` would match everywhere. */
 const SECRET_LINE_MIN_CHARS = 4;
-/** A value in what is left of the file. The last one may lack its end. */
+/** Matches a value in a damaged secrets file. The last value may be cut off. */
 const STORED_VALUE_REGEXP = /:\s*"([\w+/]+)/g;
 /** The start of a line that the agent's logger wrote, or systemd about the agent. Neither is given a secret's value. */
 const SAFE_AGENT_LINE_REGEXP = /^((DEBUG|INFO |WARN |ERROR) |fleet-agent\.service: |-- the device booted --$)/;
@@ -25,12 +25,12 @@ type Files = Pick<FileSystem, "readFile">;
 interface Secrets {
   /** The lines of the values, longest first. */
   readonly lines: readonly string[];
-  /** Why there may be other values. */
+  /** Why the secrets could not be read in full, in which case `lines` may be incomplete. */
   readonly problem?: string;
 }
 
 /**
- * For a container's lines.
+ * Hides the values of secrets in a container's log lines.
  *
  * @param storage Podman's storage folder
  * @throws {FleetError} if the secrets cannot be read
@@ -49,9 +49,9 @@ export async function withoutSecrets<Line extends { readonly text: string }>(
 }
 
 /**
- * For a log of the host, which is needed most when the disk is failing, and so is sent even if the secrets cannot be read.
- * The kernel, the updater and apt are never given a value. The agent is, and a crash could print one, so those of its
- * lines that bypassed its logger are then withheld.
+ * Hides the values of secrets in a log of the host. Such a log is needed most when the disk is failing, so it is sent
+ * even if the secrets cannot be read. The kernel, the updater and apt never see a secret. The agent does, and a crash
+ * could print one, so the agent's lines that bypassed its logger are then withheld.
  */
 export async function hostLinesWithoutSecrets<Line extends LogLine>(
   log: HostLogName,
@@ -71,7 +71,7 @@ function hidden(text: string, { lines }: Secrets): string {
   return lines.reduce((shown, secret) => shown.replaceAll(secret, REDACTED), text);
 }
 
-/** They come from Podman's file: the API of 4.3 reveals no value. */
+/** Reads the values of all secrets from Podman's file, because the API of Podman 4.3 does not reveal them. */
 async function readSecrets(storage: string, fileSystem: Files): Promise<Secrets> {
   const path = `${storage}/secrets/filedriver/secretsdata.json`;
   let bytes: Uint8Array | null;
@@ -87,7 +87,7 @@ async function readSecrets(storage: string, fileSystem: Files): Promise<Secrets>
     return { lines: linesOf(Object.values(values)) };
   } catch {
     const remains = Buffer.from(bytes).toString("latin1").matchAll(STORED_VALUE_REGEXP);
-    // The parser's message could quote a value.
+    // The parser's error is not passed on, because it could quote a secret.
     return { lines: linesOf(Array.from(remains, ([, value = ""]) => value)), problem: `${path} is damaged` };
   }
 }

@@ -26,7 +26,7 @@ import type { Logger } from "../../lib/log.ts";
 
 const FILE_MAX_BYTES = 128 * 1_024;
 
-/** Both lists have the newest first. */
+/** The server addresses and CAs that the device has adopted. Both lists are ordered newest first. */
 const adoptedShape = object({
   generation: integer(0),
   servers: list(serverUrl, NATS_SERVERS_MAX),
@@ -59,7 +59,10 @@ export const NOTHING_ADOPTED: Adopted = {
   keepsCaFile: true,
 };
 
-/** A withdrawal drops only what the move replaces. If the move has no CA, the device keeps trusting the same CAs. */
+/**
+ * Returns the adopted settings after a server move. A withdrawal drops only what the move replaces. If the move has no
+ * CA, the device keeps trusting the same CAs.
+ */
 export function afterMove(
   before: Adopted,
   { authorities, generation, servers, withdraw = false }: ServerMove,
@@ -99,7 +102,7 @@ export class AddressBook {
     this.nats = nats;
   }
 
-  /** No problem with the file keeps the agent from starting: it then has the configured addresses. */
+  /** Loads the address book. If the file cannot be read, the agent still starts, with the configured addresses. */
   static async open(fs: FileSystem, directory: string, nats: NatsSettings, log: Logger): Promise<AddressBook> {
     const book = new AddressBook(fs, `${directory}/servers.json`, nats);
     try {
@@ -121,7 +124,7 @@ export class AddressBook {
     return this.#adopted;
   }
 
-  /** Undefined until the device has moved. */
+  /** The CAs that the device trusts. Undefined until the device has adopted a server move. */
   get trust(): ServerTrust | undefined {
     const { authorities, generation, keepsCaFile } = this.#adopted;
     return generation === 0 ? undefined : { caFile: keepsCaFile, authorities: authorities.map(authorityDigest) };
@@ -131,7 +134,11 @@ export class AddressBook {
     return endpointsOf(this.nats, this.#adopted);
   }
 
-  /** @throws {FleetError} `E_FS_*`, `E_FSYNC`; the book is then unchanged */
+  /**
+   * Durably stores the adopted settings.
+   *
+   * @throws {FleetError} `E_FS_*`, `E_FSYNC`; the book is then unchanged
+   */
   async save(adopted: Adopted): Promise<void> {
     const stored = defined({ configured: this.nats.servers, caSha256: await this.#caSha256(), adopted });
     const text = `${canonicalJson(stored)}\n`;

@@ -1,6 +1,6 @@
 /**
  * Looks for new server addresses and CAs, tries them on a second connection, and adopts them only if they lead to this
- * fleet. The first connection is not touched: it uses them when it next reconnects.
+ * fleet. The first connection is not touched: it uses the new settings when it next reconnects.
  *
  * A trial proves that one of the new addresses works, and not that all do.
  *
@@ -17,8 +17,8 @@ import type { Rereads } from "../reporting/rereads.ts";
 import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";
 
 /**
- * Reads between two trials of a move that keeps failing, at most; also between requests that the server denies. A trial
- * costs forty times the traffic of a read, and the server logs each denial.
+ * Maximum number of polling intervals between two trials of a move that keeps failing. It is also the wait after the
+ * server denies a poll. A trial costs forty times the traffic of a poll, and the server logs each denial.
  */
 const READS_PER_RETRY_MAX = 6;
 
@@ -89,7 +89,10 @@ export class MoveFollower {
     onAdopted();
   }
 
-  /** A login alone would also succeed on a server that has the fleet's keys but not its data. */
+  /**
+   * Connects to the new endpoints, and checks that their server knows of this move. A login alone would also succeed on
+   * a server that has the fleet's keys but not its data.
+   */
   async #try(endpoints: Endpoints, generation: number, signal: AbortSignal): Promise<void> {
     const second = await this.#options.connect(endpoints, signal);
     try {

@@ -19,13 +19,17 @@ import type { ImageManifest } from "../../lib/oci/image_manifest.ts";
 import type { StoredLayer } from "./podman_storage.ts";
 
 export interface Carrier {
-  /** The ID that Podman will give it. */
+  /** The image ID that Podman will give the carrier. */
   readonly id: string;
   readonly manifest: ImageManifest;
   readonly config: string;
 }
 
-/** @param diffIds The digests of the decompressed layers */
+/**
+ * Builds the carrier for an image: the same layers, with a configuration that runs nothing.
+ *
+ * @param diffIds The digests of the decompressed layers
+ */
 export function carrierOf(
   image: string,
   { config: real, layers, mediaType }: ImageManifest,
@@ -57,7 +61,7 @@ export function carrierOfStored(stored: readonly StoredLayer[]): Carrier {
 
 /** The files of the layers that have been downloaded. */
 export interface LayerFiles {
-  /** By digest. */
+  /** The path of each file, keyed by the layer's digest. */
   readonly paths: ReadonlyMap<string, string>;
   /** Whether to delete each file as Podman reads it, because the disk has no room for both copies. */
   readonly areGivenAway: boolean;
@@ -69,7 +73,7 @@ export const NO_FILES: LayerFiles = { paths: new Map(), areGivenAway: false };
 export class CarrierRegistry implements AsyncDisposable {
   readonly #carrier: Carrier;
   readonly #files: LayerFiles;
-  /** Other users of the device can reach the port, but cannot guess this. */
+  /** A random repository name. Other users of the device can reach the port, but cannot guess the name. */
   readonly #repository = `fleet-agent/${crypto.randomUUID()}`;
   readonly #closing = new AbortController();
   readonly #server: Deno.HttpServer<Deno.NetAddr>;
@@ -114,7 +118,7 @@ export class CarrierRegistry implements AsyncDisposable {
     const path = this.#files.paths.get(digest);
     if (path === undefined) return undefined;
     const file = await Deno.open(path).catch(() => undefined);
-    // Podman may ask for a file once for each layer that consists of it.
+    // An image can contain the same layer several times, and Podman may request the file for each occurrence.
     const isShared = this.#carrier.manifest.layers.filter((layer) => layer.digest === digest).length > 1;
     // The space is freed when the file is closed, after its last byte.
     if (this.#files.areGivenAway && !isShared) await Deno.remove(path).catch(() => {});

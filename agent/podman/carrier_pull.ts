@@ -42,11 +42,11 @@ export interface Pull extends DownloadContext, PullOptions {
   onTagRead(): void;
 }
 
-/** Why the agent does not download an image itself. */
+/** Thrown when the agent leaves the download of an image to Podman. The message gives the reason. */
 export class LeftToPodman extends Error {}
 
 export class CarrierPull {
-  /** Whether a source has said that it has the image. */
+  /** Whether a registry or mirror has confirmed that it has the image. */
   isAnswered = false;
   readonly #pull: Pull;
   readonly #storage: LayerStorage;
@@ -96,7 +96,11 @@ export class CarrierPull {
     await discard(isSuperseded);
   }
 
-  /** @returns a source that has the image, and the record that holds the image's manifest */
+  /**
+   * Looks for the image, reusing the manifest of an earlier try unless that manifest is stale.
+   *
+   * @returns a source that has the image, and the record that holds the image's manifest
+   */
   async #find(): Promise<{ found: FoundImage; stored: PullRecord }> {
     const pull = this.#pull;
     const stored = (await pull.folder.recordsOf(pull.image)).find(({ manifest }) => manifest !== undefined);
@@ -113,7 +117,10 @@ export class CarrierPull {
     return { found, stored: await this.#store(found.manifest) };
   }
 
-  /** The carrier's ID depends on the image's configuration, so the record has another ID until that has arrived. */
+  /**
+   * Saves a pull record with the manifest. The record has a provisional ID, because the carrier's ID depends on the
+   * image's configuration, which is not downloaded yet.
+   */
   async #store(manifest: ImageManifest): Promise<PullRecord> {
     const { folder, generation, image } = this.#pull;
     const digests = [manifest.config, ...manifest.layers].map(({ digest }) => digest);
@@ -134,7 +141,10 @@ export class CarrierPull {
     return rootfs.diff_ids;
   }
 
-  /** Gets the carrier into Podman. The first offer has no layers, so Podman's requests show which layers it lacks. */
+  /**
+   * Gets the carrier into Podman. The carrier is first offered without layer files, so that Podman's requests show
+   * which layers must be downloaded.
+   */
   async #fill(found: FoundImage, carrier: Carrier, record: PullRecord, areGivenAway: boolean): Promise<void> {
     const { image, signal } = this.#pull;
     let files = NO_FILES;
@@ -152,14 +162,18 @@ export class CarrierPull {
         await this.#storage.removeImage(carrier.id);
         continue;
       }
-      // A second download is rare: it takes a repair, or someone who removes an image during the first.
+      // A second round of downloads is rare. It follows a repair, or the removal of an image during the first round.
       if (lacking.every(({ digest }) => needed.has(digest))) throw new LeftToPodman("a downloaded layer has gone");
       for (const layer of lacking) needed.set(layer.digest, layer);
       files = { paths: await this.#download(found, [...needed.values()]), areGivenAway };
     }
   }
 
-  /** Has Podman pull the carrier. @returns the layers that it needs besides `files`; none once it has the carrier */
+  /**
+   * Has Podman pull the carrier.
+   *
+   * @returns the layers that Podman needs besides `files`; none once Podman has the carrier
+   */
   async #offer(pull: PodmanPull, carrier: Carrier, files: LayerFiles): Promise<OciDescriptor[]> {
     const { image, signal } = pull;
     const { api, unpackTimeoutMs } = this.#storage;
@@ -177,7 +191,11 @@ export class CarrierPull {
     return [];
   }
 
-  /** @returns the layers' files, by digest */
+  /**
+   * Downloads the layers, after checking that the disk has room for them.
+   *
+   * @returns the layers' files, by digest
+   */
   async #download(found: FoundImage, layers: readonly OciDescriptor[]): Promise<Map<string, string>> {
     const pull = this.#pull;
     const totalBytes = sum(layers.map(({ size }) => size));

@@ -17,14 +17,18 @@ const LENT_NAME = new RegExp(`^${PREFIX}[0-9a-f-]{36}$`);
 
 export class ContainerFiles {
   readonly #store: SecretStore;
-  /** The secrets of creations under way. */
+  /** The names of the secrets that belong to containers that are still being created. */
   readonly #inUse = new Set<string>();
 
   constructor(store: SecretStore) {
     this.#store = store;
   }
 
-  /** @param create Creates the container, with these secrets mounted */
+  /**
+   * Stores the container's files as temporary secrets, calls `create`, and removes the secrets again.
+   *
+   * @param create Creates the container, with these secrets mounted
+   */
   async lend<T>(spec: ContainerSpec, create: (secrets: readonly MountedSecret[]) => Promise<T>): Promise<T> {
     const all = filesOf(spec);
     if (all.length === 0) return await create([]);

@@ -13,14 +13,25 @@ const CONTAINER_SCOPES = "libpod-[0-9a-f][0-9a-f]*.scope";
 /** How long systemd may take, in ms. A process that waits for a slow disk is frozen only afterwards. */
 const TIMEOUT_MS = 5_000;
 
-/** Neither call throws. Where containers cannot be frozen, as with version 1 of cgroups, they keep running. */
+/**
+ * Freezes and thaws all containers. Neither call throws. Where containers cannot be frozen, as with version 1 of
+ * cgroups, they keep running.
+ */
 export interface ContainerFreezer {
   freeze(): Promise<void>;
-  /** Does nothing to a container that is not frozen. @returns false if a container may still be frozen */
+  /**
+   * Resumes the frozen containers. Does nothing to a container that is not frozen.
+   *
+   * @returns false if a container may still be frozen
+   */
   thaw(): Promise<boolean>;
 }
 
-/** @param runtimeFolder That of Podman's user, such as `/run/user/999` */
+/**
+ * Creates a freezer that runs `systemctl --user`.
+ *
+ * @param runtimeFolder The runtime folder of Podman's user, such as `/run/user/999`
+ */
 export function systemdFreezer(runtimeFolder: string): ContainerFreezer {
   const run = async (verb: string) => {
     try {

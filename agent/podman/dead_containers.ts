@@ -49,7 +49,10 @@ export class DeadContainers {
     this.#withRoom = withRoom;
   }
 
-  /** Lists containers with `list`, after it has had Podman record the exits that Podman has missed, as far as Podman can. */
+  /**
+   * Lists containers with `list`, after making Podman record the exits that it has missed. A dead container whose exit
+   * Podman still has not recorded is marked with `death`.
+   */
   async corrected(list: () => Promise<Listed[]>, signal?: AbortSignal): Promise<(Listed & { death?: Death })[]> {
     const containers = await list();
     const suspects = containers.filter(seemsDead);
@@ -62,7 +65,11 @@ export class DeadContainers {
     });
   }
 
-  /** @returns false if the container is alive after all, or Podman or conmon is dealing with its exit */
+  /**
+   * Tries to make Podman record the exit of a container that seems dead.
+   *
+   * @returns false if the container is alive after all, or Podman or conmon is dealing with its exit
+   */
   async #recordExit({ Id: id }: Listed, signal?: AbortSignal): Promise<boolean> {
     // An inspection makes Podman record an exit that conmon has seen. The inspection fails if Podman cannot write.
     const inspect = () => inspectContainer(this.#api, id, inspectedProcesses, signal);
