@@ -34,7 +34,7 @@ export interface ListOptions extends OutputOptions {
 
 export interface TableOptions extends ListOptions {
   readonly showLabels?: boolean;
-  /** Default true. */
+  /** Whether to print the table's header row. Defaults to true. */
   readonly headers?: boolean;
 }
 
@@ -52,7 +52,7 @@ export function outputOption(formats: readonly OutputFormat[] = OUTPUT_FORMATS):
   });
 }
 
-/** kubectl accepts `-o=json`, whose `=` Commander leaves in the value. */
+/** Removes a leading `=`. kubectl accepts `-o=json`, whose `=` Commander leaves in the value. */
 function withoutEquals(text: string): string {
   return text.replace(/^=/, "");
 }
@@ -161,7 +161,10 @@ export interface SelectionOptions {
   readonly all?: boolean;
 }
 
-/** Like {@link namedResources}, for a command that must not take a forgotten name to mean everything. */
+/**
+ * Like {@link namedResources}, but requires names, `--selector` or `--all`, so that a forgotten name does not select
+ * every resource.
+ */
 export function selectedTargetOf(
   command: Command,
   first: string,
@@ -174,7 +177,7 @@ export function selectedTargetOf(
   return target;
 }
 
-/** kubectl prints kinds with their API group: `device.fleet.nationtech.io`. */
+/** Removes the API group that kubectl prints after a kind, as in `device.fleet.nationtech.io`. */
 export function withoutApiGroup(text: string): string {
   return text.replace(`.${API_VERSION.split("/")[0]}`, "");
 }
@@ -183,14 +186,18 @@ export function findKind(word: string): ResourceKind | undefined {
   return RESOURCE_KINDS.find((kind) => namesOfKind(kind).includes(withoutApiGroup(word.toLowerCase())));
 }
 
-/** What kubectl's users ask `get` for, and the command that lists it here. */
+/** Kinds that kubectl's users pass to `get` but a fleet does not have, each with the command to use instead. */
 const OTHER_LISTS: readonly (readonly [words: RegExp, command: string])[] = [
   [/^secrets?$/i, "fleetctl secret list"],
   [/^tokens?$/i, "fleetctl token list"],
   [/^(?:nodes?|pods?)$/i, "fleetctl get devices"],
 ];
 
-/** @param mayBeDevice Whether the person may have given a device's name without its kind */
+/**
+ * Parses the kind in `KIND` or `KIND/NAME`. An unknown kind is a usage error.
+ *
+ * @param mayBeDevice Whether the person may have given a device's name without its kind
+ */
 export function kindOf(command: Command, text: string, { mayBeDevice = false } = {}): ResourceKind {
   const [word = ""] = text.split("/");
   const kind = findKind(word);
@@ -204,7 +211,10 @@ export function kindOf(command: Command, text: string, { mayBeDevice = false } =
   command.error(`unknown kind ${JSON.stringify(word)}: use ${kindsText("plural")}${hint}`);
 }
 
-/** Also takes `KIND/NAME`, as commands print it. A name that no resource could have is a usage error, not "not found". */
+/**
+ * Validates a resource's name, given as `NAME` or `KIND/NAME`, and returns the bare name. A name that no resource could
+ * have is a usage error, not "not found".
+ */
 export function checkedName(command: Command, kind: ResourceKind, given: string, { isNew = false } = {}): string {
   const [, prefix = "", rest = ""] = /^([^/]*)\/(.*)$/.exec(given) ?? [];
   const name = findKind(prefix) === kind ? rest : given;
@@ -212,7 +222,7 @@ export function checkedName(command: Command, kind: ResourceKind, given: string,
   return checked(command, () => KINDS[kind].name(name, JSON.stringify(name)), (message) => message + hint);
 }
 
-/** For a command that looks up a name that is no device's id among the host names. */
+/** Validates an argument that names a device by its id or by its host name. */
 export function idOrHostName(command: Command, given: string): string {
   return HOST_NAME_REGEXP.test(given) ? given : checkedName(command, "Device", given);
 }

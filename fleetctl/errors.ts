@@ -15,7 +15,7 @@ import { type ConnectionSettings, secretFileOf } from "./connection/settings.ts"
 /** The line that follows a usage error. The dashboard leaves it out, because nobody can type an option there. */
 export const USAGE_HINT = "Run with --help for usage and examples";
 
-/** A code never changes its meaning. */
+/** The exit codes of `fleetctl`. A code never changes its meaning. */
 export const EXIT = {
   ok: 0,
   error: 1,
@@ -122,7 +122,10 @@ const BY_CODE: Readonly<Record<string, readonly [exitCode: ExitCode, ...hints: s
   ],
 };
 
-/** `settings` is undefined if the error came before the connection settings were resolved. */
+/**
+ * Returns the message, the hints and the exit code for an error. `settings` is undefined if the error came before the
+ * connection settings were resolved.
+ */
 export function explainError(error: unknown, settings?: ConnectionSettings) {
   const readOnly = readOnlyCause(error);
   if (readOnly !== undefined) return { message: readOnly.message, hints: [], exitCode: EXIT.refused };
@@ -141,7 +144,7 @@ export function explainError(error: unknown, settings?: ConnectionSettings) {
   return { message, hints: connectionHints(error, settings) ?? hints, exitCode };
 }
 
-/** Finds a read-only login among the causes. Whatever error a command has wrapped it in, only another login helps. */
+/** Finds a `ReadOnlyError` in an error's chain of causes. However it was wrapped, only another login helps. */
 function readOnlyCause(error: unknown): ReadOnlyError | undefined {
   if (error instanceof ReadOnlyError) return error;
   return error instanceof Error ? readOnlyCause(error.cause) : undefined;

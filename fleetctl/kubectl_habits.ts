@@ -1,6 +1,6 @@
 /**
- * Answers kubectl's commands with the names of ours. It does not run ours in their place, because they differ: kubectl's
- * `rollout status` waits, and its `cordon` never ends. It answers other likely guesses in the same way.
+ * Answers kubectl's commands, and other likely guesses, by naming the matching fleetctl command. That command is not
+ * run, because the two differ: kubectl's `rollout status` waits, and its `cordon` never expires.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import { STAGED } from "../fleet/kinds/staged.ts";
 import { shell } from "../lib/shell_command.ts";
 import { findKind } from "./arguments.ts";
 
-/** Each gets the words that follow the command, up to the first option. */
+/** The advice for each guessed command. A function receives the words after the command, up to the first option. */
 const HABITS: Readonly<Record<string, (words: readonly string[]) => string>> = {
   rollout: rolloutAdvice,
   list: ([kind = "KIND"]) => `use '${shell`fleetctl get ${kind}`}'`,
@@ -31,7 +31,10 @@ export function addKubectlHabits(root: Command): void {
   }
 }
 
-/** Releases and deployments have the command `status`, so people try it on the other kinds too. */
+/**
+ * Adds hidden `status` commands that point to `describe`. Releases and deployments have a real `status`, so people try
+ * it on the other kinds too.
+ */
 export function addStatusHints(root: Command): void {
   for (const noun of root.commands.filter((command) => ["device", "task", "schedule"].includes(command.name()))) {
     noun.command("status", { hidden: true }).argument("[words...]").allowUnknownOption().helpOption(false)
@@ -54,8 +57,8 @@ function rolloutAdvice([verb = "status", ...target]: readonly string[]): string 
 }
 
 /**
- * Commander takes the root's `--version` anywhere on the line. After a command, it would print fleetctl's version and
- * exit with 0, and a script would take that for the command's result. Call this before that option is added.
+ * Makes `--version` together with a command a usage error. Commander would print fleetctl's version and exit with 0,
+ * which a script would take for the command's result. Call this before the `--version` option is added.
  */
 export function refuseMisplacedVersion(root: Command, argv: readonly string[]): void {
   root.on("option:version", () => {

@@ -45,7 +45,7 @@ import { sayAside } from "./render/terminal.ts";
 import { CommandRunner, type FleetctlWorld } from "./runner.ts";
 import { withoutDestructiveSuggestions } from "./suggestions.ts";
 
-/** Under the headings of the help, and in its order. */
+/** The functions that add the commands, grouped and ordered as in the help. */
 const COMMANDS = {
   "Inspect the fleet:": [
     addStatus,
@@ -161,7 +161,10 @@ export function addCommands(root: Command, runner: CommandRunner): void {
   root.helpCommand("help [command]", "show a command's options and examples");
 }
 
-/** `fleetctl apply -f release.yaml`. Other options are left out, because everyone can read the history. */
+/**
+ * Describes a command for the history, such as `fleetctl apply -f release.yaml`. Options other than `-f` are left out,
+ * because everyone can read the history.
+ */
 function commandText(command: Command): string {
   const files = [command.opts().file ?? []].flat().map((file) => `-f ${file}`);
   return [...command.parent ? [commandText(command.parent)] : [], command.name(), ...files].join(" ");

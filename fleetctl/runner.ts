@@ -41,7 +41,7 @@ export interface FleetctlWorld {
   readonly terminal: Terminal;
   /** The output of `--version`. */
   readonly version: string;
-  /** Expands a folder to its manifests. Without it, every name is a file. */
+  /** Expands a folder to its manifests. If this method is absent, every name is treated as a file. */
   listInputs?(name: string): Promise<readonly string[]>;
   /** Reads a file, or standard input for `-`. */
   readInput(file: string, maxBytes?: number): Promise<Uint8Array>;
@@ -59,13 +59,17 @@ export interface CommandContext {
   /** The resources that lists have skipped so far, by qualified name, each with its problem. */
   readonly malformed?: ReadonlyMap<string, string>;
   readonly signal?: AbortSignal;
-  /** Until the result is disposed of, an interrupt gives the command a moment to print what it has written, and end. */
+  /** Delays interrupts until the result is disposed of, so that the command has a moment to report its writes. */
   readonly deferInterrupt?: () => Disposable;
 }
 
 type Action<Options, Context> = (options: Options, context: Context, signal: AbortSignal) => Promise<ExitCode>;
 
-/** @throws {FleetError} `E_STATE` if the fleet's resources are in another store than the one that was opened */
+/**
+ * Checks that the opened store is the one that the fleet uses.
+ *
+ * @throws {FleetError} `E_STATE` if the fleet's resources are in another store than the one that was opened
+ */
 export function requireActiveStore({ activeStore = {}, isStoreUnused }: FleetAccess, verb: string): void {
   if (!isStoreUnused) return;
   const problem = `the fleet is in ${storeName(activeStore)}; --namespace selects the store`;
@@ -79,7 +83,7 @@ export class CommandRunner {
   exitCode: ExitCode = EXIT.ok;
   /** The running command and its manifests, for the history. */
   command = "fleetctl";
-  /** Kept so that an error can name the servers and the login. */
+  /** The resolved connection settings, kept so that an error can name the servers and the login. */
   settings: ConnectionSettings | undefined;
 
   constructor(world: FleetctlWorld, flags: () => ConnectionFlags) {
@@ -87,7 +91,7 @@ export class CommandRunner {
     this.#flags = flags;
   }
 
-  /** A runner with the same connection options, in a changed world. */
+  /** Returns a runner with the same connection options, and with parts of its {@link FleetctlWorld} replaced. */
   with(changes: Partial<FleetctlWorld>): CommandRunner {
     return new CommandRunner({ ...this.world, ...changes }, this.#flags);
   }
@@ -120,14 +124,14 @@ export class CommandRunner {
     });
   }
 
-  /** Opens the fleet within {@link onServer}. Disposing it leaves the connection open. */
+  /** Opens the fleet within {@link onServer}. Disposing of the result leaves the NATS connection open. */
   async fleetOn(core: BusCore): Promise<FleetAccess & Disposable> {
     if (this.settings === undefined) throw new Error("The fleet needs the settings of a connection");
     const fleet = await fleetOnBus(new NatsBus(core), this.settings);
     return { ...fleet, [Symbol.dispose]: () => fleet.store.close?.() };
   }
 
-  /** On an interrupt, abandons the work and throws the signal's reason. */
+  /** Runs `work`. On an interrupt, abandons the work and throws the signal's reason. */
   async interruptible<T>(work: () => Promise<T>): Promise<T> {
     const { signal, terminal } = this.world;
     signal.throwIfAborted();

@@ -22,7 +22,11 @@ const DESTRUCTIVE = new Set([
   "--yes",
 ]);
 
-/** @param message One of Commander's errors */
+/**
+ * Removes destructive commands and options from the suggestions in an error message.
+ *
+ * @param message One of Commander's errors
+ */
 export function withoutDestructiveSuggestions(message: string): string {
   return message.replace(/\n\(Did you mean (?:one of )?(.+)\?\)$/m, (_, names: string) => {
     const harmless = names.split(", ").filter((name) => !DESTRUCTIVE.has(name));

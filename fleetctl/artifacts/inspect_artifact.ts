@@ -45,13 +45,13 @@ export interface InspectedAgent {
   readonly sha256?: string;
   readonly sizeBytes?: number;
   readonly mediaType?: string;
-  /** Why a device would reject it. */
+  /** Why a device would reject this agent. */
   readonly problem?: string;
 }
 
 export interface Inspection {
   readonly kind: "index" | "manifest" | "file";
-  /** Of the index or manifest. */
+  /** The digest of the index or manifest. */
   readonly digest?: string;
   readonly mediaType?: string;
   readonly agents: readonly InspectedAgent[];
@@ -85,7 +85,9 @@ async function fetchWhole(
   return { sha256: digest.hex(), sizeBytes: digest.sizeBytes, head: head.subarray(0, digest.sizeBytes) };
 }
 
-/** A broken rule is a result of the inspection; a network, login or URL failure is an error of the command. */
+/**
+ * Returns the message of an error that is the artifact's fault. Rethrows others, such as network, login and URL errors.
+ */
 function problemOf(error: unknown): string {
   if (!isFleetError(error) || error.failureClass !== "policy") throw error;
   if (error.code === "E_FETCH_LOGIN" || error.code === "E_FETCH_URL") throw error;
@@ -117,7 +119,7 @@ export async function inspectArtifact(text: string, options: InspectOptions): Pr
   return await inspectReference(reference, options);
 }
 
-/** A person is waiting, so a download keeps its fixed time limit instead of sitting out an outage as a device does. */
+/** Returns fetch options with a fixed time limit. A device would wait out an outage, but here a person is waiting. */
 function attended({ fetching }: InspectOptions): FetchOptions {
   return { ...fetching, followsProgress: false };
 }
@@ -158,7 +160,7 @@ async function inspectReference(reference: OciReference, options: InspectOptions
   return { kind: document.kind, digest, mediaType, agents };
 }
 
-/** A manifest without an architecture annotation is tried for every architecture. */
+/** Returns the architecture in a manifest's annotation, or all architectures if it names no supported one. */
 function archesOfManifest({ annotations }: OciManifest): readonly Architecture[] {
   const named = ARCHITECTURES.filter((arch) => annotations?.[OCI_ARCH_ANNOTATION] === arch);
   return named.length > 0 ? named : ARCHITECTURES;
@@ -190,7 +192,7 @@ async function inspectAgent(
 
 const MACHINES: ReadonlyMap<number, Architecture> = new Map([[62, "x86_64"], [183, "aarch64"]]);
 
-/** Null unless the bytes start a 64-bit little-endian executable for a supported architecture. */
+/** Reads the architecture from an ELF header. Null unless the file is 64-bit, little-endian and of a supported one. */
 export function elfArchitectureOf(head: Uint8Array): Architecture | null {
   if (head.byteLength < ELF_HEAD_BYTES || head.subarray(0, 6).join() !== "127,69,76,70,2,1") return null;
   return MACHINES.get(new DataView(head.buffer, head.byteOffset).getUint16(18, true)) ?? null;
@@ -201,7 +203,7 @@ export type ArtifactKind =
   | { readonly form: Extract<BinaryForm, "compiled">; readonly arch: Architecture }
   | { readonly form: Extract<BinaryForm, "script"> };
 
-/** Null unless the bytes start a supported ELF executable or a `#!` script. */
+/** Detects an artifact's kind from its first bytes. Null unless it is a supported ELF executable or a `#!` script. */
 export function artifactKind(head: Uint8Array): ArtifactKind | null {
   const arch = elfArchitectureOf(head);
   if (arch !== null) return { form: "compiled", arch };

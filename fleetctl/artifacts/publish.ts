@@ -1,5 +1,5 @@
 /**
- * Pushing and inspecting as commands do them: with the registry's options, and with progress.
+ * Pushes and inspects artifacts for the commands: applies the `--registry-*` options, and shows progress.
  *
  * @module
  */
@@ -22,7 +22,11 @@ export interface RegistryOptions {
   readonly registryAuthFile?: string;
 }
 
-/** @throws {FleetError} as {@link pushArtifact} and {@link registryAccess} */
+/**
+ * Pushes a plan's agents to a registry, and shows progress.
+ *
+ * @throws {FleetError} as {@link pushArtifact} and {@link registryAccess}
+ */
 export async function pushAgents(
   reference: OciReference,
   plan: PushPlan,
@@ -48,7 +52,7 @@ export async function pushAgents(
   return result;
 }
 
-/** Uses no login: devices have none, and this must see what they see. */
+/** Inspects an artifact without a login, because devices download it without one. */
 export function inspectAsDevice(
   url: string,
   options: RegistryOptions,
@@ -59,7 +63,11 @@ export function inspectAsDevice(
   return withProgress(terminal, `fetching ${withoutQuery(url)}`, inspect);
 }
 
-/** @throws {FleetError} `E_FETCH_*` unless a device would download exactly these artifacts */
+/**
+ * Downloads a release's artifacts as a device would, and compares their digests.
+ *
+ * @throws {FleetError} `E_FETCH_*` unless a device would download exactly these artifacts
+ */
 export async function checkPublished(
   artifacts: readonly ReleaseArtifact[],
   options: RegistryOptions,
@@ -81,7 +89,7 @@ export async function checkPublished(
   }
 }
 
-/** The query may hold a token. */
+/** Removes a URL's query and fragment for display, because they may contain a token. */
 function withoutQuery(url: string): string {
   return url.replace(/[?#].*$/s, "");
 }

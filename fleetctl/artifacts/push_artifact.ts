@@ -49,7 +49,7 @@ export interface PushResult {
   readonly digest: string;
   /** SHA-256 of each file that had to be uploaded. */
   readonly sent: ReadonlySet<string>;
-  /** Whether the tag already pointed to it. */
+  /** Whether the tag already pointed to this digest. */
   readonly unchanged: boolean;
   /** Why a block index could not be stored. The artifact works without it. */
   readonly indexProblem?: string;
@@ -123,7 +123,7 @@ interface Upload {
   readonly pieceBytes: number;
 }
 
-/** Registries differ in how they report success. */
+/** The HTTP statuses that mean success. Registries differ in which one they use. */
 const ACCEPTED: readonly number[] = [200, 201, 202, 204];
 const TOO_LARGE = 413;
 const OCTETS = { "content-type": "application/octet-stream" };
@@ -169,7 +169,10 @@ class Uploader {
     if (!ACCEPTED.includes(answer.status)) throw this.#unexpected(answer);
   }
 
-  /** Attaches a block index. Unless the registry confirms the subject, its clients maintain the list of referrers. */
+  /**
+   * Attaches a block index to an agent's manifest. A registry that sends no `OCI-Subject` header does not track
+   * referrers, so this also updates the list under the referrers tag.
+   */
   async referrer({ subjectDigest, manifest, blob }: PushReferrer): Promise<void> {
     await this.blob(blob);
     const answer = await this.#putManifest(manifest, manifest.digest);
@@ -221,7 +224,7 @@ class Uploader {
     return { location: this.#location(url, answer), pieceBytes: Math.max(PUSH_PIECE_BYTES, wanted) };
   }
 
-  /** Returns false when the request is too large. */
+  /** Uploads a blob in one request. Returns false if the registry rejects the request as too large. */
   async #whole(digest: string, body: Uint8Array<ArrayBuffer>): Promise<boolean> {
     const { location } = await this.#begin();
     return (await this.#finish(location, digest, body, [TOO_LARGE])).status !== TOO_LARGE;

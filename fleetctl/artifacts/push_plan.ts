@@ -34,9 +34,9 @@ export interface PushFile {
   readonly path: string;
   readonly sizeBytes: number;
   readonly sha256: string;
-  /** Null when no device could run it. */
+  /** The kind of agent in the file. Null if no device could run the file. */
   readonly kind: ArtifactKind | null;
-  /** Absent if the file is too small to need one. */
+  /** The block index for delta downloads. Absent if the file is too small to need one. */
   readonly blockIndex?: Uint8Array<ArrayBuffer>;
 }
 
@@ -67,7 +67,7 @@ export interface PushPlan {
   readonly empty: PushDocument;
   /** A tiny manifest with the agent media types, to test whether the registry accepts them. */
   readonly sample: PushDocument;
-  /** Written by digest, before the index. */
+  /** The manifests that the OCI index lists. They are written by digest, before the index. Empty for a single agent. */
   readonly manifests: readonly PushDocument[];
   /** The document that the tag points to. */
   readonly top: PushDocument;
@@ -130,6 +130,8 @@ function agentsOf(file: PushFile, arches: readonly Architecture[]): PushAgent[] 
 }
 
 /**
+ * Builds the OCI documents that publish these files as one agent version.
+ *
  * @param arches The architectures to publish a script for; empty for all
  * @throws {FleetError} `E_USAGE`
  */
@@ -180,7 +182,11 @@ export function plannedArtifacts({ agents }: PushPlan, urlOf: (file: PushFile) =
   ));
 }
 
-/** @throws {FleetError} `E_USAGE` when the file is unreadable or too large for an artifact */
+/**
+ * Reads an agent's file, and computes its digest, kind and block index.
+ *
+ * @throws {FleetError} `E_USAGE` when the file is unreadable or too large for an artifact
+ */
 export async function readPushFile(path: string): Promise<PushFile> {
   try {
     const head = new Uint8Array(ARTIFACT_HEAD_BYTES);
@@ -190,7 +196,7 @@ export async function readPushFile(path: string): Promise<PushFile> {
     if (digest === null) throw new Deno.errors.NotFound("it does not exist");
     const read = { path, ...digest, kind: artifactKind(head.subarray(0, length)) };
     if (digest.sizeBytes < DELTA_MIN_BYTES) return read;
-    // Computed again, because the file next to the binary may be missing or stale.
+    // The block index is computed again, because the index file next to the binary may be missing or stale.
     return { ...read, blockIndex: await encodeBlockIndex(await osFileSystem.readChunks(path) ?? [], digest.sha256) };
   } catch (error) {
     throw inputError(`Cannot push ${path}: ${errorText(error)}`, error);

@@ -41,7 +41,11 @@ export function registryCaFile(flag: string | undefined, environment: Environmen
   return (flag ?? environment("FLEETCTL_REGISTRY_CA_FILE")) || undefined;
 }
 
-/** @throws {FleetError} `E_USAGE` */
+/**
+ * Resolves the CA file and the login for a registry's host.
+ *
+ * @throws {FleetError} `E_USAGE`
+ */
 export async function registryAccess(
   flags: RegistryFlags,
   environment: Environment,

@@ -19,7 +19,7 @@ import { writtenText } from "../../lib/config/written_text.ts";
 import { inputError } from "../../lib/program.ts";
 import { type PushFile, type PushPlan, pushPlan, readPushFile } from "./push_plan.ts";
 
-/** Far more than every program in every build type. */
+/** Maximum number of artifacts in `release.json`: far more than every program in every build type. */
 const ARTIFACTS_MAX = 100;
 
 const releaseJson = object({
@@ -40,11 +40,15 @@ type Listed = ReturnType<typeof releaseJson>["artifacts"][number];
 export interface ReleaseFolder {
   readonly path: string;
   readonly version: string;
-  /** One for each build type. */
+  /** One push plan for each build type. */
   readonly builds: readonly { readonly form: Listed["form"]; readonly plan: PushPlan }[];
 }
 
-/** @throws {FleetError} `E_USAGE` if it is no release folder, is incomplete, or has changed since it was built */
+/**
+ * Reads and verifies the agents in a release folder, and plans their push.
+ *
+ * @throws {FleetError} `E_USAGE` if it is no release folder, is incomplete, or has changed since it was built
+ */
 export async function readReleaseFolder(path: string): Promise<ReleaseFolder> {
   try {
     const { artifacts, version } = await readListing(path);

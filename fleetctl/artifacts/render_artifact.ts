@@ -24,7 +24,7 @@ export function releaseArtifacts(agents: readonly InspectedAgent[]): ReleaseArti
   );
 }
 
-/** Undefined when devices would accept every agent. */
+/** Summarizes why devices would reject an artifact. Undefined if they would accept every agent in it. */
 export function inspectionProblem({ kind, agents }: Inspection): string | undefined {
   if (agents.length === 0) return `the ${kind} has no agent for any architecture`;
   const refused = agents.filter(({ problem }) => problem !== undefined).map(({ arch }) => arch);

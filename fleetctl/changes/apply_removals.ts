@@ -27,6 +27,8 @@ import { hasEarlierOperator, predictRemoval, presentRemoval } from "./retention.
 import { exchangedVolumes, warnOfVolumeExchanges } from "./volume_exchanges.ts";
 
 /**
+ * Reports the containers that the documents would remove, and asks for confirmation on a terminal.
+ *
  * @returns the documents to apply. If the user has confirmed a removal that the operator would delay, the document
  * carries that confirmation
  * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
@@ -50,7 +52,8 @@ export async function reviewRemovals(
   const { deployments, removals = 0 } = impact;
   const losses = deployments.filter(({ lost }) => lost > 0);
   const isAsked = removals > 0 && willAsk(options, terminal);
-  // Only an edit of the targets has caused every device to be read, so only then are all groups known.
+  // All devices are read when a deployment's targets are edited. Otherwise some groups may be unknown here, so only
+  // such deployments are checked for typos.
   const retargeted = byName(retargetedBy(applied, before));
   const narrowed = losses.filter(({ deployment }) => retargeted.has(deployment));
   for (const text of typoWarnings(narrowed, after)) await note(terminal, text);
@@ -74,7 +77,7 @@ export async function reviewRemovals(
   return inputs;
 }
 
-/** The number of devices that lose containers even while the delayed edits are not in force. */
+/** Counts the devices that lose containers immediately, leaving out the removals that the operator delays. */
 function removalsAtOnce(
   inputs: readonly ManifestInput[],
   delayed: readonly DelayedRemoval[],
@@ -142,7 +145,10 @@ function whyDelayed({ deployment, devices, formerDevices, stored }: Edit, nowMs:
   return `it loses targets, and no device is in ${empty.join(" or ")}`;
 }
 
-/** Some earlier operators delay no removal. Others start a delay only if an edit leaves no target. */
+/**
+ * Whether the operator is too old to delay this removal. Some earlier operators delay no removal. Others start a delay
+ * only if an edit leaves no target.
+ */
 async function isOperatorTooOld(
   { deployment, devices, stored }: Edit,
   fleet: Pick<FleetAccess, "operatorInfo">,
@@ -161,7 +167,7 @@ function waitText(stored: FleetDeployment, cause: string): string {
   return `${cause}, so the removal is delayed: without --yes, its containers stay ${stay} '${undo}' keeps them`;
 }
 
-/** The stored deployments that get other targets, or whose removal waits already. */
+/** Returns the stored deployments whose targets the documents change, or that already have a pending removal. */
 function retargetedBy(inputs: readonly ManifestInput[], fleet: FleetState): FleetDeployment[] {
   const deployments = byName(ofKind(fleet, "FleetDeployment"));
   return inputs.flatMap(({ kind, name, spec }) => {
@@ -171,7 +177,7 @@ function retargetedBy(inputs: readonly ManifestInput[], fleet: FleetState): Flee
   });
 }
 
-/** Undefined for all. */
+/** Returns the names of the devices that must be read to review the documents, or undefined if all must be read. */
 function concernedDevices(inputs: readonly ManifestInput[], deployments: FleetState): string[] | undefined {
   if (retargetedBy(inputs, deployments).length > 0 || renamesVolume(inputs, deployments)) return undefined;
   return inputs.filter(({ kind }) => kind === "Device").map(({ name }) => name);
@@ -185,7 +191,7 @@ function renamesVolume(inputs: readonly ManifestInput[], fleet: FleetState): boo
   });
 }
 
-/** `apply` writes the documents that come before an outdated one, and only then reports the conflict. */
+/** Returns the documents that precede the first outdated one. `apply` writes those before it reports the conflict. */
 function untilConflict(inputs: readonly ManifestInput[], before: FleetState): ManifestInput[] {
   const stored = new Map(before.map((resource) => [keyOf(resource), resource]));
   const ordered = inWriteOrder(inputs);
@@ -196,7 +202,10 @@ function untilConflict(inputs: readonly ManifestInput[], before: FleetState): Ma
   return conflict < 0 ? ordered : ordered.slice(0, conflict);
 }
 
-/** The confirmation names the generation that the write is about to create. */
+/**
+ * Adds a confirmation of the removal to the document of each confirmed deployment. The confirmation names the
+ * generation that the write is about to create.
+ */
 function withConfirmations(inputs: readonly ManifestInput[], confirmed: readonly DelayedRemoval[]): ManifestInput[] {
   const deployments = byName(confirmed.map(({ stored }) => stored));
   return inputs.map((input) => {
@@ -207,7 +216,7 @@ function withConfirmations(inputs: readonly ManifestInput[], confirmed: readonly
   });
 }
 
-/** A misspelled group or label is the usual cause of an unintended removal, so the warning comes before the question. */
+/** Returns warnings of misspelled groups and labels, which are the usual cause of an unintended removal. */
 function typoWarnings(losses: readonly DeploymentImpact[], after: FleetState): string[] {
   const devices = ofKind(after, "Device");
   const groups = groupsOf(devices);
@@ -219,7 +228,10 @@ function typoWarnings(losses: readonly DeploymentImpact[], after: FleetState): s
     });
 }
 
-/** For an impact that covers only some devices. Undefined if no status has counted all targets. */
+/**
+ * Computes how many targets a deployment would have left, when the impact covers only some devices. Undefined if the
+ * deployment has no status to take the total from.
+ */
 function targetsLeft({ deployment, gained, lost }: DeploymentImpact, before: FleetState): number | undefined {
   const { status } = byName(ofKind(before, "FleetDeployment")).get(deployment) ?? {};
   return status && status.targets + gained - lost;

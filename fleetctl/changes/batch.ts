@@ -12,9 +12,12 @@ import type { CommandContext } from "../runner.ts";
 
 /** Requests in flight to NATS: enough that a link of 50 ms is not what limits a batch. */
 const NATS_IN_FLIGHT_MAX = 128;
-/** An API server lets a person have about 50 requests in flight. It queues further ones, or answers 429. */
+/**
+ * Maximum number of requests in flight to Kubernetes. An API server lets a person have about 50 requests in flight. It
+ * queues further ones, or answers 429.
+ */
 const KUBERNETES_IN_FLIGHT_MAX = 48;
-/** A batch goes only as wide as it must to end in this many rounds, so a short one goes one by one. */
+/** A batch uses just enough concurrency to finish in this many rounds, so a short batch runs one item at a time. */
 const ROUNDS = 20;
 /** From this many names on, one list of the kind replaces a request for each. */
 const LIST_FROM_NAMES = 200;
@@ -23,7 +26,7 @@ interface Batch<Item, Result> {
   /** For the progress line, such as `applying`. */
   readonly what: string;
   readonly items: readonly Item[];
-  /** The batch then ignores an interrupt, and leaves it to the command's runner. */
+  /** Whether the batch writes nothing. Such a batch leaves interrupts to the command's runner. */
   readonly onlyReads?: boolean | undefined;
   /** Whether an item must wait until all before it have succeeded. */
   readonly waits?: (item: Item, previous: Item) => boolean;
@@ -78,7 +81,7 @@ export function runBatch<Item, Result>(
 }
 
 /**
- * Says how far a command got that is safe to repeat.
+ * Reports how far a repeatable command got before an error or interrupt, and tells the user to run it again.
  *
  * @param progress Such as `3 of 5 documents were applied`
  */

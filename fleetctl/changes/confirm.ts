@@ -87,14 +87,18 @@ function hasEffect({ newAttempts, workloadsChanged }: FleetImpact): boolean {
 }
 
 /**
- * A retry gives a new revision to devices that run the workload already, but nothing starts on those devices. So they
- * are not counted if the change has no other effect.
+ * Returns the rollout starts to show. If the change affects no agent or container, `returning` and `offline` are set to
+ * 0: a retry sends a new revision to devices that already run the workload, but starts nothing there.
  */
 export function effectiveStarts(impact: FleetImpact): readonly RolloutStart[] {
   return hasEffect(impact) ? impact.rollouts : impact.rollouts.map((start) => ({ ...start, returning: 0, offline: 0 }));
 }
 
-/** @param change See {@link reviewChange} */
+/**
+ * Reads the fleet, and predicts how a change to the named resources affects devices.
+ *
+ * @param change See {@link reviewChange}
+ */
 export async function predictChange<K extends ResourceKind>(
   { kind, names }: NamedResources<K>,
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
@@ -113,7 +117,7 @@ export function withSpec<R extends StagedResource>(resource: R, fields: Partial<
   return { ...resource, metadata: withGeneration(resource, spec), spec };
 }
 
-/** Predictions read each Device's `spec.groups`, so they may be wrong if the operator does not. */
+/** Warns if the operator may take groups from a bucket. Predictions read each Device's `spec.groups` instead. */
 export async function warnOfGroupSource(
   { fleet, terminal }: Pick<CommandContext, "fleet" | "terminal">,
 ): Promise<void> {
@@ -123,7 +127,10 @@ export async function warnOfGroupSource(
   await note(terminal, `warning: this preview takes groups from ${GROUPS_FROM}, but the operator ${operator}`);
 }
 
-/** Only warns: the record is that of the operator that started last, and a newer one may be running beside it. */
+/**
+ * Warns if the operator is too old for the reboot tasks or windows in these specs. This is not an error, because only
+ * the operator that started last is on record, and a newer one may be running beside it.
+ */
 export async function warnOfOldOperator(
   { deployments = [], runs }: {
     readonly deployments?: readonly FleetDeploymentSpec[];

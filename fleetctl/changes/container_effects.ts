@@ -16,25 +16,29 @@ import { namedBy, type ValueSource } from "../../fleet/secrets/device_values.ts"
 export interface ContainerEffect {
   /** `revert` goes back to what the backup has. `check` may change nothing, because the device has not reported. */
   readonly verb: "revert" | "remove" | "replace" | "start" | "check";
-  /** Completes the verb. */
+  /** The text that follows the verb, such as `the containers of deployment/shop`. */
   readonly object: string;
 }
 
-/** What a device runs: by its report, or by the spec that operators have been working towards. */
+/** A deployment that a device runs, according to its report or to the spec that operators have been rolling out. */
 export interface Running extends Partial<ReportedDeployment> {
   readonly uid: string;
   readonly spec?: FleetDeployment["spec"];
 }
 
 interface Situation {
-  /** Without it, secrets and labels are not compared. */
+  /** The source of the device's secrets and labels. If undefined, they are not compared. */
   readonly source: ValueSource | undefined;
   readonly restoredAt: string | undefined;
-  /** Whether the device's reports may still be the backup's. */
+  /** Whether the device's reports may still be the old ones from the backup. */
   readonly isUnconfirmed: boolean;
 }
 
-/** @param wanted Undefined if the device is no target afterwards */
+/**
+ * Predicts what happens to a device's containers when it goes from `running` to `wanted`.
+ *
+ * @param wanted Undefined if the deployment would no longer target the device
+ */
 export function containerEffects(
   name: string,
   running: Running | undefined,
@@ -78,7 +82,10 @@ function imageChangeText(from: readonly string[], to: readonly string[]): string
   return leaving === "" || coming === "" ? "" : ` (from ${leaving} to ${coming})`;
 }
 
-/** A report has one digest for all secrets and labels, so the effect names each of them that could be the cause. */
+/**
+ * Predicts the effect of changed secrets and labels. A report has one digest for all secrets and labels, so the effect
+ * names each of them that could be the cause.
+ */
 function valuesEffect(running: Running, wanted: FleetDeployment, { restoredAt, source }: Situation): ContainerEffect[] {
   const { metadata: { name }, spec: { podmanV0 } } = wanted;
   if (source === undefined || restoredAt === undefined || areLatestValues(running.values, podmanV0, source)) return [];

@@ -21,7 +21,7 @@ import { type Course, predictCourses, type RolloutStart } from "./rollout_previe
 import type { RolloutSources } from "./rollout_targets.ts";
 import { findVolumeExchanges, type VolumeExchange } from "./volume_exchanges.ts";
 
-/** A prediction's JSON names its source of groups, because the operator can be configured to use another one. */
+/** Where predictions read groups from. The JSON output names it, because the operator may use another source. */
 export const GROUPS_FROM = "Device.spec.groups";
 
 export interface FleetImpact {
@@ -29,18 +29,18 @@ export interface FleetImpact {
   readonly releases: readonly ReleaseImpact[];
   readonly deployments: readonly DeploymentImpact[];
   readonly devices: readonly DeviceImpact[];
-  /** Who would go first, for each release and deployment that the change affects. */
+  /** Which devices would go first, for each release and deployment that the change affects. */
   readonly rollouts: readonly RolloutStart[];
   /** Devices in the whole fleet that would start an upgrade because of the change. */
   readonly newAttempts: number;
   /**
-   * How many of those devices would get an earlier version. Both counts include a device on hold that would be
+   * How many of `newAttempts` would install an earlier version. Both counts include a device on hold that would be
    * downgraded later. Absent if there are none.
    */
   readonly downgrades?: number;
   /** Devices in the whole fleet that would create, replace or remove containers. */
   readonly workloadsChanged: number;
-  /** Those among them that would remove the containers of a deployment. Absent if there are none. */
+  /** How many of `workloadsChanged` would remove the containers of a deployment. Absent if there are none. */
   readonly removals?: number;
   /** The named volumes that other volumes would replace. Absent if there are none. */
   readonly volumeExchanges?: readonly VolumeExchange[];
@@ -79,7 +79,7 @@ export interface DeploymentImpact extends TargetChanges {
   podmanDisabled: number;
   /** Targets whose agent does not support every field of the spec, and so leaves the containers alone. */
   agentTooOld: number;
-  /** All targets that cannot run it, by cause. Absent if there are none. */
+  /** All targets that cannot run the deployment, by cause. Absent if there are none. */
   unfit?: (Unfitness & { readonly devices: string[] })[];
 }
 
@@ -92,7 +92,10 @@ export interface DeviceImpact {
   readonly deployments: OutlookChange["deployments"];
 }
 
-/** Totals cover the whole fleet. Only the resources in `itemized` are listed individually. */
+/**
+ * Predicts how devices are affected when the fleet goes from `before` to `after`. Totals cover the whole fleet. Only
+ * the resources in `itemized` are listed individually.
+ */
 export function fleetImpact(
   before: FleetState,
   after: FleetState,

@@ -7,7 +7,10 @@
 import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import { joined, someNames } from "../../fleet/display/format.ts";
 
-/** Compares only the specs, so it also works for a login that may not read devices. */
+/**
+ * Returns warnings if `spec` removes the window of `stored`, or can add targets. Compares only the specs, so it also
+ * works for a login that may not read devices.
+ */
 export function lostLimits(stored: FleetDeploymentSpec, spec: FleetDeploymentSpec): string[] {
   const warnings: string[] = [];
   if (stored.window !== undefined && spec.window === undefined) {

@@ -23,7 +23,7 @@ export function misspelledGroups(given: readonly string[], known: readonly strin
   });
 }
 
-/** The same for a selector's labels, in which either the key or the value may be misspelled. */
+/** Returns a warning for each label in a selector whose key or value looks like a misspelling of a device's label. */
 export function misspelledLabels({ targetSelector }: PlacementRule, devices: readonly Device[]): string[] {
   return Object.entries(targetSelector.matchLabels ?? {}).flatMap(([key, value]) => {
     if (devices.some(({ metadata }) => metadata.labels?.[key] === value)) return [];

@@ -27,23 +27,23 @@ export interface Outlook {
   readonly desired: ReturnType<typeof selectRelease>;
   readonly release: string | undefined;
   readonly reason: DesiredReason;
-  /** The version of the attempt that it would write, if any. */
+  /** The version of the upgrade attempt that the operator would write, if any. */
   readonly upgradeTo: string | undefined;
-  /** An earlier version than the device runs, which it would get now or when its hold ends. */
+  /** The version that the device would be downgraded to, either now or when its maintenance hold ends. */
   readonly downgradeTo: string | undefined;
   readonly deployments: ReadonlyMap<string, FleetDeployment>;
 }
 
 export interface OutlookChange {
   readonly device: Device;
-  /** Whether the change is to its own resource. */
+  /** Whether the change creates the Device resource, or edits its spec or labels. */
   readonly isEdited: boolean;
-  /** Undefined for a new device. */
+  /** The outlook before the change. Undefined for a new device. */
   readonly was: Outlook | undefined;
   readonly will: Outlook;
   /** The deployments that pass a changed label to their containers. They are among the `changed` ones too. */
   readonly relabeled: readonly string[];
-  /** Sorted names. */
+  /** The sorted names of the deployments that the device would gain, lose or change. */
   readonly deployments: Readonly<Record<"gained" | "lost" | "changed", readonly string[]>>;
 }
 
@@ -116,12 +116,13 @@ function infoOf(status: DeviceStatus | undefined): InfoFacts | null {
   if (agentVersion === undefined || arch === undefined) return null;
   if (form !== "compiled" && form !== "script" && form !== "source") return null;
   const updater = updaterVersion === undefined ? undefined : { version: updaterVersion, capabilities };
-  // Received after the upgrade status, so that the reported version counts as settled.
+  // The info is dated after the upgrade status, so that the reported version counts as the upgrade's outcome.
   return defined({ agentVersion, arch, form, updater, receivedAtMs: 1 });
 }
 
 /**
- * The version that a preview warns about. A hold only delays a downgrade, and nobody is asked again when the hold ends.
+ * Returns the agent version that a device would change to. It includes a downgrade that a maintenance hold delays,
+ * because nobody is asked again when the hold ends.
  */
 export function comingVersion(outlook: Outlook | undefined): string | undefined {
   return outlook?.upgradeTo ?? outlook?.downgradeTo;
@@ -129,7 +130,7 @@ export function comingVersion(outlook: Outlook | undefined): string | undefined 
 
 const BY_NUMBERS = new Intl.Collator("en", { numeric: true });
 
-/** A prerelease comes before its release. */
+/** Whether one version precedes another. A prerelease comes before its release. */
 function isEarlier(version: string, than: string): boolean {
   const parts = (text: string) => /^([^-+]*)(?:-([^+]*))?/.exec(text)?.slice(1) ?? [];
   const [[core = "", prerelease], [otherCore = "", otherPrerelease]] = [parts(version), parts(than)];
@@ -163,7 +164,7 @@ export function obstacle(
   deployment: string,
 ): Unfitness | undefined {
   const { agentVersion, workloads } = device.status ?? {};
-  // An agent that reports no support is an old one, unless it has not reported at all.
+  // An agent that reports its version but not its workload support is an old agent.
   const support = agentVersion === undefined ? undefined : workloads ?? { enabled: true, schema: DESIRED_ENTRY_SCHEMA };
   const workload = will.deployments.get(deployment)?.spec.podmanV0 ?? { containers: [] };
   return whyUnfit(support, workload) ?? missingLabel(device.metadata.labels, workload);

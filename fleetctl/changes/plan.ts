@@ -25,7 +25,11 @@ export interface ApplyResult {
   readonly warnings: readonly string[];
 }
 
-/** @throws {FleetError} `E_CONFLICT` if the document is out of date, or changes an immutable spec */
+/**
+ * Merges a document with the stored resource. Returns what to write, and which fields that changes.
+ *
+ * @throws {FleetError} `E_CONFLICT` if the document is out of date, or changes an immutable spec
+ */
 export function planApply<K extends ResourceKind>(
   input: ManifestInput & { readonly kind: K },
   stored: MaybeReadable<K> | null,
@@ -82,8 +86,9 @@ export function whyOutdated(
 }
 
 /**
- * The operator acts on each write as it comes, so the order of a file must not decide who goes first. Canaries precede
- * other devices, devices precede what targets them, and a release precedes those that it outranks.
+ * Sorts documents into the order in which they are written. The operator acts on each write as it comes, so the order
+ * in a file must not decide which devices go first. Canaries precede other devices, devices precede the resources that
+ * target them, and a release precedes those of lower priority.
  */
 export function inWriteOrder<T extends Written>(inputs: readonly T[]): T[] {
   return inputs.toSorted(byWriteOrder);
@@ -122,7 +127,11 @@ export function ofKind<K extends ResourceKind>(fleet: FleetState, kind: K): Reso
   return fleet.filter((resource): resource is ResourceOf[K] => resource.kind === kind);
 }
 
-/** @param change Returns a named resource as it would be afterwards, or null if it would be gone */
+/**
+ * Returns the fleet with `change` applied to the named resources.
+ *
+ * @param change Returns a named resource as it would be afterwards, or null if it would be gone
+ */
 export function withChanged<K extends ResourceKind>(
   fleet: FleetState,
   { kind, names }: { readonly kind: K; readonly names: readonly string[] },

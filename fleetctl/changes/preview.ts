@@ -38,10 +38,14 @@ import {
 /** Maximum length of one changed field that a dry run shows, in characters: an artifact with its URL and digest. */
 export const FIELD_CHANGE_MAX_CHARS = 400;
 
-/** The store would fill these in. A prediction uses only the name and labels. */
+/** Stands in for the metadata that the store would give a new resource. */
 export const PLACEHOLDER_METADATA = { uid: "", resourceVersion: "", generation: 1, creationTimestamp: "" };
 
-/** @throws {FleetError} `E_CONFLICT` wherever a real `apply` would */
+/**
+ * Plans all documents without writing them. Returns the result of each, and the fleet as it would be afterwards.
+ *
+ * @throws {FleetError} `E_CONFLICT` wherever a real `apply` would
+ */
 export function planAll(
   inputs: readonly ManifestInput[],
   before: FleetState,
@@ -61,7 +65,11 @@ export function planAll(
   return { results, after: [...resources.values()] };
 }
 
-/** @throws {FleetError} as {@link planAll} */
+/**
+ * Plans all documents, and predicts the effect on devices, including that of new tasks and of schedules.
+ *
+ * @throws {FleetError} as {@link planAll}
+ */
 export function previewApply(
   inputs: readonly ManifestInput[],
   before: FleetState,
@@ -123,7 +131,10 @@ export function releasePreviewLines({ changes, kind, name }: ApplyResult, impact
 /** How many causes one line names. */
 const NAMED_MAX = 5;
 
-/** By qualified name, for the itemized resources. A resource that all its targets run already needs no explanation. */
+/**
+ * Explains why an itemized release or deployment would start on no device, keyed by its qualified name. A resource that
+ * all its targets already run gets no explanation.
+ */
 export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpact): Map<string, string> {
   const starts = new Map(rollouts.map((start) => [qualifiedName(start.kind, start.name), start]));
   const reasons = new Map<string, string>();
@@ -149,7 +160,7 @@ export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpac
   return reasons;
 }
 
-/** Undefined if the version has failed on none of its targets. */
+/** Says how to retry a release where it has failed. Undefined if it has failed on none of its targets. */
 function retryText({ others, release }: Pick<ReleaseImpact, "others" | "release">): string | undefined {
   const failed = (others.Failed ?? 0) + (others.RolledBack ?? 0);
   if (failed === 0) return undefined;
@@ -161,12 +172,12 @@ function higherText(releases: readonly string[]): string {
   return `${releases.length === 1 ? "a release" : "releases"} of higher priority (${someNames(releases.toSorted())})`;
 }
 
-/** `1 NoArtifact, 2 UpToDate` */
+/** Formats the number of devices for each reason, such as `1 NoArtifact, 2 UpToDate`. */
 function reasonCounts(others: ReleaseImpact["others"]): string | undefined {
   return joined(Object.entries(others).sort().map(([reason, count]) => `${count} ${reason}`));
 }
 
-/** Completes the sentence "This would …". */
+/** Describes an impact in words that complete the sentence "This would …". */
 export function impactText(
   { downgrades = 0, newAttempts, removals = 0, workloadsChanged }: Pick<
     FleetImpact,
@@ -246,7 +257,11 @@ export function newBinaries(inputs: readonly ManifestInput[], releases: readonly
   });
 }
 
-/** @throws {FleetError} `E_CONFLICT` if an input's version is already released or running with another SHA-256 */
+/**
+ * Checks that no release document reuses a version for a different binary.
+ *
+ * @throws {FleetError} `E_CONFLICT` if an input's version is already released or running with another SHA-256
+ */
 export function refuseRebuiltVersions(
   inputs: readonly ReleaseInput[],
   releases: readonly AgentRelease[],
@@ -296,7 +311,7 @@ function isRebuilt(
   return known.arch === arch && known.form === form && known.sha256 !== sha256;
 }
 
-/** No target managed to install it, so a wrong SHA-256 can safely be corrected. */
+/** Whether no target managed to install the release, so that a wrong SHA-256 can safely be corrected. */
 function reachedNobody({ status }: Released): boolean {
   if (status === undefined) return false;
   const { current, failed, ineligible, rollout, targets } = status;

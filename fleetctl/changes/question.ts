@@ -1,6 +1,6 @@
 /**
- * `--dry-run`, `--yes`, and the one way in which commands ask. Without a terminal nobody is asked and the command goes
- * ahead, so that scripts keep working. The exceptions call {@link requireConfirmation}.
+ * Defines `--dry-run` and `--yes`, and asks for confirmation on behalf of all commands. Without a terminal, a command
+ * goes ahead unasked so that scripts keep working, unless it calls {@link requireConfirmation}.
  *
  * @module
  */
@@ -44,12 +44,14 @@ export function requireConfirmation(
   throw inputError(`Cannot ${action}: ${why}; confirm on a terminal, or pass --yes`);
 }
 
-/** For an offer that the user may turn down without ending the command. */
+/** Asks a yes-or-no question that the user may decline without ending the command. */
 export async function agrees(question: string, terminal: Terminal): Promise<boolean> {
   return await terminal.confirm(question) === true;
 }
 
 /**
+ * Prints the details of a change, and asks the user to confirm it.
+ *
  * @param declined The message if the user declines
  * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
  */

@@ -20,7 +20,7 @@ import { removalText } from "./preview.ts";
 import { standIn } from "./retention.ts";
 
 /**
- * Reads the deployments and the devices. What a pipeline's role does not cover is left out.
+ * Reads the deployments and the devices. Resources that the login's role may not read are left out.
  *
  * @param deviceNames Names the devices that the change concerns, or returns undefined for all
  */

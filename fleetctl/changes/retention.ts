@@ -11,7 +11,10 @@ import { decideRemoval, recordedPlacement, type RemovalVerdict, retains } from "
 import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 
-/** Assumes that the devices of the earlier placement run the deployment. */
+/**
+ * Predicts the operator's decision on removing a deployment from the devices that it no longer targets. Assumes that
+ * the devices of the earlier placement run the deployment.
+ */
 export function predictRemoval(
   deployment: FleetDeployment,
   devices: readonly Device[],
@@ -27,7 +30,7 @@ export function predictRemoval(
   });
 }
 
-/** The same for a stored deployment, whose status shows whether any device really runs it. */
+/** Like {@link predictRemoval}, for a stored deployment, whose status shows whether any device really retains it. */
 export function presentRemoval(deployment: FleetDeployment, devices: readonly Device[], nowMs: number): RemovalVerdict {
   const { metadata, status } = deployment;
   const isUnobserved = status?.placement !== undefined && status.observedGeneration !== metadata.generation;
@@ -35,15 +38,12 @@ export function presentRemoval(deployment: FleetDeployment, devices: readonly De
   return { placement: recordedPlacement(deployment) };
 }
 
-/** Whether its status comes from an earlier operator, which records no placement and lets no device retain it. */
+/** Whether a deployment's status comes from an older operator, which records no placement and delays no removal. */
 export function hasEarlierOperator({ status }: FleetDeployment): boolean {
   return status !== undefined && status.placement === undefined && status.retained === undefined;
 }
 
-/**
- * Whether the workload has been edited since the recorded placement, so that the devices that retain it run an older
- * workload.
- */
+/** Whether the workload was edited after the recorded placement, so that retaining devices run an older workload. */
 export function hasNewerWorkload(deployment: FleetDeployment): boolean {
   return workloadGenerationOf(deployment) > (deployment.status?.placement?.generation ?? 0);
 }
@@ -70,8 +70,8 @@ export function standIn(
 type Retained = (device: Device) => string[];
 
 /**
- * An edit that starts a delayed removal counts as that removal. A delay that was already running is not an effect of
- * the change.
+ * Returns the deployments that each device retains before a change, and after it. An edit that starts a delayed removal
+ * counts as that removal. A delay that was already running is not an effect of the change.
  */
 export function retainedAround(before: FleetState, after: FleetState, nowMs: number): [Retained, Retained] {
   const [formerDevices, devices] = [ofKind(before, "Device"), ofKind(after, "Device")];

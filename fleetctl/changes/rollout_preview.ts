@@ -1,5 +1,5 @@
 /**
- * Predicts who goes first: the operator's own steps of each rollout, on the fleet as it would be after a change.
+ * Predicts which devices go first, by running the operator's rollout steps on the fleet as it would be after a change.
  *
  * @module
  */
@@ -34,32 +34,32 @@ export interface RolloutStart {
   readonly name: string;
   /** The canaries that would start at once. */
   readonly canaries: readonly string[];
-  /** How many would start at once in their wave. The first wave is a sample of the targets. */
+  /** How many devices would start at once in their wave. The first wave is a sample of the targets. */
   readonly wave: number;
-  /** How many would start at once because they have run this version successfully before. */
+  /** How many devices would start at once because they have run this version successfully before. */
   readonly returning: number;
-  /** How many could start, but are offline and would get it only when they reconnect. */
+  /** How many devices could start, but are offline and would get the change only when they reconnect. */
   readonly offline: number;
-  /** How many would get it only after their `device hold`. */
+  /** How many devices would get the change only after their `device hold` ends. */
   readonly onHold?: number;
-  /** How many would be sent this version at once, but fail with the secret or label that they keep. */
+  /** How many devices would be sent this version at once, but are failing because of a secret or label. */
   readonly failingValues?: number;
-  /** How many would wait only for a slot of `maxInFlight`. */
+  /** How many devices would wait only for a slot of `maxInFlight`. */
   readonly queued: number;
-  /** How many would wait for the canaries, a later wave, or the end of a pause or hold. */
+  /** How many devices would wait for the canaries, a later wave, or the end of the rollout's pause or hold. */
   readonly waiting: number;
-  /** `canaries` until they have passed; `first` and `later` are waves; `open` if nothing limits it any more. */
+  /** The rollout's step: the `canaries`, the `first` or a `later` wave, or `open` once no wave limits the rollout. */
   readonly step: "canaries" | "first" | "later" | "open";
   readonly hasCanaries: boolean;
   readonly paused: boolean;
   readonly hold?: RolloutHold;
-  /** Set if no device would be at work. */
+  /** What the rollout would wait for. Set only if no device would be applying the change. */
   readonly waitingFor?: readonly Awaited[];
   /** The devices that may change only in their window. */
   readonly window?: WindowPreview;
 }
 
-/** A rollout before and after a change. */
+/** The prediction of how one rollout continues after a change. */
 export interface Course {
   readonly start: RolloutStart;
   /** Whether the change affects this resource itself, and not only another release. */
@@ -84,7 +84,7 @@ interface CourseFacts {
   readonly nowMs: number;
 }
 
-/** By qualified name. */
+/** Predicts each rollout that has a source, keyed by its resource's qualified name. */
 export function predictCourses({ after, before, changes, itemized, nowMs, sources }: CourseFacts): Map<string, Course> {
   const courses = new Map<string, Course>();
   const former = new Map(before.filter(isStaged).map((resource) => [keyOf(resource), resource]));
@@ -143,7 +143,7 @@ function startOf(
     const target = targets.get(id);
     if (gate === "open" && target?.prior === "unfit" && !members.has(id)) return "unfit";
     if (target?.isOnHold && !paused) return "onHold";
-    // A device that no operator has judged yet, as after an import, may well be online.
+    // A device that has no status from an operator yet, as after an import, may well be online.
     const isOffline = !target?.isOnline && (target?.silentSinceMs !== undefined || target?.prior === "ranWell");
     if ((gate === "open" || gate === "Queued") && isOffline) return "offline";
     if (gate !== "open") return gate === "Queued" ? "queued" : "waiting";
@@ -188,6 +188,8 @@ export function whyStopped(start: RolloutStart): string | undefined {
 }
 
 /**
+ * Renders which devices each rollout would start on, and which would wait.
+ *
  * @param subject The qualified name of the resource that the command is about. Lines about other resources begin with
  * their name
  */

@@ -39,12 +39,15 @@ import { readCatalog } from "./unset_secrets.ts";
 /** What a rollout's step depends on, besides the resources. */
 export interface RolloutSource {
   readonly record: RolloutRecord | undefined;
-  /** By device id. Empty for a release. */
+  /** The deployment's desired state and report on each device, keyed by device id. Empty for a release. */
   readonly entries: ReadonlyMap<string, DeploymentOnDevice>;
   readonly stable: readonly StableVersion[];
-  /** Of the devices that are soaking, or that a stuck wave waits for. */
+  /** The heartbeat, agent process and upgrade intent of each device that is soaking, or that a stuck wave waits for. */
   readonly vitals: ReadonlyMap<string, Vitals>;
-  /** For a deployment that names a secret or a label, if the login may read what its devices would get. */
+  /**
+   * The secret catalog, and the record of the rollout of secrets and labels. Set only for a deployment that uses a
+   * secret or a label, and only if the login may read the catalog.
+   */
   readonly values?: { readonly catalog: SecretCatalog; readonly record: RolloutRecord | undefined } | undefined;
 }
 
@@ -52,11 +55,12 @@ type Vitals = Pick<DeviceView, "heartbeatAtMs" | "process" | "intent">;
 
 const NO_SOURCE: RolloutSource = { record: undefined, entries: new Map(), stable: [], vitals: new Map() };
 
-/** By qualified name. Only these rollouts are predicted. */
+/** The source of each rollout to predict, keyed by its resource's qualified name. */
 export type RolloutSources = ReadonlyMap<string, RolloutSource>;
 
 /**
- * Reads the sources of the rollouts that a change may affect. One that is unavailable is inferred from the statuses.
+ * Reads the sources of the rollouts that a change may affect. Where a source is unavailable, the prediction relies on
+ * the resources' statuses.
  *
  * @param named Qualified names to include even if they do not change
  */
@@ -129,7 +133,7 @@ async function readVitals(fleet: FleetAccess, id: string): Promise<Vitals> {
   };
 }
 
-/** Stands in for the status of a device that no operator has judged yet. */
+/** Stands in for the status of a device until an operator has written one. */
 export const UNREPORTED: DeviceStatus = {
   liveness: "Unknown",
   livenessSince: "",
@@ -138,8 +142,8 @@ export const UNREPORTED: DeviceStatus = {
 };
 
 /**
- * Undefined for a device that would not be a target. A pause is ignored, so devices that wait only for the pause are
- * `due`.
+ * Describes a device as a rollout's target. Undefined for a device that would not be a target. A pause is ignored, so
+ * devices that wait only for the pause are `due`.
  */
 type Predict = (change: OutlookChange) => PredictedTarget | undefined;
 
@@ -159,8 +163,8 @@ export function targetsOf(resource: StagedResource, source: RolloutSource, nowMs
 }
 
 /**
- * A device that has run the version for long enough passes a new rollout's soak at once. Its status shows for how long
- * it has.
+ * Estimates a device's heartbeat and agent start time from its status. The start time matters because a device that has
+ * run the version for long enough passes a new rollout's soak at once.
  */
 function assumedVitals({ liveness, livenessSince, upgrade }: DeviceStatus, nowMs: number): Vitals {
   if (liveness !== "Online") return { heartbeatAtMs: undefined, process: undefined };
@@ -190,7 +194,10 @@ export interface PredictedRollout {
   readonly targets: ReadonlyMap<string, PredictedTarget>;
 }
 
-/** The rollout of the version, unless every target has that and secrets or labels are still on their way. */
+/**
+ * Chooses which of a resource's rollouts to predict. That is the rollout of its version, unless every online target has
+ * been sent the version and new secrets or labels are still being rolled out.
+ */
 export function rolloutToPredict(
   resource: StagedResource,
   source: RolloutSource,

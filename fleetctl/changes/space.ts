@@ -21,7 +21,7 @@ import { note } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
 
-/** What a stored deployment has besides its spec: its metadata, its status and the server's headers. */
+/** Estimated size of a stored deployment without its spec, in bytes: metadata, status and the server's headers. */
 const RESOURCE_BYTES = 2_048;
 /** How full the suggested `fleetSize` leaves a bucket, in percent: just below where operators call it crowded. */
 const SUGGESTED_PERCENT = 70;
@@ -62,7 +62,10 @@ export async function checkSpace(change: Change, context: CommandContext): Promi
   for (const forecast of tight) await note(context.terminal, `warning: ${line(forecast)}`);
 }
 
-/** A fleet in Kubernetes can be changed while NATS has trouble, so a failure only skips the check. */
+/**
+ * Reads how full the buckets are. A fleet in Kubernetes can be changed while NATS has trouble, so a failure only skips
+ * the check.
+ */
 async function readUsage({ fleet, terminal }: CommandContext): Promise<ReadonlyMap<BucketName, BucketUsage>> {
   const isEmbedded = fleet.store.namespace === undefined;
   try {
@@ -75,7 +78,8 @@ async function readUsage({ fleet, terminal }: CommandContext): Promise<ReadonlyM
 }
 
 /**
- * Recomputes every deployment's needs, because a bucket's current size does not include rollouts that are under way.
+ * Forecasts the space that each bucket needs. Recomputes every deployment's needs, because a bucket's current size does
+ * not include rollouts that are under way.
  */
 function forecasts({ after, before }: Change, usage: ReadonlyMap<BucketName, BucketUsage>): Forecast[] {
   const targetsOf = targetCounter(after);
@@ -93,7 +97,7 @@ function forecasts({ after, before }: Change, usage: ReadonlyMap<BucketName, Buc
   });
 }
 
-/** Devices that retain a deployment are no targets, but still have their entries. */
+/** Counts the desired-state entries of a deployment's targets and retaining devices. 0 if no device retains it. */
 function entriesWhileRetained({ status }: FleetDeployment): number {
   return status?.retained === undefined ? 0 : status.targets + status.retained.devices;
 }
@@ -137,7 +141,7 @@ async function isStable({ kind, metadata, spec }: FleetDeployment, fleet: FleetA
   return found.some(({ digest }) => digest === workloadVersion(spec.podmanV0));
 }
 
-/** One `fleetSize` for all tight buckets, rounded up to hundreds. */
+/** Advises how to make room, with a `fleetSize` that suffices for all nearly full buckets, rounded up to hundreds. */
 function remedy(tight: readonly Forecast[]): string {
   const sizes = tight.map(({ bucket, neededBytes, usedBytes }) =>
     fleetSizeFor(bucket, Math.max(neededBytes, usedBytes) * 100 / SUGGESTED_PERCENT)

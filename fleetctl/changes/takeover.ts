@@ -28,12 +28,14 @@ export interface Takeover {
   readonly deleted: ReadonlySet<string>;
   /** Devices that the store has seen deleted. They lose their containers even after a restore. */
   readonly deletedDevices?: ReadonlySet<string>;
-  /** Set after a restore, which has also brought back old reports, and has emptied the desired state. */
+  /**
+   * The time of the restore, if there was one. A restore also brings back old reports, and empties the desired state.
+   */
   readonly restoredAt?: string | undefined;
   readonly reports: ReadonlyMap<string, DeviceReport>;
-  /** The devices whose reports on containers may still be the backup's. */
+  /** The devices whose container reports may still be the old ones from the backup. */
   readonly unconfirmed: ReadonlySet<string>;
-  /** Without it, secrets and labels are not compared. */
+  /** The fleet's secrets. If undefined, secrets and labels are not compared. */
   readonly catalog: SecretCatalog | undefined;
   readonly nowMs: number;
 }
@@ -41,22 +43,22 @@ export interface Takeover {
 /** One thing that happens on one device. */
 export interface Effect {
   readonly verb: "downgrade" | "upgrade" | ContainerEffect["verb"];
-  /** Completes the verb. */
+  /** The text that follows the verb, such as `the containers of deployment/shop`. */
   readonly object: string;
 }
 
 export interface DeviceEffects {
   readonly device: Device;
-  /** It reports, but has no resource. The operator gives it one without groups. */
+  /** Whether the device reports but has no Device resource. The operator then creates one without groups. */
   readonly isUnlisted: boolean;
-  /** A restore has lost its groups, so it keeps its containers until it has groups again. */
+  /** Whether a restore has lost the device's groups. The device keeps its containers until it has groups again. */
   readonly awaitsGroups: boolean;
-  /** The effects wait for the end of its hold. */
+  /** Whether the device is on a maintenance hold, which delays the effects. */
   readonly isOnHold: boolean;
   readonly effects: readonly Effect[];
 }
 
-/** The devices of the fleet afterwards, with the status that the operator is about to give them. */
+/** Predicts the effects on each device. Each returned device has the status that the operator is about to give it. */
 export function takeoverEffects(takeover: Takeover): DeviceEffects[] {
   const { after, before, catalog, deleted, deletedDevices, nowMs, reports, restoredAt, unconfirmed } = takeover;
   // Holds are ignored, because they only delay an effect.
@@ -101,8 +103,8 @@ function newDevice(name: string): Device {
 }
 
 /**
- * A status from a file or a backup is out of date, so the device's report overrides it. Only that status records which
- * releases have failed.
+ * Merges a device's report into its status, which is out of date if it comes from a file or a backup. The rest of the
+ * old status is kept, because only the status records which releases have failed.
  */
 function asReported(device: Device, report: DeviceReport | undefined): Device {
   if (report === undefined) return device;
