@@ -21,10 +21,10 @@ import type { RolloutSettings } from "./change.ts";
 import { holdRule } from "./holds.ts";
 import { waveText } from "./places.ts";
 
-/** Also the command under which `fleetctl` steers such a resource. */
+/** A kind of resource that has rollouts. It is also the name of the `fleetctl` command for that kind. */
 export type StagedNoun = "release" | "deployment";
 
-/** For pipelines. `blocked` means that it will not reach every target unless somebody acts. */
+/** A rollout's result, for pipelines. A `blocked` rollout will not reach every target unless somebody acts. */
 export type Progress = "done" | "blocked" | "unfinished";
 
 export function rolloutFields(
@@ -34,12 +34,13 @@ export function rolloutFields(
 ): Field[] {
   const { rule, canaries, canariesPassed, waves = [] } = rollout ?? {};
   const soak = `soak: ${soakSeconds === undefined ? defaultSoak : `${soakSeconds} s`}`;
-  // A wave may never begin: nobody needs one after an undo, or its devices have reported their architecture since.
+  // A wave may never begin: no device needs one after an undo, or its devices have since reported their architecture
+  // and moved to another cohort.
   const begun = waves.filter(({ started }) => started !== 0);
   const texts = {
     Undecided: "not chosen yet",
     CanariesFirst: `${canariesPassed} of ${canaries} passed (${soak})`,
-    // The status does not record why, and devices may well have the label.
+    // The status does not record why no canaries were used, and some devices may well have the canary label.
     AllAtOnce: begun.length === 0
       ? "skipped: they have run this successfully before, or there are none to use"
       : `none, so the first wave acts as the canaries (${soak})`,
@@ -104,7 +105,7 @@ export function holdAdvice(
     WaveFailed: [errors, undo, retry],
     WaveStuck: [look, `bring the wave's devices back online, or fix what delays them, ${byItself}`, undo],
   } satisfies Record<HoldReason, Step[]>;
-  // If nobody waits, to proceed helps only with a hold that keeps the change from counting as a success.
+  // If no device waits, `proceed` helps only with a hold that keeps the change from counting as a success.
   const accept = commandStep(`or accept the risk and ${isAnyWaiting ? "continue" : "end the hold"}`, action("proceed"));
   const proceed = isAnyWaiting || holdRule(hold)?.outlastsTargets ? [accept] : [];
   if (hasSucceeded(rollout)) {

@@ -24,12 +24,12 @@ import { fellSilent, hasFailedByChange, isOffAsUsual, isOnProbation, type Silenc
 
 /** The change is to blame if the share of its devices in trouble is more than this many times that of the baseline. */
 const UNLIKE_FACTOR = 2;
-/** How far back attempts count when no record says since when, and once a rollout has succeeded, in ms. */
+/** How far back attempts are judged, in ms, if the record gives no start time or the rollout has succeeded. */
 export const LOOK_BACK_MS = 86_400_000;
 
 export interface Analysis {
   readonly problem?: Problem | undefined;
-  /** See `RolloutRecord`. */
+  /** The next value of `RolloutRecord.dying`. The three fields below also go into the record under their names. */
   readonly dying?: number | undefined;
   readonly doubtedAt?: string | undefined;
   readonly crashes?: Crashes | undefined;
@@ -48,7 +48,7 @@ interface Comparison {
   readonly baselineCrashes: Share & { readonly sinceMs: number };
 }
 
-/** Attempts from before this time do not count. A hold keeps its evidence, however old that gets. */
+/** The time from which attempts count for the analysis. During a hold, attempts do not expire, however old they get. */
 export function judgedSinceMs({ content, hold, phase, proceededAt }: RolloutRecord, nowMs: number): number {
   const oldestMs = phase === "Succeeded" && hold === undefined ? nowMs - LOOK_BACK_MS : 0;
   return Math.max(oldestMs, ...[content?.since, proceededAt].map((at) => at === undefined ? 0 : Date.parse(at)));
@@ -59,7 +59,8 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const comparison = compare(record, facts);
   const { baselineCrashes, changed } = comparison;
   if (record.phase === "Succeeded") {
-    // Only the devices that join are protected now. Many of them are switched off for shipping once they are ready.
+    // After success, a hold protects only devices that join later. Many of those are switched off for shipping once
+    // they are ready, so silence counts only in the middle of an attempt.
     const lost = silentAmong(changed, record, facts).filter(([, { stage }]) => stage === "underWay");
     const { doubtedAt, problem } = judgeSilence(lost, comparison, record, facts) ?? {};
     return { problem: problem ?? brakeProblem(changed, record, facts), doubtedAt, isOutage: false };
@@ -73,7 +74,7 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const outageMs = isOutage ? baselineCrashes.sinceMs : pastOutageMs;
   const crashes = nextCrashes(record.crashes ?? [], changed, outageMs, facts.nowMs);
   const remembered = new Set(crashes.map(({ id }) => id));
-  // A device that has rolled back serves again. The brake counts it.
+  // A device that has rolled back serves again, so it does not count as crashed. `brakeProblem` counts its failure.
   const crashed = changed.filter(([id, { fault }]) =>
     (fault === "crash" && !isOutage) || (remembered.has(id) && fault !== "change")
   );
@@ -107,7 +108,11 @@ function compare(record: RolloutRecord, { nowMs, targets }: RolloutFacts): Compa
   return { changed, baseline, baselineCrashes: crashesAmong(baseline, firstMs) };
 }
 
-/** @param sample The changed devices whose crashes are all remembered */
+/**
+ * Returns a `DevicesRestarting` verdict if the change is to blame for the crashes in some group of devices.
+ *
+ * @param sample The changed devices whose crashes are all remembered
+ */
 function judgeCrashes(
   crashed: readonly Member[],
   sample: readonly Member[],
@@ -169,7 +174,10 @@ function judgeSilence(
   return undefined;
 }
 
-/** A failed canary has its own hold reason, so the brake counts only the other devices until the canaries have passed. */
+/**
+ * Returns a `BrakeApplied` problem if too many finished attempts failed because of the change. Canaries are left out
+ * until they have passed, because a failed canary has its own hold reason.
+ */
 function brakeProblem(
   changed: readonly Member[],
   { members }: RolloutRecord,
@@ -187,12 +195,15 @@ function brakeProblem(
   return problemOf("BrakeApplied", message, group);
 }
 
-/** One or two silent or crashing devices hold nothing. But if they are most of the changed devices, the change has not succeeded. */
+/**
+ * Returns the number of silent or crashing devices if they are too few for a hold, but are most of the changed devices.
+ * Such a change has not succeeded.
+ */
 function fewDying(dying: number, changed: number): number | undefined {
   return dying < BRAKE_FAILURES_MIN && 2 * dying > changed ? dying : undefined;
 }
 
-/** Counts the devices that were online at `fromMs`, and should be now. One that fell silent after `toMs` is unaffected. */
+/** Counts the devices that were online at `fromMs` and are expected online now, and how many fell silent by `toMs`. */
 function silenceAmong(devices: Iterable<Silence>, fromMs: number, toMs: number, nowMs: number): Share {
   const share = { size: 0, hit: 0 };
   for (const device of devices) {
@@ -205,8 +216,8 @@ function silenceAmong(devices: Iterable<Silence>, fromMs: number, toMs: number, 
 }
 
 /**
- * Counts the online devices that were well at `fromMs`. If a device crashes in an outage and its clock then jumps forward,
- * it seems to have been failing before, so the change may get the blame for that outage.
+ * Counts the online devices that were healthy at `fromMs`, and how many of them crash now. If a device crashes in an
+ * outage and its clock then jumps forward, it seems to have been failing before, so the change may get the blame.
  */
 function crashesAmong(baseline: readonly Target[], fromMs: number): Comparison["baselineCrashes"] {
   const crashes = { size: 0, hit: 0, sinceMs: Infinity };

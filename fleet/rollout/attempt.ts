@@ -1,5 +1,6 @@
 /**
- * The result of one device's attempt, and its soak.
+ * Judges one device's attempt to install a change, including the *soak*: the time for which the device must then run
+ * the change without a restart.
  *
  * @module
  */
@@ -7,12 +8,15 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { Canary } from "../../contracts/rollouts/rollout_record.ts";
 import { hasFailedByChange, isOffAsUsual, type Process, type Target } from "./target.ts";
 
-/** Default soak, in heartbeats after the change: one could have been sent at the very start. */
+/** Default length of the soak, in heartbeats. A single heartbeat could have been sent right after the change. */
 const SOAK_DEFAULT_HEARTBEATS = 2;
 /** How long an attempt may stand still before the rollout stops counting on it, in ms: longer than a slow download. */
 export const LATE_AFTER_MS = 3_600_000;
 
-/** Half an interval less, so that jitter does not add a heartbeat. It is also how late a heartbeat may be. */
+/**
+ * The default soak, in ms: two heartbeat intervals less half an interval, so that jitter does not add a heartbeat. A
+ * heartbeat also counts as overdue after this time.
+ */
 export function defaultSoakMs(heartbeatIntervalMs: number): number {
   return (SOAK_DEFAULT_HEARTBEATS - 0.5) * heartbeatIntervalMs;
 }
@@ -20,10 +24,13 @@ export function defaultSoakMs(heartbeatIntervalMs: number): number {
 type Soak = NonNullable<Canary["soak"]>;
 
 /**
+ * The result of an attempt so far.
+ *
  * * `underWay`, `paused`: no result yet. An attempt is paused while its device is offline, or fails in an outage.
- * * `failed`, `restarted`: the attempt has failed, the second during the soak.
+ * * `failed`, `restarted`: the attempt has failed. `restarted` means that the process restarted during the soak.
  * * `rebooted`: the device keeps rebooting. That counts as a failure until it has stayed up for a whole soak.
- * * `inconclusive`, `withdrawn`: it says nothing about the change. A withdrawn device is on hold, or no target any more.
+ * * `inconclusive`, `withdrawn`: the attempt says nothing about the change. A withdrawn device is on hold, or no longer
+ *   a target.
  */
 export type Result =
   | "underWay"
@@ -37,7 +44,7 @@ export type Result =
 
 export interface Attempt {
   readonly result: Result;
-  /** What the record keeps of it for the next step. */
+  /** The state of the soak, which the rollout's record stores for the next step. */
   readonly soak?: Soak | undefined;
 }
 
@@ -48,7 +55,11 @@ export interface SoakFacts {
   readonly isOutage: boolean;
 }
 
-/** @param stored The soak, if it has begun */
+/**
+ * Works out the result of a device's attempt so far, and the new state of its soak.
+ *
+ * @param stored The soak, if it has begun
+ */
 export function judgeAttempt(target: Target | undefined, stored: Soak | undefined, facts: SoakFacts): Attempt {
   // A device that is no target any more loses its containers, so its soak starts over if it becomes one again.
   if (target === undefined) return { result: "withdrawn", soak: stored && { ...stored, order: "withdrawn" } };
@@ -57,7 +68,7 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
     if (facts.isOutage && hasFailedByChange(target)) return { result: "paused" };
     return fault === "device" || prior === "failing" ? { result: "inconclusive" } : { result: "failed", soak: stored };
   }
-  // Whoever holds a device may restart it or switch it off, so its soak starts over.
+  // Whoever puts a device on hold may restart it or switch it off, so its soak starts over.
   if (target.isOnHold) return { result: "withdrawn" };
 
   const runs = stage === "done" && process !== undefined;
@@ -77,13 +88,13 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
 }
 
 /**
- * Whether nothing has happened to an attempt for an hour. A soak may be as long as the spec says, and a device may be off
- * for as long as it usually is.
+ * Whether an attempt has made no progress for an hour. A device is not late while it soaks, however long the soak is,
+ * or while it is switched off at its usual hours.
  */
 export function isLate(target: Target, nowMs: number): boolean {
   const { isOnline, silentSinceMs, stage, toldAtMs } = target;
   if ((isOnline && stage === "done") || isOffAsUsual(target, nowMs)) return false;
-  // A device that took the change before a retry has not been told again.
+  // A device that installed the change before a retry was not sent it again, and so has no `toldAtMs`.
   return nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
 }
 
@@ -92,8 +103,10 @@ function pausedAt(soak: Soak, atMs: number): Soak {
 }
 
 /**
- * Undefined if the process has restarted. After a reboot that only starts the soak over: containers come back later.
- * A restart is missed if no operator saw the process before it, but the restarted process must still last the whole soak.
+ * Starts, continues or resumes the soak of a process. Returns undefined if the process has restarted, except after a
+ * reboot: containers come back some time after a boot, so the soak only starts over.
+ *
+ * A restart is missed if no operator saw the earlier process, but the new process must still last the whole soak.
  */
 function continuedSoak(soak: Soak | undefined, process: Process, nowMs: number): Soak | undefined {
   const { boot, id, order, sinceMs } = process;

@@ -20,15 +20,18 @@ import type { Problem } from "./holds.ts";
 import type { Member } from "./sample.ts";
 import { isCanary, isImpaired, isOffAsUsual, isPresent, type Target, type Targets } from "./target.ts";
 
-/** Completes "canary NAME …". */
+/** Says how a device was retired, in words that complete "canary NAME …". Undefined if it is not retired. */
 export function retirementText(retired: DeviceSpec["retired"]): string | undefined {
   if (retired?.replacedBy !== undefined) return `was replaced by ${retired.replacedBy}`;
   return retired && `was ${retired.revokedAt ? "revoked" : "retired"}`;
 }
 
 /**
- * A canary that has run the content well has nothing to prove, and the change that is being undone may keep it offline.
- * A failing or unfit canary is left out too, unless all canaries are: the change must not go on untried.
+ * The labeled canaries that a rollout may choose from.
+ *
+ * A canary that has already run this version successfully is left out: it has nothing to prove, and the change that is
+ * being undone may keep it offline. A failing or unfit canary is left out too, unless all canaries are like that,
+ * because the change must not go on untried.
  */
 function candidatesOf(targets: Targets): Member[] {
   const labeled = targets.entries().filter(([, target]) => isCanary(target)).toArray();
@@ -36,13 +39,13 @@ function candidatesOf(targets: Targets): Member[] {
   return (fit.length > 0 ? fit : labeled).filter(([, { prior }]) => prior !== "ranWell");
 }
 
-/** A canary that cannot start now is not chosen, so it blocks nothing. */
+/** Chooses a rollout's canaries. A canary that is offline or on hold is not chosen, so it blocks nothing. */
 export function chooseCanaries(targets: Targets): Canary[] {
   const ids = candidatesOf(targets).filter(([, target]) => isPresent(target)).map(([id]) => id);
   return ids.sort().slice(0, ROLLOUT_CANARIES_MAX).map((id) => ({ id }));
 }
 
-/** The hold for a rollout whose canaries are all away. A return to a stable version does not wait for them. */
+/** Returns a `NoCanaryOnline` problem if every canary is offline or on hold. A rollback does not wait for them. */
 export function absentCanaries(facts: RolloutFacts): Problem | undefined {
   const devices = [...candidatesOf(facts.targets).map(([id]) => id), ...facts.unreadable ?? []].sort();
   if (devices.length === 0 || chooseCanaries(facts.targets).length > 0 || isReturn(facts)) return undefined;
@@ -52,11 +55,14 @@ export function absentCanaries(facts: RolloutFacts): Problem | undefined {
 export interface JudgedCanary {
   readonly canary: Canary;
   readonly hasPassed: boolean;
-  /** The text completes "canary NAME …". */
+  /** Why this canary holds the rollout, if it does. The text completes "canary NAME …". */
   readonly hold: readonly [HoldReason, text: string | undefined] | undefined;
 }
 
-/** Leaves out a canary that has gone before it started, as if it had not been there when they were chosen. */
+/**
+ * Judges the attempt of each chosen canary. A canary that went offline or stopped being a target before it started is
+ * left out, as if it had never been chosen.
+ */
 export function judgeCanaries(record: RolloutRecord, facts: RolloutFacts & SoakFacts): JudgedCanary[] {
   return record.members.flatMap(({ id, soak: stored }) => {
     const target = facts.targets.get(id);
@@ -84,7 +90,7 @@ function holdOf(result: Result, target: Target, { change, nowMs }: RolloutFacts)
   return ["WaveStuck", joined(["has made no progress for an hour", deferral?.reason ?? problem], ": ")];
 }
 
-/** If canaries have different problems, the first in `HOLD_REASONS` wins. */
+/** The problem with which the canaries hold the rollout. Of several, the first in `HOLD_REASONS` wins. */
 export function canaryProblem(canaries: readonly JudgedCanary[]): Problem | undefined {
   for (const reason of HOLD_REASONS) {
     const affected = canaries.filter(({ hold }) => hold?.[0] === reason);

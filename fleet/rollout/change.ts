@@ -1,6 +1,6 @@
 /**
- * What the rules of a rollout are told. They know no kind of resource: a kind describes its resource as a
- * {@link Change}, and each device as a `Target`.
+ * The inputs of the rollout rules. The rules do not depend on the kind of resource: each kind describes its resource as
+ * a {@link Change}, and each device as a `Target`.
  *
  * @module
  */
@@ -13,36 +13,39 @@ export type RolloutSettings = Pick<FleetDeploymentSpec, "acknowledgedHold" | "ma
 
 /** What a resource wants on its devices. */
 export interface Change {
-  /** For messages, such as `release`, `upgrade`, `version 1.2.0` and `its agent after the upgrade`. */
+  /**
+   * This field and the next three are words for messages, such as `release`, `upgrade`, `version 1.2.0` and `its agent
+   * after the upgrade`.
+   */
   readonly noun: string;
   readonly attemptNoun: string;
   readonly title: string;
   readonly processText: string;
   readonly uid: string;
-  /** See {@link TakenChange}. */
+  /** Names what changes: the agent, a deployment's workload, or its values. See {@link TakenChange}. */
   readonly subject: string;
-  /** A digest of the version and the revision. Another one starts another rollout. */
+  /** A digest of the version and the revision. A new identity starts a new rollout. */
   readonly identity: string;
   /** Names the version, and so stays the same through a retry. */
   readonly content: string;
   readonly settings: RolloutSettings;
   /** Lengthens the default soak, for a kind whose devices are slow to notice a failure. */
   readonly defaultSoakFactor?: number;
-  /** See `summaryIn`. */
+  /** The rollout's summary in the resource's status. See `summaryIn`. */
   readonly summary: RolloutStatus | "unguarded" | undefined;
   /** Whether the version is among the resource's stable ones. */
   readonly isStable?: boolean;
-  /** Whether it has succeeded if it has no targets, as new values do that every device has already. */
+  /** Whether the change can succeed without targets, as when every device already has the new values. */
   readonly needsNoTargets?: boolean;
 }
 
-/** A change that a device has taken. */
+/** A change that a device has installed. */
 export interface TakenChange {
   /** Names the agent, a deployment's workload, or its values. */
   readonly subject: string;
-  /** The same on every device that has taken this change. */
+  /** Identifies the version. It is the same on every device that has installed this change. */
   readonly content: string;
-  /** Zero if the device has replaced it since. */
+  /** When the device installed the change. Zero if the device has replaced it since. */
   readonly atMs: number;
 }
 
@@ -50,24 +53,27 @@ export interface RolloutFacts {
   readonly nowMs: number;
   readonly change: Change;
   readonly targets: Targets;
-  /** The fleet's other devices, unless they took the change as targets. They show an outage even if every target has the change. */
+  /**
+   * The silence of the devices that are not targets, except former targets that installed the change. These devices
+   * reveal an outage even if every target has the change.
+   */
   readonly others: () => Iterable<Silence>;
-  /** The analysis asks for these only while devices are in trouble. */
+  /** Lists the changes that a device has installed. The analysis calls this only while devices are in trouble. */
   readonly changesOn: (deviceId: string) => readonly TakenChange[];
   /** A heartbeat and a half: the default soak, and how far apart two devices can turn silent in one outage. */
   readonly overdueMs: number;
-  /** Completes "canary NAME …" for a device that is no target any more, if it was retired. */
+  /** Says how a former target was retired, if it was, in words that complete "canary NAME …". */
   readonly retirement: (deviceId: string) => string | undefined;
-  /** Canaries whose resource or groups a person must fix. They may be targets, so they count as offline. */
+  /** Canaries whose resource or groups cannot be read. They may be targets, so they count as offline. */
   readonly unreadable?: readonly string[];
-  /** Whether the labels of canaries may still be on their way. */
+  /** Whether the rollout must wait before it starts, because canary labels may still arrive. */
   readonly awaitsLabels?: boolean;
 }
 
-/** What it takes to begin a rollout. */
+/** The facts needed to begin a rollout. */
 export type StartFacts = Pick<RolloutFacts, "change" | "nowMs" | "targets">;
 
-/** Says in a record that attempts at this content count from a time on. */
+/** Builds a record's `content` field: the version, and the time from which attempts at that version count. */
 export function judgedContent({ content: name }: Change, sinceMs: number) {
   return { name, since: new Date(Math.max(0, sinceMs)).toISOString() };
 }
@@ -78,7 +84,7 @@ export function soakMsOf(
   return settings.soakSeconds === undefined ? overdueMs * defaultSoakFactor : settings.soakSeconds * 1_000;
 }
 
-/** Whether the change goes back to content that has run well. */
+/** Whether the change is a rollback: its version is stable, or a target has run it successfully before. */
 export function isReturn({ change, targets }: Pick<RolloutFacts, "change" | "targets">): boolean {
   return change.isStable === true || targets.values().some(({ prior }) => prior === "ranWell");
 }

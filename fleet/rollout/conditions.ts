@@ -1,6 +1,6 @@
 /**
- * The conditions and the state that releases and deployments share. Every target may have a change and still not have
- * succeeded with it: the soak may be under way, or devices may have died since.
+ * The conditions and the state that releases and deployments share. A change that every target has installed may still
+ * not have succeeded: the soak may be under way, or devices may have crashed or gone offline since.
  *
  * @module
  */
@@ -17,7 +17,7 @@ import type { StagedResource } from "../ports/resource_store.ts";
 import { holdRule } from "./holds.ts";
 import { waveText } from "./places.ts";
 
-/** Where the kinds name the same thing differently. `behindSoak` means that targets wait while others soak. */
+/** The condition reasons that differ between the two kinds. `behindSoak` means that targets wait while others soak. */
 const REASONS = {
   release: { done: "AllCurrent", notDone: "NotAllCurrent", busy: "Upgrading", behindSoak: "Waiting" },
   deployment: { done: "AllReady", notDone: "NotAllReady", busy: "Pending", behindSoak: "Soaking" },
@@ -28,9 +28,9 @@ export interface ConditionFacts {
   readonly noun: keyof typeof REASONS;
   readonly spec: StagedResource["spec"];
   readonly rollout: RolloutStatus | undefined;
-  /** The counts are still those of an earlier spec. */
+  /** Whether the counts still belong to an earlier spec. */
   readonly isPlacing: boolean;
-  /** Devices that an edit has left out still run the deployment, so the spec has not come true yet. */
+  /** Whether devices that an edit has deselected still run the deployment, so that the spec is not yet fulfilled. */
   readonly isRemovalPending?: boolean;
   /** Numbers of targets. Those that are `waiting` have not been given the change. */
   readonly counts: Readonly<Record<"targets" | "succeeded" | "failed" | "changing" | "waiting", number>>;
@@ -38,16 +38,16 @@ export interface ConditionFacts {
   readonly isUnderWay: boolean;
   /** Whether every target that has not succeeded is offline or on hold. */
   readonly areOthersAway: boolean;
-  /** The counts in the kind's own words. */
+  /** The messages of the `Ready` and `Progressing` conditions, which state the counts. */
   readonly texts: Readonly<Record<"ready" | "progress", string>>;
 }
 
-/** Whether the result is final, so that trouble is about devices and no longer about the change. */
+/** Whether the rollout has succeeded for good. Later trouble is blamed on the devices and no longer on the change. */
 export function hasSucceeded(rollout: Pick<RolloutStatus, "phase"> | undefined): boolean {
   return rollout?.phase === "Succeeded";
 }
 
-/** Why a change that every target has is no success yet. */
+/** Why a change does not count as a success yet, even if every target has installed it. */
 export function unprovenState(rollout: RolloutStatus | undefined): "Held" | "Dying" | "Soaking" | undefined {
   if (rollout === undefined || hasSucceeded(rollout)) return undefined;
   const { dying, hold, soaking } = rollout;
@@ -60,7 +60,10 @@ export function isWithCanaries(rollout: RolloutStatus | undefined): boolean {
   return rollout?.rule === "CanariesFirst" && rollout.openedAt === undefined;
 }
 
-/** A change that is everywhere, or has been superseded, holds nothing back and should raise no alert. */
+/**
+ * The rollout's hold, if it still matters. A change that every target has, or that has been superseded, keeps no device
+ * waiting and should raise no alert. The exception is a hold about devices that already have the change.
+ */
 export function holdInForce(
   rollout: RolloutStatus | undefined,
   succeeded: number,
@@ -74,9 +77,10 @@ export function dyingText(devices: number): string {
 }
 
 /**
- * The state that both kinds have, or undefined while targets are left and nothing stops them.
+ * The state of a release or deployment, as far as the two kinds share their states. Undefined while targets remain and
+ * nothing stops them.
  *
- * @param isPaused Whether the kind counts its pause as stopping it
+ * @param isPaused Whether the resource counts as paused, which each kind decides for itself
  */
 export function rolloutState(
   { metadata: { generation }, status }: StagedResource,
@@ -94,7 +98,11 @@ export function rolloutState(
   return isWithCanaries(status.rollout) ? "Canaries" : undefined;
 }
 
-/** @param own The kind's own conditions. A `Stalled` among them goes before that of a hold. */
+/**
+ * Builds all conditions of a release or deployment.
+ *
+ * @param own The kind's own conditions. A `Stalled` among them comes before the `Stalled` that a hold adds
+ */
 export function rolloutConditions(facts: ConditionFacts, own: readonly ConditionInput[]): ConditionInput[] {
   const { counts, noun, rollout, spec } = facts;
   const hold = holdInForce(rollout, counts.succeeded, counts.targets);
@@ -143,9 +151,9 @@ function progressing({ counts, isPlacing, noun, rollout, spec, texts }: Conditio
   return { ...common, status: "False", reason: "NothingLeft" };
 }
 
-/** Helm and Flux fail on a hold that will not lift by itself. On the others, they wait. */
+/** Whether a hold will not end by itself. Helm and Flux fail on such a hold, and wait on any other. */
 function isFinal(hold: RolloutHold, { counts, isPlacing, isUnderWay }: ConditionFacts): boolean {
   const ends = holdRule(hold)?.ends;
-  // Without a failure, the hold is over silent devices, which may return.
+  // If no device has failed, the hold is caused by silent devices, which may return.
   return !isPlacing && (ends === "action" || (ends === "results" && counts.failed > 0 && !isUnderWay));
 }

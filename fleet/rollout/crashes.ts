@@ -13,12 +13,18 @@ export type Crashes = NonNullable<RolloutRecord["crashes"]>;
 
 /** How much earlier one agent can notice an outage than another, in ms: each looks at its containers once a minute. */
 const OUTAGE_SPREAD_MS = 120_000;
-/** How long after an outage a device may still report it, in ms: the longest pause between restarts, and a calm spell. */
+/**
+ * How long after an outage a device may still report a crash, in ms: the longest pause between restarts, plus the time
+ * that a container must then stay up.
+ */
 const RECOVERY_MS = 600_000;
-/** How often an outage that goes on rewrites the record, in ms. */
+/** How often `outageAt` is updated while an outage lasts, in ms. */
 const OUTAGE_NOTE_MS = 60_000;
 
-/** The record's `outageAt`. Without it, the devices that recover last would seem to have crashed on their own. */
+/**
+ * The record's next `outageAt`, which remembers an outage for a while after it ends. Otherwise the devices that recover
+ * last would seem to have crashed on their own.
+ */
 export function nextOutageAt({ outageAt }: RolloutRecord, isOutage: boolean, nowMs: number): string | undefined {
   const ageMs = outageAt === undefined ? Infinity : nowMs - Date.parse(outageAt);
   if (isOutage && ageMs >= OUTAGE_NOTE_MS) return instantAt(nowMs);
@@ -26,8 +32,8 @@ export function nextOutageAt({ outageAt }: RolloutRecord, isOutage: boolean, now
 }
 
 /**
- * The crashes so far, and those of this moment. A crash is forgotten when its device gets another change, such as a
- * corrected secret, or when it turns out to be part of an outage.
+ * Adds the current crashes to the remembered ones. A crash is forgotten when its device gets another change, such as a
+ * corrected secret, or when the crash turns out to be part of an outage.
  *
  * @param outageSinceMs Set while devices crash with and without the change alike, or recover from that
  */
@@ -49,8 +55,8 @@ export function nextCrashes(
 }
 
 /**
- * The devices about which the list is complete. That is all of them until it is full. A full list keeps the devices with
- * the lowest lots, which makes it complete for a random sample of the fleet.
+ * The changed devices whose crashes are all in the list: every device, until the list is full. A full list keeps the
+ * devices whose ids have the lowest hashes, so it is complete for a random sample of the fleet.
  */
 export function sampleOf(crashes: Crashes, changed: readonly Member[]): readonly Member[] {
   const last = crashes[CRASHES_MAX - 1];

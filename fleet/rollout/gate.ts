@@ -1,5 +1,5 @@
 /**
- * What a rollout's record allows one device.
+ * Decides from a rollout's record whether one device may start to install the change.
  *
  * @module
  */
@@ -21,7 +21,7 @@ export function placesOf({ leaving = [], offered, started, succeeded }: Cohort):
   return [...succeeded, ...started, ...offered, ...leaving];
 }
 
-/** The record's lists as sets. `taken` have started, and `admitted` may. */
+/** The record's lists of devices, as sets. `taken` devices have started. `admitted` adds those that may start. */
 export const listedIn = memoized(({ cohorts = [], inFlight, members }: RolloutRecord) => {
   const taken = new Set(cohorts.flatMap(({ started, succeeded }) => [...started, ...succeeded]));
   const admitted = taken.union(new Set(cohorts.flatMap(({ offered }) => offered)));
@@ -49,12 +49,15 @@ export function gateOf(
   return maxInFlight === undefined || inFlight.has(deviceId) ? "open" : "Queued";
 }
 
-/** Whether the cohort's devices need no place any more. */
+/** Whether waves no longer limit how many of the cohort's devices may start. */
 export function isPastWaves({ cohorts }: RolloutRecord, cohort: string): boolean {
   return cohorts?.some(({ name, size }) => name === cohort && size === undefined) ?? true;
 }
 
-/** False for a device that must wait for the canaries. One that has started must not, because they may need its wave to widen. */
+/**
+ * Whether a device is free of waiting for the canaries. A device that has started never waits, because the canaries may
+ * need its wave to widen.
+ */
 export function isTurnOf(record: RolloutRecord, deviceId: string, skipsCanaries = false): boolean {
   const { members, taken } = listedIn(record);
   return skipsCanaries || record.openedAt !== undefined || members.has(deviceId) || taken.has(deviceId);

@@ -11,7 +11,7 @@ import { addCount } from "./timeline.ts";
 
 /** Fewest devices in trouble that hold a rollout: one or two may simply be broken. */
 export const BRAKE_FAILURES_MIN = 3;
-/** They must be more than one in this many. */
+/** A rollout is held only if more than one in this many devices are in trouble. */
 const BRAKE_ONE_IN = 10;
 
 /** How many devices can be compared, and how many of them are in trouble. */
@@ -20,12 +20,12 @@ export interface Share {
   readonly hit: number;
 }
 
-/** Whether they are at least three, and over a tenth. */
+/** Whether at least three devices, and over a tenth of all, are in trouble. */
 export function areMany({ hit, size }: Share): boolean {
   return hit >= BRAKE_FAILURES_MIN && hit * BRAKE_ONE_IN > size;
 }
 
-/** Whether they are at least three, and over half. */
+/** Whether at least three devices, and over half of all, are in trouble. */
 export function areMost({ hit, size }: Share): boolean {
   return hit >= BRAKE_FAILURES_MIN && hit * 2 > size;
 }
@@ -51,9 +51,10 @@ export function countOf({ hit, members }: Judged): Share {
 }
 
 /**
- * The groups in which too many devices are in trouble, and nothing but the change explains that. The widest come first.
+ * Yields the groups in which too many devices are in trouble, and nothing but the change explains that. The widest
+ * groups come first.
  *
- * @param areTooMany The limit for all devices and for a cohort. That for the value of a label is always {@link areMost}
+ * @param areTooMany The threshold for all devices and for a cohort. A label's group always uses {@link areMost}
  */
 export function* blamedGroups(
   changed: readonly Member[],
@@ -76,7 +77,7 @@ export function* blamedGroups(
     const group = groupOf((target) => target.cohort === cohort);
     if (isBlamed(group, areTooMany)) yield { ...group, cohort };
   }
-  // A site goes dark as a whole for reasons of its own, and has a finding for that.
+  // Sites are not judged as groups: a whole site goes offline for reasons of its own, which has its own finding.
   for (const key of kindLabels(facts.targets.values()).filter((key) => key !== SITE_LABEL)) {
     for (const trait of new Set(troubled.map(([, target]) => traitOf(target, key)))) {
       const group = groupOf((target) => traitOf(target, key) === trait);
@@ -111,7 +112,8 @@ function withoutDarkSite(devices: Judged, facts: RolloutFacts): Judged {
 
 /** Whether another change explains the group's trouble. */
 function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
-  // Harm takes a while to show, so a device proves nothing if it has only just got the change, and later than those in trouble.
+  // Harm takes a while to show. A healthy device proves nothing if it got the change only moments ago, and later than
+  // the devices in trouble.
   const tookByMs = group.hit.reduce(
     (last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs),
     facts.nowMs - UNNOTICED_MS,
@@ -125,7 +127,7 @@ function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
   });
 }
 
-/** The changes that most of the devices in trouble took after this one, or in the hour before it. */
+/** The other changes that most devices in trouble installed after this change, or in the hour before it. */
 function otherChanges(group: Group, facts: RolloutFacts): Cause[] {
   const [{ hit }, { change, changesOn }] = [group, facts];
   const takers = new Map<string, number>();
@@ -142,16 +144,17 @@ function otherChanges(group: Group, facts: RolloutFacts): Cause[] {
     .map((takenAt): Cause => ([id]) => takenAt(id) !== undefined).toArray();
 }
 
-/** When a device took another change, if it has. */
+/** Returns when a device installed a certain other change, or undefined if it has not. */
 type TakenAt = (deviceId: string) => number | undefined;
 
 /**
- * Whether another change runs well on the devices that lack this one: at least three should be down, and at most a tenth are. Two
- * changes that harm only the devices with both would otherwise clear each other, and both would spread.
+ * Whether another change runs well on the devices that lack this one: at the group's failure rate at least three of
+ * them would be down, but at most a tenth are. Otherwise two changes that do harm only together would each be blamed on
+ * the other, and both would spread.
  */
 function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { targets }: RolloutFacts): boolean {
   const hasIt = ([id]: Member) => takenAt(id) !== undefined;
-  // Nobody remembers the crashes of the baseline, so only present trouble can be compared.
+  // Past crashes are not recorded for devices without the change, so only present trouble can be compared.
   const down = hit.filter(([, { isOnline, stage }]) => !isOnline || stage === "failed").filter(hasIt);
   const tookByMs = down.reduce((last, [id]) => Math.max(last, takenAt(id) ?? 0), 0);
   const alone = targets.entries().filter(([id, target]) =>
@@ -165,8 +168,9 @@ function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { ta
 }
 
 /**
- * Another cause clears the change if at most a tenth of the devices without that cause are in trouble. Enough of them must
- * run the change well that, at the rate of the exposed devices, at least one would be in trouble.
+ * Whether another cause explains the trouble, which clears the change of blame. At most a tenth of the unexposed
+ * devices may be in trouble. Enough of them must run the change well that, at the rate of the exposed devices, at least
+ * one would be in trouble.
  *
  * @param tookByMs A device that took the change after this time does not count as running it well
  */

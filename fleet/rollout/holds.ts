@@ -18,16 +18,17 @@ const URGENT_AFTER_RECOVERY_MS = 27 * 60_000;
 export interface HoldRule {
   readonly source: "canaries" | "waves" | "analysis";
   /**
-   * `waves` spares the devices that go back to what they ran well. `next` also leaves the attempts that devices have
-   * been sent: a device whose attempt is withdrawn is no longer late, so the hold would come and go.
+   * Which devices the hold stops. `waves` exempts the devices that go back to a version that they ran successfully.
+   * `next` also exempts the devices that have been sent the change: a device whose attempt is withdrawn is no longer
+   * late, so the hold would come and go.
    */
   readonly stops: "all" | "waves" | "next";
   /**
-   * Every hold ends when its devices recover. `action` means that they hardly will unless somebody acts, and `results`
-   * that only the attempts which are under way can still end it.
+   * What is likely to end the hold. Every hold ends when its devices recover. `action` means that they will hardly
+   * recover unless somebody acts, and `results` that only the attempts under way can still end the hold.
    */
   readonly ends: "recovery" | "results" | "action";
-  /** Whether it is about devices that have the change, and so matters even if every target has it. */
+  /** Whether the hold is about devices that have the change, and so matters even if every target has the change. */
   readonly outlastsTargets: boolean;
   /** Whether devices are down. Other holds have protected the fleet, and can wait until the morning. */
   readonly isUrgent: boolean;
@@ -39,7 +40,7 @@ export const HOLD_RULES: Readonly<Record<HoldReason, HoldRule>> = {
   CanaryIncapable: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: false, isUrgent: false },
   CanaryWithdrawn: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: false, isUrgent: false },
   CanarySilent: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: true, isUrgent: false },
-  // Only earlier operators raise it.
+  // Only earlier versions of the operator raise this hold.
   CanaryDeferred: { source: "canaries", stops: "next", ends: "recovery", outlastsTargets: false, isUrgent: false },
   NoCanaryOnline: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: false, isUrgent: false },
   DevicesSilent: { source: "analysis", stops: "all", ends: "recovery", outlastsTargets: true, isUrgent: true },
@@ -49,26 +50,26 @@ export const HOLD_RULES: Readonly<Record<HoldReason, HoldRule>> = {
   WaveStuck: { source: "waves", stops: "next", ends: "recovery", outlastsTargets: false, isUrgent: false },
 };
 
-/** A reason that a newer operator has written stops everything. */
+/** The rule for an unknown reason, which a newer operator has written. It stops every device. */
 const UNKNOWN_RULE: HoldRule = { ...HOLD_RULES.BrakeApplied, ends: "recovery" };
 
-/** Undefined if nothing is held. */
+/** The rule for a hold's reason. Undefined if there is no hold. */
 export function holdRule(hold: Pick<RolloutHold, "reason"> | undefined): HoldRule | undefined {
   if (hold === undefined) return undefined;
   return Object.hasOwn(HOLD_RULES, hold.reason) ? HOLD_RULES[hold.reason as HoldReason] : UNKNOWN_RULE;
 }
 
-/** What a step has found wrong. */
+/** A reason to hold the rollout, as found by one step. */
 export interface Problem {
   readonly reason: HoldReason;
   readonly message: string;
-  /** The devices that show it. */
+  /** The devices that have the problem. */
   readonly devices: readonly string[];
 }
 
 /**
- * A hold keeps its id, and the device that it names, for as long as the problem lasts. The next one gets another id, so
- * an acknowledgement that stays in a manifest approves nothing later.
+ * The hold that results from a problem. A hold keeps its id, and the device that it names, while the problem lasts. A
+ * later hold gets another id, so an acknowledgement that stays in a manifest does not approve it.
  */
 export function nextHold(
   hold: RolloutHold | undefined,
@@ -84,7 +85,7 @@ export function nextHold(
   return defined({ id, reason, device, message: bounded(message), urgentUntil });
 }
 
-/** The time from which a hold for crashes or silence can wait. Undefined while any of its devices is still harmed. */
+/** When a hold for crashes or silence stops being urgent. Undefined while any of its devices is still harmed. */
 function nextUrgentUntil(
   hold: RolloutHold | undefined,
   problem: Problem,
@@ -99,7 +100,10 @@ function nextUrgentUntil(
   return hold?.urgentUntil ?? instantAt(isHarmless ? nowMs : nowMs + URGENT_AFTER_RECOVERY_MS);
 }
 
-/** A failed device that tries again, by itself or with a corrected secret, has not recovered yet. */
+/**
+ * Whether the failed device that a hold names is trying again, by itself or with a corrected secret. Such a device has
+ * not recovered yet, so the hold stays.
+ */
 function isBeingRetried(hold: RolloutHold | undefined, targets: Targets): boolean {
   const target = targets.get(hold?.device ?? "");
   return holdRule(hold)?.ends !== "recovery" && target !== undefined && isTrying(target);

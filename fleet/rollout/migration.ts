@@ -1,5 +1,5 @@
 /**
- * Carries on from what an operator without phases has stored.
+ * Converts what earlier operators stored, before rollouts had phases.
  *
  * @module
  */
@@ -19,12 +19,15 @@ export function summaryIn(
   return status?.rollout ?? (wasHandled ? "unguarded" : undefined);
 }
 
-/** What an operator without rollouts has begun stays open to all devices. */
+/** The record for a change that an operator without rollouts began. Such a change stays open to all devices. */
 export function unguarded(fresh: RolloutRecord): RolloutRecord {
   return defined({ ...fresh, phase: "Waves", rule: "Unguarded", openedAt: fresh.startedAt, cohorts: undefined });
 }
 
-/** A version that such an operator has found good stays stable, whatever has happened to its devices since. */
+/**
+ * Adds the phase to an earlier operator's record. A version that the earlier operator found good stays stable, whatever
+ * has happened to its devices since.
+ */
 export function withPhase(
   record: RolloutRecord,
   { change, nowMs }: Pick<RolloutFacts, "change" | "nowMs">,
@@ -38,13 +41,13 @@ export function withPhase(
 }
 
 /**
- * Such an operator kept no list of stable versions. This finds the latest good rollout of each version that is still on
- * the way back, newest first.
+ * Derives the stable versions from the history, because earlier operators kept no list of them. Returns the latest good
+ * rollout of each version that is still a rollback target, newest first.
  *
- * Returning to a version abandons those that came after it, however well they seemed to go.
+ * Returning to a version abandons the versions that came after it, however well they seemed to go.
  *
- * @param records Those of one resource, in any order
- * @param present The version of its spec, which may have no record yet
+ * @param records The history of one resource, in any order
+ * @param present The version in the resource's spec, which may have no record yet
  */
 export function stableFromHistory(records: readonly RolloutHistoryRecord[], present?: string): RolloutHistoryRecord[] {
   const oldestFirst = records.toSorted((a, b) => a.generation - b.generation);
@@ -59,7 +62,10 @@ export function stableFromHistory(records: readonly RolloutHistoryRecord[], pres
   return path.flatMap((version) => good.get(version) ?? []).reverse();
 }
 
-/** Such an operator replaced no inconclusive devices. Doing so under its hold would let the change spread unasked. */
+/**
+ * Whether an operator without phases raised the current hold. That operator did not replace a wave's devices whose
+ * attempts were inconclusive. Replacing them under its hold would let the change spread without approval.
+ */
 export function isHoldInherited({ hold, inheritedHold }: RolloutRecord): boolean {
   return hold !== undefined && hold.id === inheritedHold;
 }

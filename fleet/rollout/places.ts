@@ -1,6 +1,6 @@
 /**
- * Keeps the lists of each cohort: who has a place in its wave, who has started, and who has passed. A wave includes the
- * waves before it.
+ * Updates each cohort's lists of the devices that have a *place* in its wave (permission to start), that have started,
+ * and that have passed. A wave includes the waves before it.
  *
  * @module
  */
@@ -13,7 +13,10 @@ import type { RolloutFacts } from "./change.ts";
 import { isTurnOf, placesOf } from "./gate.ts";
 import { fellSilent, isPresent, type Target, UNNOTICED_MS } from "./target.ts";
 
-/** How many devices a cohort lists for having the change already. The rest is room to complete a sample. */
+/**
+ * Devices that already have the change are added to a cohort's lists only up to this total. That leaves room to
+ * complete the first wave's sample.
+ */
 const ADOPTED_MAX = WAVE_SIZE_MAX - 2 * FIRST_WAVE_SIZE;
 
 export type WaveFacts = RolloutFacts & SoakFacts;
@@ -22,7 +25,10 @@ export function newCohort(name: string): Cohort {
   return { name, wave: 1, size: FIRST_WAVE_SIZE, offered: [], started: [], succeeded: [], soaks: [] };
 }
 
-/** Where the first wave is the whole fleet, it guards nobody, and the canaries' soak is enough. */
+/**
+ * Whether each device of the cohort's wave must soak, which applies only to the first wave. If the first wave is the
+ * whole fleet, it protects no other device, and the canaries' soak is enough.
+ */
 export function mustSoak({ hasSoaked, wave }: Cohort, { targets }: RolloutFacts): boolean {
   return wave === 1 && !(hasSoaked && targets.size <= FIRST_WAVE_SIZE);
 }
@@ -67,14 +73,17 @@ function isUnsoaked(target: Target, { nowMs, soakMs }: WaveFacts): boolean {
   return hasInstalled && isOnline && heartbeatAtMs < (process?.sinceMs ?? 0) + soakMs;
 }
 
-/** A device that defers its attempt may have announced it, but has changed nothing. */
+/** Whether a device has begun its attempt. A device that defers may have announced one, but has changed nothing. */
 function hasBegun(target: Target | undefined, sinceMs: number): boolean {
   if (target !== undefined && fellSilent(target, sinceMs)) return true;
   const { deferral, stage } = target ?? {};
   return stage === "done" || stage === "failed" || (stage === "underWay" && deferral === undefined);
 }
 
-/** A device that loses its place could still start, so the place is free only once its attempt has been withdrawn. */
+/**
+ * Moves the devices that have begun to `started`, and takes the places of those that no longer qualify. A device that
+ * loses its place could still start, so the place is free only once its attempt has been withdrawn.
+ */
 function withStarts(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: WaveFacts): Cohort {
   const sinceMs = judgedSinceMs(record, nowMs);
   const { leaving = [], offered } = cohort;
@@ -97,7 +106,10 @@ function withStarts(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: W
   });
 }
 
-/** A pass is final. A failed or silent device keeps its place too. Otherwise a harmful version would get one device after another. */
+/**
+ * Moves the devices that have passed to `succeeded`, for good. A failed or silent device keeps its place in the wave.
+ * Otherwise a harmful version would reach one device after another.
+ */
 function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
   const attempts = cohort.started.map((id) => ({ id, ...attemptIn(cohort, id, facts) }));
   const passed = attempts.filter(({ result }) => result === "passed");
@@ -107,7 +119,8 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
     ...cohort,
     started: open.map(({ id }) => id),
     succeeded: [...cohort.succeeded, ...passed.map(({ id }) => id)],
-    // The record has room for ten. The earliest devices are the likeliest to have given their places to others.
+    // The record has room for ten soaks. The latest are kept, because the earliest devices are the likeliest to have
+    // been replaced in the wave.
     soaks: soaks.slice(-FIRST_WAVE_SIZE),
   };
 }
@@ -118,7 +131,7 @@ export function isAway(target: Target, { nowMs, overdueMs }: RolloutFacts): bool
   return !isPresent(target) || (deferral !== undefined && nowMs - deferral.sinceMs >= overdueMs);
 }
 
-/** Whether a device cannot use its place now. */
+/** Whether a device could not start now, even with a place in the wave. */
 export function isIdle(target: Target | undefined, facts: RolloutFacts): boolean {
   return target === undefined || target.stage === "waiting" || isAway(target, facts);
 }
@@ -146,7 +159,11 @@ export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): numb
   return hasOnePassed ? 0 : interrupted.length;
 }
 
-/** @param soaking See {@link stillSoaking}. A cohort also keeps the soaks of devices that have failed */
+/**
+ * Summarizes a cohort's wave for the resource's status.
+ *
+ * @param soaking See {@link stillSoaking}. A cohort also keeps the soaks of devices that have failed
+ */
 export function waveStatus(cohort: Cohort, soaking = 0): WaveStatus {
   const { name, size, soaks, started, succeeded, wave } = cohort;
   if (size === undefined) return { cohort: name, number: wave };
@@ -160,7 +177,7 @@ export function waveStatus(cohort: Cohort, soaking = 0): WaveStatus {
   });
 }
 
-/** Such as `wave 1 of aarch64 compiled (up to 10 devices): 10 started, 3 soaking, 6 succeeded`. */
+/** Describes a wave, such as `wave 1 of aarch64 compiled (up to 10 devices): 10 started, 3 soaking, 6 succeeded`. */
 export function waveText({ cohort, number, size, soaking, started = 0, succeeded = 0 }: WaveStatus): string {
   if (size === undefined) return `wave ${number} of ${cohort}: all remaining devices`;
   const progress = [`${started} started`, ...soaking ? [`${soaking} soaking`] : [], `${succeeded} succeeded`];

@@ -14,17 +14,21 @@ import { nextRollout } from "./rollout.ts";
 import { isBlamed } from "./transitions.ts";
 import { waitingFor } from "./waiting_for.ts";
 
-/** Enough to pass the canaries and every wave. */
+/** The most steps that a preview simulates: enough to pass the canaries and every wave. */
 const STEPS_MAX = 10;
 
 export interface RolloutPreview {
   readonly record: RolloutRecord;
-  /** Of each target that is due. Those with `open` start at once. */
+  /** The gate of each target that needs the change, by device id. Devices whose gate is `open` start at once. */
   readonly gates: ReadonlyMap<string, Gate>;
   readonly waitingFor: Awaited[] | undefined;
 }
 
-/** @param given The targets as they would be after the change */
+/**
+ * Runs the rollout's steps until the record stops changing, and returns which devices would start.
+ *
+ * @param given The targets as they would be after the change
+ */
 export function previewRollout(
   stored: RolloutRecord | undefined,
   given: Pick<RolloutFacts, "change" | "targets" | "others" | "nowMs">,
@@ -35,7 +39,7 @@ export function previewRollout(
   // One step can lead to another, as when it fills a wave that has enough passes to widen.
   for (let steps = 0; steps < STEPS_MAX; steps++) {
     const before = record;
-    // The operator waits a moment before it holds a change over silent devices. A preview shows where that ends.
+    // The operator waits a moment before it holds a change over silent devices. A preview skips that wait.
     record = nextRollout({ ...before, doubtedAt: new Date(0).toISOString() }, facts);
     if (sameJson(record, before)) break;
   }
@@ -45,8 +49,8 @@ export function previewRollout(
 }
 
 /**
- * A preview does not read what else the devices have taken. If the operator has not blamed this version for the devices
- * that are in trouble, the preview assumes that another change explains them.
+ * A substitute for `changesOn`, because a preview does not read the devices' other changes. If the operator has not
+ * blamed this version for the devices in trouble, the preview assumes that another change explains them.
  */
 function assumedChanges(
   stored: RolloutRecord | undefined,

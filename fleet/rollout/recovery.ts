@@ -23,7 +23,10 @@ export function currentRollout(stored: RolloutRecord | undefined, facts: StartFa
   return withPhase(fromSummary(fresh, summary, facts), facts);
 }
 
-/** The status remembers the phase, the hold and the waves. The devices show who has a place in those. */
+/**
+ * Rebuilds a lost record from the resource's status, which has the phase, the hold and the waves. The next step finds
+ * the members of the waves from the devices' own state.
+ */
 function fromSummary(fresh: RolloutRecord, status: RolloutStatus, { change, nowMs }: StartFacts): RolloutRecord {
   const { waitingFor: _, waves, ...summary } = status;
   const isHistory = summary.phase === "Succeeded" && summary.hold === undefined;

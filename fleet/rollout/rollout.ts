@@ -20,11 +20,15 @@ export function isRolloutOf({ identity, uid }: Change, record: RolloutRecord): b
   return record.releaseUid === uid && record.identity === identity;
 }
 
-/** @param earlier The record of the resource's rollout before this one */
+/**
+ * Creates the record of a new rollout.
+ *
+ * @param earlier The record of the resource's rollout before this one
+ */
 export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts): RolloutRecord {
   const { change, nowMs } = facts;
   const isRetry = earlier !== undefined && earlier.content?.name === change.content;
-  // A rollback starts without evidence: the few devices that still run that content are the ones that were switched off.
+  // A rollback ignores earlier attempts: the few devices that still run its version are those that were switched off.
   const ownSinceMs = isReturn(facts) ? nowMs : nowMs - LOOK_BACK_MS;
   const sinceMs = isRetry ? judgedSinceMs(earlier, nowMs) : ownSinceMs;
   return {
@@ -82,7 +86,10 @@ function judgeAttempts(before: RolloutRecord, facts: WaveFacts): [RolloutRecord,
   return [record, canaryProblem(canaries) ?? waveProblem(record, facts)];
 }
 
-/** Accepts the attempts so far, and the canaries that have the hold's problem. The other canaries must still pass. */
+/**
+ * Ends a hold that a person has acknowledged. Accepts the attempts so far, and the canaries that have the hold's
+ * problem. The other canaries must still pass.
+ */
 function proceed({ hold, ...record }: RolloutRecord, given: RolloutFacts): RolloutRecord {
   const facts = { ...given, soakMs: soakMsOf(given), isOutage: false };
   const remaining = judgeCanaries(record, facts).filter((canary) => canary.hold?.[0] !== hold?.reason);

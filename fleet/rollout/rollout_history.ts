@@ -1,8 +1,8 @@
 /**
  * The history of a rollout: how far one version and revision got.
  *
- * A tally counts the devices that a resource has now, which falls to zero as another takes over. A record keeps the
- * furthest point instead, so neither that nor a lagging operator can erase or rewrite an outcome.
+ * A tally counts a resource's current devices, so it falls to zero when another resource takes them over. A history
+ * record keeps the furthest point instead, so neither a takeover nor a lagging operator can change an outcome.
  *
  * @module
  */
@@ -26,7 +26,7 @@ import { holdRule } from "./holds.ts";
 import { type Verdict, verdictOn } from "./stable.ts";
 import type { Tally } from "./tally.ts";
 
-/** A resource, with what tells one of its rollouts from the next. */
+/** A resource, reduced to its metadata and the fields that distinguish its rollouts. */
 export interface Versioned {
   readonly metadata: StoredMetadata;
   readonly spec: Pick<RolloutHistoryRecord, "version" | "revision" | "artifacts" | "podmanV0">;
@@ -35,11 +35,11 @@ export interface Versioned {
 const COUNTS = ["targets", "current", "failed", "rolledBack", "quarantined", "lost", "ineligible"] as const;
 type RolloutCounts = Pick<RolloutHistoryRecord, (typeof COUNTS)[number]>;
 
-/** What a rollout's record says for the history. */
+/** The facts that the history takes from a rollout's record. */
 export interface RolloutOutcome {
   readonly startMs: number;
   readonly verdict?: Verdict;
-  /** The silent or crashing devices that hold it, and until when a person has accepted them. */
+  /** The silent or crashing devices that hold the rollout. A person has accepted those up to `acceptedAt`. */
   readonly died?: RolloutHistoryRecord["died"];
   readonly acceptedAt?: string | undefined;
 }
@@ -60,7 +60,10 @@ export function outcomeOf(record: RolloutRecord, facts: RolloutFacts): RolloutOu
   return { startMs: Date.parse(record.startedAt), verdict: verdictOn(record), died, acceptedAt: record.proceededAt };
 }
 
-/** Those devices stay on record when the hold ends, because it also ends when another resource takes them over. */
+/**
+ * Records the devices that fell silent or crashed, unless a person has accepted them. They stay on record when the hold
+ * ends, because a hold also ends when another resource takes its devices over.
+ */
 function withDeaths(record: RolloutHistoryRecord, { died = record.died, acceptedAt }: Partial<RolloutOutcome>) {
   const isAccepted = died !== undefined && Date.parse(died.at) <= Date.parse(acceptedAt ?? "");
   return defined({ ...record, died: isAccepted ? undefined : died });
@@ -70,7 +73,11 @@ function countsOf({ tally }: RolloutCount): RolloutCounts {
   return Object.fromEntries(COUNTS.map((name) => [name, tally.count(name)])) as RolloutCounts;
 }
 
-/** @param continued The rollout's stored record, if it has one */
+/**
+ * Builds a history record from a snapshot.
+ *
+ * @param continued The rollout's stored record, if it has one
+ */
 export function recordOf(snapshot: RolloutSnapshot, continued?: RolloutHistoryRecord): RolloutHistoryRecord {
   const { resource: { metadata, spec: { revision, version } }, tally } = snapshot;
   const { generation, uid } = resourceIdentity(metadata);
@@ -93,12 +100,13 @@ export function recordOf(snapshot: RolloutSnapshot, continued?: RolloutHistoryRe
   });
 }
 
-/** Whether a snapshot adds to what is known. One that does not, as when devices leave and return, changes nothing. */
+/** Whether a snapshot should replace the known counts. Devices that merely leave and return do not change them. */
 export function isNews(snapshot: RolloutCount, known: RolloutCount | RolloutHistoryRecord): boolean {
   const [now, before] = [countsOf(snapshot), "tally" in known ? countsOf(known) : known];
   // Lost and quarantined devices may yet finish.
   const finished = ({ current, failed, rolledBack }: RolloutCounts) => current + failed + rolledBack;
-  // A device that has tried something else since may remember no more than that it failed.
+  // On a tie, fewer `failed` devices win: after a later attempt, a device may remember only that this one failed, and
+  // not how.
   const lead = finished(now) - finished(before) || now.targets - before.targets || before.failed - now.failed;
   return lead === 0 ? COUNTS.some((name) => now[name] !== before[name]) : lead > 0;
 }
@@ -132,10 +140,10 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
     const furthest = known === undefined || isNews(snapshot, known) ? recordOf(snapshot, known) : known;
     const { resource: { spec: { artifacts, podmanV0 } }, verdict } = snapshot;
     const good = verdict === undefined ? furthest.good : verdict === "good";
-    // The content comes with its latest URLs.
+    // The artifacts and the workload are always copied from the spec, so that the record has the latest URLs.
     const next = withDeaths(defined({ ...furthest, good, artifacts, podmanV0 }), snapshot);
     records[known === undefined ? records.length : records.indexOf(known)] = next;
-    // To proceed with a retry also accepts the devices that the earlier attempts took down.
+    // `proceed` during a retry also accepts the devices that earlier rollouts of this version took down.
     for (const [index, record] of records.entries()) {
       if (record.uid !== next.uid || record.version !== next.version) continue;
       records[index] = withDeaths(record, { acceptedAt: snapshot.acceptedAt });
@@ -154,19 +162,19 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   });
 }
 
-/** Whether a rollout is one to go back to. The record of an earlier operator is judged by its counts. */
+/** Whether a rollout's version is a good rollback target. An earlier operator's record is judged by its counts. */
 export function wentWell({ current, failed, good, lost, quarantined, rolledBack }: RolloutHistoryRecord): boolean {
   const bad = failed + rolledBack + quarantined + lost;
   return good ?? (current > bad && !areMany({ size: current + bad, hit: bad }));
 }
 
-/** `3 DiskFull, 1 Lost` */
+/** Lists failure reasons with their counts, such as `3 DiskFull, 1 Lost`. */
 export function reasonsText(reasons: readonly FailureReason[] = []): string | undefined {
   return joined(reasons.map(({ devices, reason }) => `${devices} ${reason}`));
 }
 
 export function rolloutsSection(records: readonly RolloutHistoryRecord[], nowMs: number): Block {
-  // A workload's version is a digest, by which nobody can choose where to go back to.
+  // A workload's version is a digest, which does not help a person to choose a rollback target. Its images do.
   const images = ({ podmanV0 }: RolloutHistoryRecord) => imagesCell(podmanV0 ? imagesOf(podmanV0) : [], ", ");
   return section(
     "Rollouts",

@@ -29,17 +29,20 @@ export function kindLabels(targets: Iterable<Target>): string[] {
   return [...values].filter(([key, seen]) => seen.size <= LABEL_VALUES_MAX && differs(key, seen)).map(([key]) => key);
 }
 
-/** Such as `model=old`, or `no model`. */
+/** Describes a device's value of one label, such as `model=old` or `no model`. */
 export function traitOf({ labels }: Target, key: string): string {
   return Object.hasOwn(labels, key) ? `${key}=${labels[key]}` : `no ${key}`;
 }
 
-/** Online devices first, and among those by how they were before. */
+/** A device's rank for joining a wave, lowest first: online before offline, then in the order of `PRIOR_STATES`. */
 function rankOf([, { isOnline, prior }]: Member): number {
   return PRIOR_STATES.indexOf(prior) + (isOnline ? 0 : PRIOR_STATES.length);
 }
 
-/** For the later waves, which are too large to miss much. They span the sites, or `maxInFlight` could not. */
+/**
+ * Chooses the devices of a later wave by rank. Such a wave is large enough to need no sampling. The devices are spread
+ * over the sites, so that the slots of `maxInFlight` can be spread too.
+ */
 export function highestRanked(waiting: readonly Member[], count: number): Member[] {
   const siteOf = ([, { labels }]: Member) => labels[SITE_LABEL];
   const chosen: Member[] = [];
@@ -52,13 +55,13 @@ export function highestRanked(waiting: readonly Member[], count: number): Member
 export interface SampleFacts {
   /** The devices that are in the wave already. */
   readonly placed: readonly Target[];
-  /** See {@link kindLabels}. */
+  /** The keys of the labels whose values the sample should cover. See {@link kindLabels}. */
   readonly keys: readonly string[];
   /** Decides ties, so that no device is always first. */
   readonly seed: string;
 }
 
-/** Takes one device after another: of the best rank, and then the least like those that are in the wave. */
+/** Chooses up to `count` devices, one at a time: the best rank first, then the least like those in the wave. */
 export function sample(waiting: readonly Member[], count: number, { keys, placed, seed }: SampleFacts): Member[] {
   const spreadKeys = [...new Set([SITE_LABEL, ...keys])];
   const traitsOf = (target: Target) => [target.cohort, ...spreadKeys.map((key) => traitOf(target, key))];

@@ -6,11 +6,11 @@
 import { addCount } from "./timeline.ts";
 
 export interface SpreadFacts<T> {
-  /** A device without a site shares its uplink with no other. */
+  /** Returns a device's site. A device without a site shares its uplink with no other. */
   readonly siteOf: (device: T) => string | undefined;
-  /** The devices that load their sites already. */
+  /** The devices that are already using their sites' uplinks. */
   readonly busy?: Iterable<T>;
-  /** It may be costly, so it is asked only about the devices that could still be chosen. */
+  /** Whether a device may be chosen. The check may be costly, so it runs only for devices that would otherwise fit. */
   readonly isEligible?: (device: T) => boolean;
 }
 

@@ -13,12 +13,12 @@ import type { Problem } from "./holds.ts";
 import { spreadOverSites } from "./sites.ts";
 import { SITE_LABEL, type Target } from "./target.ts";
 
-/** How many slots and places fit in a record together, with the longest ids. */
+/** How many device ids of the maximum length fit in a record, counting both the slots and the waves. */
 const LISTED_MAX = 6_500;
 /** A canary with its soak takes the room of about this many ids. */
 const IDS_PER_CANARY = 3;
 
-/** A late device needs no slot once a person has accepted it with `proceed`. */
+/** Whether a device uses or wants a slot. A late device needs none once a person has accepted it with `proceed`. */
 function slotNeed({ proceededAt }: RolloutRecord, target: Target | undefined): Target["slot"] {
   if (target === undefined) return undefined;
   const isAccepted = proceededAt !== undefined && isLate(target, Date.parse(proceededAt));
@@ -43,7 +43,7 @@ export function assignSlots(record: RolloutRecord, { change: { settings }, targe
   for (const [id, { stage }] of targets) {
     if (stage === "underWay" && slotOf(id) === "uses" && slots.size < Math.min(IN_FLIGHT_MAX, room)) slots.add(id);
   }
-  // In the order of the waves, so that a preview can name the devices that go first.
+  // Candidates come in the order of the waves, so that a preview can name the devices that go first.
   function* candidates() {
     for (const { offered } of record.cohorts ?? []) yield* offered;
     yield* targets.keys();

@@ -1,6 +1,6 @@
 /**
- * Each resource's list of stable versions. It follows from the rollout's phase, so an operator that dies between the
- * two writes leaves nothing undone.
+ * Maintains each resource's list of stable versions. The list follows from the rollout's phase, so nothing is lost if
+ * an operator crashes between writing the record and writing the list.
  *
  * @module
  */
@@ -12,7 +12,7 @@ import { isBlamed } from "./transitions.ts";
 /** A list keeps more than two versions only within this size, because all resources share one bucket. */
 export const LIST_MAX_BYTES = 128 * 1_024;
 
-/** Undefined leaves the last verdict as it is. */
+/** Whether a rollout has shown its version to be good or bad. Undefined leaves the last verdict as it is. */
 export type Verdict = "good" | "bad" | undefined;
 
 export function verdictOn(record: RolloutRecord): Verdict {
@@ -20,7 +20,11 @@ export function verdictOn(record: RolloutRecord): Verdict {
   return isBlamed(record) ? "bad" : undefined;
 }
 
-/** @param present The version in the spec, which `record` rolls out */
+/**
+ * Updates the list of stable versions, newest first, with the verdict of the current rollout.
+ *
+ * @param present The version in the spec, which `record` rolls out
+ */
 export function nextStableVersions(
   versions: readonly StableVersion[],
   present: StableVersion,
@@ -28,7 +32,7 @@ export function nextStableVersions(
 ): StableVersion[] {
   const at = versions.findIndex(({ digest }) => digest === present.digest);
   const known = versions[at];
-  // Going back abandons what came later. Otherwise devices that wait for the next change would get what was undone.
+  // A rollback drops the newer versions. Otherwise devices that wait for the next change would get the undone one.
   const older = versions.slice(at + 1);
   const isFinal = record.phase === "Succeeded" || (known !== undefined && !known.isObserved);
   const verdict = verdictOn(record);

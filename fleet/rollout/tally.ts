@@ -24,7 +24,7 @@ const TRAIT_SUCCEEDED_PERCENT = 30;
 /** Successful devices needed for that comparison. With fewer, any trait looks guilty. */
 const TRAIT_SUCCESSES_MIN = 10;
 
-/** How it ended on one device. `atMs` is the broker's time, or 0 if that is unknown. */
+/** How a change or run ended on one device. `atMs` is the broker's time, or 0 if that is unknown. */
 export interface Outcome {
   readonly kind: "succeeded" | "failed";
   readonly atMs: number;
@@ -34,13 +34,13 @@ export interface Outcome {
   readonly serving?: DeploymentStatus["serving"];
 }
 
-/** Where one device stands. */
+/** One device's contribution to a tally. */
 export interface Standing<Count extends string = never> {
-  /** What it adds to the kind's own counts, such as 1 to that of its state. */
+  /** What the device adds to the kind's own counts, such as 1 to the count of its state. */
   readonly counts?: Readonly<Partial<Record<Count, number>>>;
-  /** Undefined if it has not finished. */
+  /** The device's result. Undefined if the device has not finished. */
   readonly outcome?: Outcome | undefined;
-  /** Given if its architecture, system and labels are to be compared with those of the others. */
+  /** The device, if its architecture, system and labels are to be compared with those of the other devices. */
   readonly device?: Device | undefined;
 }
 
@@ -57,7 +57,7 @@ export class Tally<Count extends string = never> {
   readonly succeeded = new Timeline();
   readonly failed = new Timeline();
   readonly #counts = new Map<string, number>();
-  /** By reason, then by device. */
+  /** The failures, keyed by reason and then by device id. */
   readonly #failures = new Map<string, Map<string, Outcome>>();
   readonly #traits = {
     failed: new Map<string, number>(),
@@ -66,7 +66,11 @@ export class Tally<Count extends string = never> {
   };
   #size = 0;
 
-  /** @param by -1 takes back a call with the same arguments */
+  /**
+   * Adds one device to the counts.
+   *
+   * @param by -1 undoes an earlier call with the same arguments
+   */
   add(deviceId: string, { counts, device, outcome }: Standing<Count>, by: 1 | -1 = 1): void {
     this.#size += by;
     for (const name in counts) addCount(this.#counts, name, by * (counts[name] ?? 0));
@@ -122,7 +126,11 @@ export class Tally<Count extends string = never> {
     return this.#failures.get(reason)?.size ?? 0;
   }
 
-  /** @param timedOut Devices that count as failed because they reported no result in time */
+  /**
+   * The most frequent failure reasons, most frequent first, with an example device where there is one.
+   *
+   * @param timedOut Devices that count as failed because they reported no result in time
+   */
   reasons(timedOut = 0): FailureReason[] {
     const reasons = Array.from(this.#failures, ([reason, failures]): FailureReason => {
       const deviceId = failures.keys().reduce((a, b) => a < b ? a : b);

@@ -1,6 +1,6 @@
 /**
- * Where one device stands in a rollout. Each kind of resource has one function that says so, from stored documents
- * alone, so that every operator and every preview sees the same. Times are the broker's.
+ * The state of one device in a rollout. Each kind of resource derives it in one function, from stored documents alone,
+ * so that every operator and every preview sees the same. Times are the broker's.
  *
  * @module
  */
@@ -24,62 +24,69 @@ export const UNKNOWN_ARCHITECTURE = "unknown";
 export const SITE_LABEL = "site";
 
 /**
- * How a device was before its attempt, in the order in which waves take devices.
+ * A device's state before its attempt, in the order in which waves choose devices.
  *
- * * `broken`: an earlier change of the same kind, which is not stable, has broken it. Or it may have this change already.
- *   Choosing it harms no further device.
- * * `unstable`: it runs such a change, and is well.
- * * `healthy`: it runs something stable, or nothing yet.
- * * `failing`, `unfit`: it fails by itself, or is known to refuse the change. Its result says little about the change.
- * * `ranWell`: it has run exactly this content well, and needs no place.
+ * * `broken`: an earlier change of the same kind, which is not stable, has broken the device, or the device may have
+ *   this change already. Choosing it harms no additional device.
+ * * `unstable`: the device runs a change that is not stable, and is healthy.
+ * * `healthy`: the device runs something stable, or nothing yet.
+ * * `failing`, `unfit`: the device fails by itself, or is known to refuse the change. Its result says little.
+ * * `ranWell`: the device has run exactly this version successfully, and need not wait for a wave.
  */
 export const PRIOR_STATES = ["broken", "unstable", "healthy", "failing", "unfit", "ranWell"] as const;
 export type PriorState = (typeof PRIOR_STATES)[number];
 
 export interface Target {
-  /** `due` needs an attempt. `waiting` cannot take one yet, for a reason that will pass, and `incapable` never can. */
+  /**
+   * How far the device has got. A `due` device needs an attempt. A `waiting` device cannot start yet, for a temporary
+   * reason, and an `incapable` device cannot run the change.
+   */
   readonly stage: "waiting" | "due" | "underWay" | "done" | "failed" | "incapable";
-  /** Why it is `failed` or `incapable`. Completes "canary NAME …". */
+  /** Why the device is `failed` or `incapable`, in words that complete "canary NAME …". */
   readonly problem: string | undefined;
   /**
-   * Whose fault its failure is. `crash` means that the change has started and is down or unhealthy now, and `change` that
-   * it did not start or was rolled back. `device` is everything else, such as a failed download or an earlier failure.
+   * What is to blame for the device's failure. `crash` means that the change has started and is down or unhealthy now,
+   * and `change` that it did not start or was rolled back. `device` is everything else, such as a failed download or an
+   * earlier failure.
    */
   readonly fault: "change" | "crash" | "device" | undefined;
-  /** Whether its failure is the restart of a container, which the device will soon stop reporting. */
+  /** Whether the failure is the restart of a container, which the device will soon stop reporting. */
   readonly hasRestarted?: boolean;
   readonly prior: PriorState;
-  /** See {@link cohortName}. */
+  /** The group of similar devices whose waves this device joins. See {@link cohortName}. */
   readonly cohort: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly isOnline: boolean;
   readonly isOnHold: boolean;
-  /** Set only under a change window. `fleet/windows/waiting.ts` says when. */
+  /** Whether a change window keeps the device from starting. See `fleet/windows/waiting.ts`. */
   readonly isOutsideWindow?: boolean;
-  /** The window that it waits for, and whether it was offline throughout the last one. */
+  /** The change window that the device waits for, and whether the device was offline throughout the last one. */
   readonly window?: { readonly opensMs: number; readonly wasAbsent: boolean } | undefined;
   readonly hasMissedWindow?: boolean;
   readonly skipsCanaries?: boolean;
-  /** Set once it has been sent this rollout's attempt: the last time that anything happened to it. */
+  /** When the device's attempt last made progress. Undefined until the device has been sent this rollout's change. */
   readonly toldAtMs: number | undefined;
-  /** When it installed the change, failed to, or may do so without reporting it. A device without this belongs to the baseline. */
+  /**
+   * When the device installed the change, failed to, or may do so without reporting it. A device without this time
+   * belongs to the baseline, with which the changed devices are compared.
+   */
   readonly tookAtMs: number | undefined;
-  /** Set if it went offline soon after it took the change, and came back. It may be silent again. */
+  /** Set if the device went offline soon after it installed the change, and came back. It may be silent again. */
   readonly comeback?: Comeback | undefined;
-  /** When it began to crash on what it ran before. */
+  /** When the device began to crash on the version that it ran before this change. */
   readonly failingSinceMs: number | undefined;
   readonly silentSinceMs: number | undefined;
-  /** Set while it is off at its usual hours. See `usuallyBackByMs`. */
+  /** When the device is expected back, if it is switched off at its usual hours. See `usuallyBackByMs`. */
   readonly backByMs?: number | undefined;
-  /** How much later than usual its silence shows, because a metered device sends fewer heartbeats. */
+  /** How much later than usual the device's silence shows, because a metered device sends fewer heartbeats. */
   readonly extraSilenceMs: number;
   readonly heartbeatAtMs: number | undefined;
   readonly process: Process | undefined;
-  /** Why it is putting off its attempt, such as a full disk. */
+  /** Why and since when the device is putting off its attempt, such as for a full disk. */
   readonly deferral: { readonly reason: string; readonly sinceMs: number } | undefined;
-  /** Whether it loads the network now, or would as soon as it got its attempt. */
+  /** The device's need for a `maxInFlight` slot: it `uses` the network now, or `wants` to start. */
   readonly slot: "uses" | "wants" | undefined;
-  /** Revision of its latest report, by which an operator finds out that it lags. */
+  /** Revision of the device's latest report, by which an operator finds out that its own view is stale. */
   readonly reportRevision: number | undefined;
 }
 
@@ -89,24 +96,30 @@ export type Targets = ReadonlyMap<string, Target>;
 export interface Process {
   readonly id: number;
   readonly boot?: number | undefined;
-  /** It has been up at least since then. */
+  /** The process has been up since this time, or longer. */
   readonly sinceMs: number;
-  /** Changes when an operator or a reboot task has the process replaced. Its soak then starts over with a clean record. */
+  /**
+   * A token that changes when an operator or a reboot task has the process replaced. The soak then starts over, and the
+   * restart is no failure.
+   */
   readonly order?: string | undefined;
 }
 
-/** A cohort's name begins with its architecture. */
+/** Names a cohort, the devices whose waves widen together: the architecture, followed by the variant if any. */
 export function cohortName(arch: string | undefined, variant?: string): string {
   const name = arch ?? UNKNOWN_ARCHITECTURE;
   return variant === undefined ? name : `${name} ${variant}`;
 }
 
-/** Tasks share this rule. */
+/** Whether a device has the canary label. Tasks use this rule too. */
 export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<string, string>> }): boolean {
   return Object.hasOwn(labels, CANARY_LABEL) && labels[CANARY_LABEL] === CANARY_VALUE;
 }
 
-/** The operator's liveness counts no silence during its own outages. A device that it has not judged is not silent. */
+/**
+ * Since when a device has been silent, and when it is expected back. This relies on the operator's liveness verdict,
+ * which counts no silence during the operator's own outages. A device without a verdict is not silent.
+ */
 export function silenceOf({ creationTimestamp }: StoredMetadata, status: DeviceStatus | undefined): Silence {
   const sinceMs = status?.liveness === "Online" ? NaN : Date.parse(status?.livenessSince ?? "");
   // A device without a first heartbeat counts as always silent. Otherwise enrolling many devices would look like an outage.
@@ -115,7 +128,10 @@ export function silenceOf({ creationTimestamp }: StoredMetadata, status: DeviceS
   return { silentSinceMs, backByMs: usuallyBackByMs(status), extraSilenceMs: extraSilenceMs(status) };
 }
 
-/** When the device last switched its agent. A version may take it down before it can report how that went. */
+/**
+ * When the device last switched its agent. An unfinished upgrade counts, because a bad version may take the device down
+ * before it can report the result.
+ */
 export function agentChangedAtMs({ upgrade }: Pick<DeviceStatus, "upgrade"> = {}): number | undefined {
   if (upgrade === undefined || upgrade.phase === "preparing") return undefined;
   return upgrade.phase === "complete" || !isTerminalPhase(upgrade.phase) ? Date.parse(upgrade.updatedAt) : undefined;
@@ -123,7 +139,7 @@ export function agentChangedAtMs({ upgrade }: Pick<DeviceStatus, "upgrade"> = {}
 
 export type Silence = Pick<Target, "silentSinceMs" | "backByMs" | "extraSilenceMs">;
 
-/** Such silence says nothing about a change, either for it or against it. */
+/** Whether the device is switched off at its usual hours. Such silence counts neither for nor against a change. */
 export function isOffAsUsual({ backByMs = -Infinity }: Silence, nowMs: number): boolean {
   return nowMs < backByMs;
 }

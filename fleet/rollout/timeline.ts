@@ -39,7 +39,7 @@ export class Timeline {
     return this.#size === 0 ? undefined : this.#bySecond.keys().reduce((a, b) => Math.max(a, b)) * 1_000;
   }
 
-  /** In no particular order. */
+  /** Yields each second that has events, with its count, in no particular order. */
   *[Symbol.iterator](): Generator<readonly [atMs: number, count: number]> {
     for (const [second, count] of this.#bySecond) yield [second * 1_000, count];
   }
@@ -57,7 +57,7 @@ export class Timeline {
 
   /** The most events within `windowMs` of each other, among those from `fromMs` to `toMs`. */
   largestBurst(windowMs: number, fromMs = -Infinity, toMs = Infinity): Burst | undefined {
-    // Every scrape comes here. Packed into one number each, the entries sort natively and need no lookups.
+    // This runs on every metrics scrape. Packed into one number each, the entries sort natively and need no lookups.
     const base = this.#size + 1;
     const packed = new Float64Array(this.#bySecond.size);
     let length = 0;

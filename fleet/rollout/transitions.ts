@@ -19,11 +19,11 @@ import { fellSilent, hasFailedByChange, isImpaired, isOffAsUsual, isPresent, SOO
 export type Phase = NonNullable<RolloutRecord["phase"]>;
 
 /**
- * How long a stable version can still lose its standing, in ms: for as long as silence is blamed on it. If no operator
- * runs for all that time, the version stays stable, whatever has happened to its devices.
+ * How long a newly stable version can still lose that status, in ms: for as long as silence is blamed on it. If no
+ * operator runs for all that time, the version stays stable, whatever has happened to its devices.
  */
 export const OBSERVATION_MS = SOON_AFTER_MS;
-/** A version becomes stable with one device still on its way for this many that have passed: a few are always slow. */
+/** A version can become stable with one unfinished device per this many that have passed: a few are always slow. */
 const STRAGGLERS_ONE_IN = 10;
 
 export interface Transition {
@@ -37,7 +37,7 @@ export interface Transition {
 
 type Unsettable<T> = { [K in keyof T]: T[K] | undefined };
 
-/** Of the rows for a phase, the first whose guard holds applies. */
+/** All transitions between phases. Of the rows for a phase, the first whose guard is true applies. */
 export const TRANSITIONS: readonly Transition[] = [
   {
     from: "Starting",
@@ -117,7 +117,10 @@ function withCanaries(_: RolloutRecord, { targets }: RolloutFacts) {
   return { rule: "CanariesFirst", members, canaries: members.length, canariesPassed: 0 } as const;
 }
 
-/** More than ten canaries go in waves themselves. The other devices may be unlike the canaries, so they still get a first wave. */
+/**
+ * Opens the rollout to all devices once the canaries have passed. More than ten canaries go in waves themselves, but
+ * the other devices may be unlike the canaries, so they still begin with a first wave.
+ */
 function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, targets }: RolloutFacts) {
   const soaked = new Set(members.map(({ id }) => targets.get(id)?.cohort));
   const reopened = cohorts.map((cohort) => {
@@ -146,11 +149,11 @@ function isProven({ cohorts = [] }: RolloutRecord, facts: RolloutFacts): boolean
     count.fleet++;
     if (hasFailedByChange(target)) count.failed++;
     else if (stage === "done") count.passed += Number(!unproven.has(id) && target.prior !== "unfit");
-    // A pause does not excuse the devices that it keeps waiting.
+    // Devices that wait only because the rollout is paused still count as unfinished.
     else if (stage !== "failed" && !isAway(target, facts)) count.due++;
   }
   const { due, failed, fleet, passed } = count;
-  // A person may have released the brake. That lets the change go on, but does not make it stable.
+  // A person may have ended a `BrakeApplied` hold. That lets the change go on, but does not make it stable.
   if (areMany({ hit: failed, size: passed + failed })) return false;
   return 2 * passed > Math.min(fleet, FIRST_WAVE_SIZE) && due * STRAGGLERS_ONE_IN <= passed;
 }

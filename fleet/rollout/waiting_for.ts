@@ -26,7 +26,10 @@ interface Delay {
   readonly untilMs?: number | undefined;
 }
 
-/** Undefined while a device is at work, when nothing is left to do, and if a pause or a hold is the reason. */
+/**
+ * Lists what the rollout is waiting for. Undefined while a device is installing the change or free to start, when
+ * nothing is left to do, and during a pause or any hold but `NoCanaryOnline`.
+ */
 export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | undefined {
   const { change: { settings }, nowMs, targets } = facts;
   const { cohorts = [], hold, members } = record;
@@ -45,12 +48,13 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     else if (target.stage === "underWay" || gateOf(record, settings, id, target) === "open") return undefined;
     else areOthersReady = true;
   }
-  // Each night the rollout would find its canaries gone, and each morning it would choose them again.
+  // Every canary was offline throughout its last change window. Each night the rollout would find these canaries gone,
+  // and each morning it would choose them again.
   if (members.length > 0 && members.every(({ id }) => targets.get(id)?.window?.wasAbsent)) {
     return summed(members.map(({ id }) => ({ id, reason: "CanariesOffInWindow" })));
   }
 
-  // While devices wait for their turn, only those that go before them matter.
+  // While devices wait for a later wave, only the canaries and the current wave are reported as delays.
   const placed = cohorts.flatMap(({ offered, passedAt, started }) => passedAt ? [] : [...offered, ...started]);
   const canaries = members.map(({ id }) => id);
   const rest = areOthersReady || record.phase === "Canaries" ? canaries : unfinished;
@@ -79,7 +83,7 @@ function isUnfinished(target: Target | undefined): boolean {
   return stage === "incapable" ? isOnHold : stage !== "done" && stage !== "failed";
 }
 
-/** Why the device could not go on even if it were its turn. */
+/** Why the device could not go on even if the rollout allowed it to. */
 function hindrance(target: Target, nowMs: number): Omit<Delay, "id"> | undefined {
   const { backByMs, deferral, isOnHold, isOnline, stage, window } = target;
   if (isOnHold) return { reason: "OnHold" };
@@ -88,7 +92,11 @@ function hindrance(target: Target, nowMs: number): Omit<Delay, "id"> | undefined
   return isOffAsUsual(target, nowMs) ? { reason: "OffAsUsual", untilMs: backByMs } : { reason: "Offline" };
 }
 
-/** @param pauseEndsMs When the first wave that has passed may widen */
+/**
+ * Groups the delays by reason. Returns undefined if there are none.
+ *
+ * @param pauseEndsMs When the first wave that has passed may widen
+ */
 function summed(delays: readonly Delay[], pauseEndsMs?: number): Awaited[] | undefined {
   const byReason = Map.groupBy(delays, ({ reason }) => reason);
   const list = AWAITED_REASONS.flatMap((reason): Awaited[] => {
@@ -96,7 +104,8 @@ function summed(delays: readonly Delay[], pauseEndsMs?: number): Awaited[] | und
     const same = byReason.get(reason);
     if (same === undefined) return [];
     const times = same.flatMap(({ untilMs }) => untilMs ?? []);
-    // A wave needs most of its soaks, but the first device whose window opens, or that is due back, changes the picture.
+    // Soaks show the latest end, because a wave needs most of them. Other reasons show the earliest, because the first
+    // device whose window opens, or that comes back, can go on.
     const pick = reason === "Soak" ? Math.max : Math.min;
     const until = times.length === 0 ? undefined : new Date(times.reduce((a, b) => pick(a, b))).toISOString();
     const names = same.reduce<string[]>((first, { id }) => withFirstName(first, id, AWAITED_NAMES_MAX), []);

@@ -32,7 +32,10 @@ export function waveProblem(record: RolloutRecord, facts: WaveFacts): Problem | 
   return undefined;
 }
 
-/** This applies even if no device waits. Otherwise any change would succeed in a fleet that fits into one wave. */
+/**
+ * Returns a `WaveFailed` problem if too many devices restarted during the soak. This applies even if no device waits.
+ * Otherwise any change would succeed in a fleet that fits into one wave.
+ */
 function restartsIn(wave: Wave, { phase }: RolloutRecord): Problem | undefined {
   const restarted = wave.places.filter(({ result }) => result === "restarted" || result === "rebooted");
   const areFew = restarted.length - wave.excused < BRAKE_FAILURES_MIN && areAtMost(wave, restarted.length, LOST_ONE_IN);

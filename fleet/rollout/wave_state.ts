@@ -1,5 +1,5 @@
 /**
- * How each wave stands at this moment: who has a place in it, how those devices are doing, and who waits for a place.
+ * The current state of each wave: which devices are in it, how they are doing, and which devices wait to join it.
  *
  * @module
  */
@@ -14,15 +14,19 @@ import { isImpaired, type Target, UNKNOWN_ARCHITECTURE } from "./target.ts";
 
 /** A wave widens without waiting for one in this many of its devices. Some are always slow. */
 export const SLOW_ONE_IN = 5;
-/** It widens although one in this many is lost. If the change is to blame, the analysis acts sooner. */
+/**
+ * A wave widens even if one in this many of its devices has failed or gone offline. If the change is to blame, the
+ * analysis holds the rollout sooner.
+ */
 export const LOST_ONE_IN = 2;
 
 /**
- * What a device means to its wave.
+ * How a device counts in its wave.
  *
- * * `busy`: it is online and at work. After an hour without progress it is `late`.
- * * `paused`: it is offline, or fails in an outage. After an hour, not counting its usual hours, it is `gone`.
- * * `failed`: its attempt has ended without a pass, for any reason.
+ * * `busy`: the attempt is under way. After an hour without progress, an online device is `late`.
+ * * `paused`: the device is offline, or fails in an outage. After an hour it is `gone`, unless it is switched off at
+ *   its usual hours.
+ * * `failed`: the attempt has ended without a pass, for any reason.
  */
 type Role = "passed" | "busy" | "late" | "paused" | "gone" | "failed";
 
@@ -33,19 +37,19 @@ export interface Place {
   readonly role: Role;
 }
 
-/** The cohorts whose places count together, as they stand now. */
+/** The current state of one wave. Several cohorts can share its limit on devices. */
 export interface Wave {
   readonly cohorts: readonly Cohort[];
   readonly number: number;
   readonly size: number;
   readonly places: readonly Place[];
-  /** The devices whose attempts say nothing about the change. Other devices get their places. */
+  /** The devices whose attempts say nothing about the change. They do not count against the wave's size. */
   readonly spared: readonly Place[];
-  /** How many of its devices a person has accepted as lost. */
+  /** How many of the wave's failed or absent devices a person has accepted with `proceed`. */
   readonly excused: number;
-  /** The devices whose turn it would be if they had a place. */
+  /** The devices that are waiting to join the wave. */
   readonly waiting: readonly Member[];
-  /** Whether failing devices would wait too, if the change had worked anywhere. */
+  /** Whether already failing devices are kept out of `waiting`, because no device of the wave has passed. */
   readonly refusesFailing: boolean;
 }
 
@@ -67,7 +71,8 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
   const all = cohorts.flatMap((cohort) => judgePlaces(cohort, facts));
   const excused = cohorts.reduce((sum, { excused = 0 }) => sum + excused, 0);
   const hasPass = all.some(({ role }) => role === "passed");
-  // If no device gets the change to run, or too many do not, the cause may well be the change.
+  // Healthy devices are replaced only after a pass, and only up to the wave's size. If no device gets the change to
+  // run, or too many do not, the cause may well be the change.
   const spared = sparedAmong(all, record, hasPass && !isHoldInherited(record) ? size : 0);
 
   const listed = new Set(record.cohorts?.flatMap(placesOf));
@@ -76,7 +81,8 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
     target.stage === "due" && names.includes(target.cohort) && target.prior !== "ranWell" && !target.isOnHold &&
     !listed.has(id) && isTurnOf(record, id, target.skipsCanaries);
   const candidates = facts.targets.entries().filter(needsPlace).toArray();
-  // An impaired device may start by itself later, so only a few may be left with a change that has worked nowhere.
+  // A failing or unfit device may start the change by itself later, so only a few such devices may be sent a change
+  // that has worked nowhere.
   const takesImpaired = hasPass || all.length - excused < size;
   return {
     cohorts,
@@ -90,7 +96,11 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
   };
 }
 
-/** @param healthyMax How many may be spared that were not impaired before */
+/**
+ * Selects the devices whose attempts say nothing about the change, so that other devices can replace them.
+ *
+ * @param healthyMax How many may be selected that were neither failing nor unfit before
+ */
 function sparedAmong(places: readonly Place[], { phase }: RolloutRecord, healthyMax: number): Set<Place> {
   // After success, many new devices are switched off for shipping as soon as they are ready.
   const isShipped = ({ result, target }: Place) =>
@@ -128,7 +138,7 @@ export function having({ places }: Wave, ...roles: Role[]): Place[] {
   return places.filter(({ role }) => roles.includes(role));
 }
 
-/** How many places are free. The record lists the spared devices too, and has only so much room. */
+/** How many more devices the wave can admit. The `spared` devices count against the record's size limit too. */
 export function roomIn({ places, size, spared }: Wave): number {
   return Math.min(size, WAVE_SIZE_MAX - spared.length) - places.length;
 }
@@ -147,7 +157,7 @@ export function lostIn(wave: Wave): Place[] {
   return areFew ? having(wave, "failed", "gone", "paused") : having(wave, "failed", "gone");
 }
 
-/** Four in five of its devices have passed, or half have and the others are lost. */
+/** Whether a wave has passed: four in five of its devices have, or half have and the rest are in {@link lostIn}. */
 export function hasPassed(wave: Wave): boolean {
   const unfinished = wave.places.length - having(wave, "passed").length;
   return areAtMost(wave, unfinished, lostIn(wave).length === unfinished ? LOST_ONE_IN : SLOW_ONE_IN);

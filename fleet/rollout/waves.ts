@@ -46,7 +46,10 @@ export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] 
   return cohorts;
 }
 
-/** Silence takes minutes to show, so a wave waits while over a fifth of its first ten devices miss a heartbeat. */
+/**
+ * Whether at most a fifth of the first ten devices that passed have an overdue heartbeat. A wave waits for this,
+ * because a device is declared offline only after minutes.
+ */
 function areFirstAlive(wave: Wave, { nowMs, overdueMs }: WaveFacts): boolean {
   const first = having(wave, "passed").slice(0, FIRST_WAVE_SIZE).flatMap(({ target }) => target ?? []);
   const overdue = first.filter(({ extraSilenceMs, heartbeatAtMs = nowMs, isOnline, process }) =>
@@ -56,8 +59,8 @@ function areFirstAlive(wave: Wave, { nowMs, overdueMs }: WaveFacts): boolean {
 }
 
 /**
- * A *kind* of device is those with one value of a label, such as `model=pi4`. A gap is a kind that waits for the second
- * wave, although none of its devices has passed the first.
+ * A kind of device that the first wave has not covered: some of its devices wait, and none has passed. A *kind* is the
+ * devices with one value of a label, such as `model=pi4`.
  */
 interface Gap {
   readonly waiting: readonly Member[];
@@ -84,7 +87,10 @@ function isOver(wave: Wave, facts: WaveFacts): boolean {
   return roomIn(wave) <= 0 && hasPassed(wave) && areFirstAlive(wave, facts);
 }
 
-/** The devices of a later wave pass as soon as they run the change, so the wave soaks as a whole from then on. */
+/**
+ * Records when a wave after the first has passed. Its devices pass as soon as they run the change, so the wave soaks as
+ * a whole from then on.
+ */
 function notePass(wave: Wave, facts: WaveFacts): Cohort[] {
   if (wave.number === 1 || wave.cohorts[0]?.passedAt !== undefined || !isOver(wave, facts)) return [];
   return wave.cohorts.map((cohort) => ({ ...cohort, passedAt: instantAt(facts.nowMs) }));
@@ -92,12 +98,15 @@ function notePass(wave: Wave, facts: WaveFacts): Cohort[] {
 
 function mayWiden(wave: Wave, facts: WaveFacts): boolean {
   if (wave.number === 1) return isOver(wave, facts) && gapsIn(wave, facts).length === 0;
-  // Only the analysis judges this period, and a hold keeps the waves from advancing at all.
+  // Only the time needs checking here. The analysis judges the wave's soak, and its hold stops all waves.
   const passedAt = wave.cohorts[0]?.passedAt;
   return passedAt !== undefined && facts.nowMs - Date.parse(passedAt) >= facts.soakMs;
 }
 
-/** A cohort in which nothing has passed stays behind, and gets a first wave of its own. */
+/**
+ * Moves the cohorts of a finished wave on to the next wave. A cohort in which no device has passed or been excused
+ * stays behind, and gets a first wave of its own.
+ */
 function widen(wave: Wave, facts: WaveFacts): Cohort[] {
   if (!mayWiden(wave, facts)) return [];
   const size = FIRST_WAVE_SIZE * WAVE_GROWTH ** wave.number;
@@ -157,14 +166,15 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
       seed: [facts.change.identity, ...wave.cohorts.map(({ displaced }) => displaced)].join(),
     });
   if (room > 0) return draw(wave.waiting, room);
-  // A wave that has passed takes more devices of the kinds that it has not proved, but never leaves over ten unproved.
+  // A first wave that has passed admits more devices of the kinds that it has not covered. At most ten of its devices
+  // may lack a pass at any time.
   const open = isOver(wave, facts) ? gapsIn(wave, facts) : [];
   const more = open.filter(({ tried }) => !tried.some(({ role }) => role === "busy"))
     .flatMap(({ tried, waiting }) => draw(waiting, TRIES_PER_KIND - tried.length));
-  // The devices that have tried and not passed may have been harmed, so they count against those ten.
+  // The devices that have tried and not passed may have been harmed, so they count against the limit of ten.
   const unpassed = wave.places.length - having(wave, "passed").length - wave.excused;
   const extraRoom = FIRST_WAVE_SIZE - Math.max(0, unpassed);
-  // A device may be drawn for two of its kinds.
+  // The map removes duplicates, because one device may be drawn for two of its labels.
   return extraRoom > 0 ? [...new Map(more)].slice(0, extraRoom) : [];
 }
 
