@@ -163,7 +163,11 @@ export async function loadConfig(path: string): Promise<OperatorConfig> {
   return config;
 }
 
-/** Undefined for the embedded store. @throws {FleetError} `E_CONFIG` */
+/**
+ * Loads the access to the Kubernetes cluster, or returns undefined for the embedded store.
+ *
+ * @throws {FleetError} `E_CONFIG`
+ */
 export async function clusterOf(
   { kubernetes }: Pick<OperatorConfig, "kubernetes">,
 ): Promise<ClusterAccess | undefined> {

@@ -63,7 +63,12 @@ export async function loadDashboardConfig(path: string): Promise<DashboardConfig
   return config;
 }
 
-/** Listens before it connects, so that the page can say why NATS is out of reach. @throws {FleetError} `E_LISTEN` */
+/**
+ * Serves the dashboard until the signal aborts. Listens before it connects, so that the page can say why NATS is out of
+ * reach.
+ *
+ * @throws {FleetError} `E_LISTEN`
+ */
 export async function serveDashboard(
   config: DashboardConfig,
   cluster: ClusterAccess | undefined,

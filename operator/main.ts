@@ -62,7 +62,10 @@ function failToLoad(error: unknown, log: Logger): never {
   throw error;
 }
 
-/** Only a kubeconfig's exec plugin needs this permission, which would let a compromised process escape all others. */
+/**
+ * Gives up the permission to run programs. Only a kubeconfig's exec plugin needs this permission, which would let a
+ * compromised process escape all others.
+ */
 function forbidSubprocesses(): void {
   Deno.permissions.revokeSync({ name: "run" });
 }

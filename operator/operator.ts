@@ -35,7 +35,10 @@ import { Schedules } from "./schedules/schedules.ts";
 import { Tasks } from "./tasks/tasks.ts";
 import { UpgradeTimes } from "./tasks/upgrade_times.ts";
 
-/** Reconciles of a kind at a time if the store is on NATS too. They share freshness checks and system calls. */
+/**
+ * How many reconciles each queue runs at once if the store is on NATS too. Concurrent reconciles share freshness checks
+ * and system calls.
+ */
 const NATS_CONCURRENCY = 128;
 
 /** The dependencies and settings of an {@link Operator}. */
@@ -49,7 +52,7 @@ export interface OperatorOptions
   readonly joins?: Joins | undefined;
   /** How long to wait for a missing part of a task run, which may merely be late. Default {@link ORPHAN_SETTLE_MS}. */
   readonly taskSettleMs?: number;
-  /** Given when the store needs it too. The operator keeps it measured. */
+  /** The broker's clock, passed in when the store needs it too. The operator keeps measuring that clock. */
   readonly time?: BrokerTime;
   readonly clock?: Clock;
   /** How long work may block the event loop, in real ms. A simulation sets `Infinity` to stay deterministic. */
@@ -98,7 +101,7 @@ export class Operator {
     };
     this.#unreadable = new UnreadableResources(context);
     const deployments = this.#deploymentCache = new DeploymentCache(clock);
-    // Their sources are first listed in this order.
+    // The controllers' sources are first listed in the order in which the controllers are created here.
     const releases = new Releases(context, () => this.#devices, (id) => deployments.changesOn(id));
     const onPlacement = (id: string) => {
       this.#deployments.enqueueDevice(id);
@@ -144,7 +147,7 @@ export class Operator {
       },
       deployments,
     );
-    // The device got no secrets while it was revoked.
+    // A device gets no secrets while it is revoked, so it is reconciled when its revocation ends.
     if (options.joins) {
       options.joins.onUnrevoked = (id) => this.#deployments.enqueueDevice(id);
       options.joins.onJoin = (id) => this.#devices.onJoin(id);
@@ -172,7 +175,7 @@ export class Operator {
     });
   }
 
-  /** For probes and metrics. */
+  /** The state that probes and metrics report. */
   get state(): OperatorState {
     const { fleet, time } = this.#context;
     const connected = time.watchedSinceMs !== null;

@@ -25,7 +25,10 @@ export interface AlarmContext {
   readonly raised: Alarms;
 }
 
-/** Runs until the signal aborts, and then ends the alarm. While all is well, it writes nothing. */
+/**
+ * Runs a check periodically and publishes its alarm. When the signal aborts, the alarm is cleared. While all is well,
+ * nothing is written.
+ */
 export async function keepAlarm<T extends AlarmTopic>(
   { bus, clock, raised }: AlarmContext,
   topic: T,
@@ -46,12 +49,15 @@ export async function keepAlarm<T extends AlarmTopic>(
   await publish(undefined).catch(ignoreOutage);
 }
 
-/** The connection keeper logs outages. */
+/** Swallows a `FleetError`, because the connection keeper already logs outages. Rethrows any other error. */
 export function ignoreOutage(error: unknown): undefined {
   if (!isFleetError(error)) throw error;
 }
 
-/** Runs until the signal aborts. It pauses first, so that an operator that keeps crashing does not look alive. */
+/**
+ * Writes the operators' heartbeat until the signal aborts. It pauses first, so that an operator that keeps crashing
+ * does not look alive.
+ */
 export async function sendHeartbeats(
   { bucket, clock, log, time }: Pick<OperatorContext, "bucket" | "clock" | "log" | "time">,
   isCurrent: () => boolean,

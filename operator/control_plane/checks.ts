@@ -23,20 +23,25 @@ import { type Check, ignoreOutage } from "./alarms.ts";
 
 const DISK_PROBE_INTERVAL_MS = 20_000;
 const DISK_PROBE_KEY = "operator.disk-probe";
-/** More than a file system block: a small write still fits into the last block of a file on a full disk. */
+/**
+ * The value that the probe writes. It is larger than a file system block, because a small write still fits into the
+ * last block of a file on a full disk.
+ */
 const DISK_PROBE = documentBytes({ padding: " ".repeat(4_096) });
 /** Unanswered probes in a row that raise the alarm. An election or a reconnect loses fewer. */
 const UNANSWERED_PROBES_MIN = 3;
 
 const CERTIFICATE_INTERVAL_MS = 60_000;
 
-/** The daily backup may fail twice before anybody needs to know. */
+/** Age of the last backup that raises the alarm. The daily backup may fail twice before anybody needs to know. */
 const BACKUP_OLD_AFTER_MS = 3 * 24 * 3_600_000;
 
-/** A restart of the callout misses one heartbeat. */
+/**
+ * Silence after which the callout counts as down. It allows for a restart of the callout, which misses one heartbeat.
+ */
 const CALLOUT_DOWN_AFTER_MS = 3 * CALLOUT_HEARTBEAT_MS;
 
-/** Longer than the restart of a server. */
+/** How long a replica may be offline before the alarm is raised: longer than the restart of a server takes. */
 const REPLICA_OFFLINE_AFTER_MS = 20_000;
 const REPLICA_BEHIND_AFTER_MS = 60_000;
 /** The lag that a healthy replica of a busy bucket may show at any instant, in entries of its log. */
@@ -47,7 +52,9 @@ const SCAN_SLICE_MS = 2;
 /** After a search that finds nothing, one check is skipped per this many devices, which caps its share of the CPU. */
 const DEVICES_PER_SKIPPED_SCAN = 10_000;
 
-/** NATS does not report its free space, so this writes. */
+/**
+ * Checks that the NATS server can write to its disk. NATS does not report its free space, so the check writes a probe.
+ */
 export function diskCheck(bus: Pick<Bus, "bucket">, clock: Clock): Check<"disk"> {
   let dueMs = clock.monotonicMs() + DISK_PROBE_INTERVAL_MS;
   let unanswered = 0;
@@ -82,7 +89,11 @@ export function diskCheck(bus: Pick<Bus, "bucket">, clock: Clock): Check<"disk">
   };
 }
 
-/** @param onExpiry Receives the earliest end however far off it is, for the metrics */
+/**
+ * Checks whether a NATS server's certificate expires soon.
+ *
+ * @param onExpiry Receives the earliest expiry, however far off it is, for the metrics
+ */
 export function certificateCheck(
   servers: Pick<ServerFacts, "certificates">,
   clock: Clock,
@@ -103,8 +114,8 @@ export function certificateCheck(
 }
 
 /**
- * Measures the silence with its own clock, because the last heartbeat also looks old after a restore, an outage of NATS
- * or a step of the broker's clock.
+ * Checks that an auth callout sends heartbeats. The silence is measured with the local clock, because the last
+ * heartbeat also looks old after a restore, an outage of NATS or a step of the broker's clock.
  *
  * @param isExpected Whether the server is configured for a callout, and lets the operator read its bucket
  */
@@ -137,12 +148,15 @@ interface Lagging {
   readonly bucket: string;
   readonly isOffline: boolean;
   readonly lag: number;
-  /** By the monotonic clock. */
+  /** When the replica was first seen in this state, by the monotonic clock. */
   readonly sinceMs: number;
   readonly since: string;
 }
 
-/** Reports each server once, however many of its replicas lag. If it is offline, that explains why others are behind. */
+/**
+ * Checks for replicas that are offline or stay behind. Each server is reported once, however many of its replicas lag.
+ * Offline servers come first, because they explain why others are behind.
+ */
 export function replicaCheck(servers: Pick<ServerFacts, "replicas">, clock: Clock): Check<"replicas"> {
   let lagging = new Map<string, Lagging>();
   return async () => {
@@ -198,7 +212,11 @@ export function lossCheck(store: ResourceStore, stateOf: () => OperatorState): C
   };
 }
 
-/** @param known The deployments that were suspect at the last check */
+/**
+ * Searches the caches for devices and deployments that seem to be lost.
+ *
+ * @param known The deployments that were suspect at the last check
+ */
 async function suspects(
   { deployments: cache, fleet }: OperatorState,
   known: ReadonlySet<string>,

@@ -16,13 +16,16 @@ import { readSettings, type SettingsClaim } from "./shared_settings.ts";
 const RESTORE_HOLD_POLL_MS = 2_000;
 
 export interface Role {
-  /** Undefined for an operator that works. */
+  /** Why the operator stands by, and what to do about that. Undefined for an active operator. */
   readonly standby?: { readonly reason: string; readonly remedy: string };
-  /** Whether to decide again. Call it every few seconds: it also keeps in touch with the other operators. */
+  /**
+   * Whether the role must be decided again. Call it every few seconds, because it also exchanges signs of life with the
+   * other operators.
+   */
   isOutdated(): Promise<boolean>;
 }
 
-/** Also creates the buckets, and resizes them for an operator that works. */
+/** Decides whether this operator is active or stands by. Also creates the buckets, and resizes them if it is active. */
 export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim: SettingsClaim): Promise<Role> {
   const recorded = await readSettings(bus);
   const { settings = claim.own } = recorded;
@@ -33,7 +36,8 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
   // A restarted server has lost the heartbeat bucket, and no working operator may be left to create it.
   const createIfMissing = (error: unknown) =>
     isFleetError(error, "E_BUS_NO_BUCKET") ? ensureBuckets() : Promise.reject(error);
-  // Otherwise one that stands by leaves the buckets alone: the record may be as old as a backup.
+  // A standby operator touches the buckets only if the heartbeat bucket is missing, because the recorded settings may
+  // be as old as a backup.
   await (prevails ? ensureBuckets() : bus.bucket(BUCKETS.deviceHeartbeat).catch(createIfMissing));
   const active = await claimStore(bus, store);
   // This also notices that NATS has lost a namespace's claim.
@@ -68,8 +72,8 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
 }
 
 /**
- * For an operator that is not on hold. It ensures the buckets after each reconnect before it writes again, so it notices
- * here that it has reconnected to a restored server.
+ * Wraps `admin` so that `ensureBuckets` calls `onHold` and throws if NATS has a restore hold. An operator ensures the
+ * buckets after each reconnect before it writes again, so it notices here that the server was restored.
  */
 export function untilHeld(admin: BusAdmin, onHold: () => void): BusAdmin {
   return {
@@ -87,7 +91,8 @@ export function untilHeld(admin: BusAdmin, onHold: () => void): BusAdmin {
 /**
  * Returns once the hold has changed or the signal has aborted.
  *
- * @param ensureBuckets A restarted server loses the heartbeat bucket, without which no agent becomes ready
+ * @param ensureBuckets Called while waiting, because a restarted server loses the heartbeat bucket, without which no
+ * agent becomes ready
  */
 export async function waitOutHold(
   admin: BusAdmin,

@@ -17,13 +17,16 @@ import { documentBytes } from "../runtime/documents.ts";
 type Buckets = Pick<Bus, "bucket">;
 
 export const SETTINGS_KEY = "operator.settings";
-/** In the heartbeat bucket, like the alarms. An operator that stands by calls, and those that work answer. */
+/**
+ * A standby operator writes this key to ask whether any operator is active, and active operators reply by writing
+ * {@link ANSWER_KEY}. Both keys are in the heartbeat bucket, like the alarms.
+ */
 const CALL_KEY = "_operator.call";
 const ANSWER_KEY = "_operator.answer";
 /** Calls in a row that must go unanswered before an operator takes over: 20 s at one per poll. */
 export const UNANSWERED_CALLS_MIN = 10;
 
-/** Named as in `operator.json`. */
+/** Decodes the recorded settings, which are named as in `operator.json`. */
 export const sharedSettings = object({
   "groups.source": shortText,
   fleetSize: integer(1),
@@ -35,7 +38,7 @@ export const sharedSettings = object({
 export type SharedSettings = Decoded<typeof sharedSettings>;
 
 export interface Recorded {
-  /** Undefined if there is no readable record. */
+  /** The settings in force, or undefined if there is no readable record. */
   readonly settings: SharedSettings | undefined;
   readonly revision: number | undefined;
 }
@@ -82,9 +85,12 @@ export class SettingsClaim {
   }
 
   /**
-   * The operator that started last prevails, so that a rolling restart changes a setting. Another group source would
-   * take deployments from devices, so it prevails only if no other operator has answered since the start. Otherwise it
-   * stands by until it is restarted, so that the mistake cannot take effect later, when the right operator fails.
+   * Whether this operator may work with its own settings.
+   *
+   * The operator that started last prevails, so that a rolling restart changes a setting. A different group source
+   * would take deployments from devices, so an operator with one prevails only if no other operator has answered since
+   * its start. Otherwise it stands by until it is restarted, so that the mistake cannot take effect later, when the
+   * right operator fails.
    */
   prevails(recorded: Recorded): boolean {
     if (this.differences(recorded).length === 0) return true;
@@ -96,7 +102,11 @@ export class SettingsClaim {
     return settings["groups.source"] !== this.own["groups.source"];
   }
 
-  /** Puts the own settings in force. @returns false if another operator has changed the record meanwhile */
+  /**
+   * Puts this operator's settings in force.
+   *
+   * @returns false if another operator has changed the record meanwhile
+   */
   async record(bus: Buckets, recorded: Recorded): Promise<boolean> {
     const { revision, settings } = recorded;
     if (settings === undefined || this.differences(recorded).length > 0) {
@@ -116,7 +126,7 @@ export class SettingsClaim {
     return true;
   }
 
-  /** While standing by: notes whether the previous call was answered, and calls again. */
+  /** Asks whether any operator is active, and notes whether the previous call was answered. For standby operators. */
   async call(bus: Buckets, recorded: Recorded): Promise<void> {
     const unanswered = this.#unanswered;
     // An outage silences the others too, so a failure below starts the count again.
@@ -130,7 +140,7 @@ export class SettingsClaim {
     if (!isAnswered) this.#unanswered = unanswered + 1;
   }
 
-  /** While working: answers a new call. */
+  /** Answers a new call from a standby operator, to show that this operator is active. */
   async answer(bus: Buckets): Promise<void> {
     const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
     const call = (await bucket.get(CALL_KEY))?.revision;

@@ -24,7 +24,7 @@ export type Queue = Pick<WorkQueue, "add" | "addAfter">;
 export interface OperatorContext {
   readonly store: ResourceStore;
   readonly bucket: (name: BucketName) => Promise<KvBucket>;
-  /** Absent in observe mode. */
+  /** Measures and purges the buckets. Absent in observe mode. */
   readonly space?: BucketSpace | undefined;
   /** The optional buckets that the server denies. */
   readonly unavailable?: ReadonlySet<BucketName> | undefined;
@@ -38,7 +38,7 @@ export interface OperatorContext {
   readonly statusWriteIntervalMs: number;
   /** Delay before reacting to a write by another operator, whose caches may be ahead of ours. */
   readonly foreignWriteSettleMs: number;
-  /** How long work may keep the event loop. */
+  /** How long work may block the event loop. */
   readonly sliceMs?: number;
   readonly clock: Clock;
   readonly log: Logger;

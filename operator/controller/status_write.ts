@@ -12,7 +12,7 @@ import { wasObserved } from "../runtime/observe.ts";
 
 /** Writes the statuses of one kind. */
 export class StatusWriter<K extends ResourceKind> {
-  /** Keyed by UID. */
+  /** Limits the rate of writes for each resource, by UID. */
   readonly throttle: WriteThrottle;
   readonly #kind: K;
   readonly #store: ResourceStore;
@@ -29,7 +29,11 @@ export class StatusWriter<K extends ResourceKind> {
     this.#onWritten = onWritten;
   }
 
-  /** @returns the delay in ms before another try if the write was throttled or lost a race, otherwise null */
+  /**
+   * Writes a resource's status if it has changed.
+   *
+   * @returns the delay in ms before another try if the write was throttled or lost a race, otherwise null
+   */
   async write({ metadata, status }: ResourceOf[K], next: NonNullable<ResourceOf[K]["status"]>): Promise<number | null> {
     if (sameJson(status, next)) return null;
     const { name, resourceVersion, uid } = metadata;
@@ -50,7 +54,7 @@ export class StatusWriter<K extends ResourceKind> {
 export class WriteThrottle {
   readonly #intervalMs: number;
   readonly #clock: Clock;
-  /** Oldest first, so expired entries are at the front. */
+  /** The time of each object's last write. The oldest comes first, so expired entries are at the front. */
   readonly #writtenAtMs = new Map<string, number>();
 
   constructor(intervalMs: number, clock: Clock = systemClock) {

@@ -17,7 +17,7 @@ import type { OperatorContext, Queue } from "./context.ts";
 export class UnreadableResources {
   readonly #context: OperatorContext;
   readonly #queue: Queue;
-  /** Names by kind. */
+  /** The names of the unreadable resources, by kind. */
   readonly #names = new Map<string, Set<string>>();
 
   constructor(context: OperatorContext) {
@@ -29,7 +29,10 @@ export class UnreadableResources {
     return this.#names.values().reduce((sum, { size }) => sum + size, 0);
   }
 
-  /** Notes them on their way from the store. A bucket's source, or a second watch of a kind, is returned as it is. */
+  /**
+   * Wraps a source so that its unreadable resources are noted. A bucket's source, or a second watch of a kind, is
+   * returned as it is.
+   */
   noting<E extends Entry>(source: Source<E>): Source<E> {
     const { name } = source;
     if (this.#names.has(name) || !RESOURCE_KINDS.some((kind) => kind === name)) return source;
@@ -64,7 +67,10 @@ export class UnreadableResources {
   }
 }
 
-/** Undefined if there is nothing to write. Counts, and what the status remembers of failures and rollouts, stay. */
+/**
+ * The status that marks an unreadable resource as not accepted, or undefined if there is nothing to write. It keeps the
+ * counts, and what the stored status remembers of failures and rollouts.
+ */
 export function refusedStatus(
   { kind, metadata: { generation }, problem, status }: UnreadableResource,
   nowMs: number,

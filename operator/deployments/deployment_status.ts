@@ -23,11 +23,11 @@ export interface DeploymentStatusFacts extends Partial<DeploymentSurvey> {
   readonly placing: boolean;
   /** The best state of any target. Default `up`. */
   readonly bestState?: DeviceState;
-  /** Goes into the status as it is. */
+  /** Fields that are copied into the status unchanged. */
   readonly given?: Partial<FleetDeploymentStatus>;
 }
 
-/** Counts, the latest error, and conditions that say in one line what is stuck. */
+/** Computes a deployment's status: counts, the latest error, and conditions that say in one line what is stuck. */
 export function nextDeploymentStatus(
   previous: FleetDeploymentStatus | undefined,
   facts: DeploymentStatusFacts,

@@ -40,7 +40,10 @@ export interface DeploymentsContext extends Omit<RolloutContext, "enqueue" | "en
   readonly onHealth?: (id: string) => void;
 }
 
-/** How often a deployment that runs nowhere is checked for excuses that have ended, in ms. No event announces that. */
+/**
+ * How often a deployment is rechecked while none of its devices is up and some are `excused`, in ms. No event announces
+ * that a device is no longer excused.
+ */
 const EXCUSE_POLL_MS = 60_000;
 
 /** Reconciles deployments by name, and the desired state of devices by id. */
@@ -120,7 +123,10 @@ export class Deployments {
     this.#devices.add(id, priority);
   }
 
-  /** A device has come or gone. If its desired state is lost, it first gets a moment to report what it runs. */
+  /**
+   * Enqueues a device whose liveness or abilities have changed. If its desired state is lost, the device first gets a
+   * moment to report what it runs.
+   */
   onPresence(id: string): void {
     if (this.#cache.held(id).generation === null && this.#cache.reports(id).size > 0) this.#enqueueDeviceLater(id);
     else this.enqueueDevice(id);
@@ -153,7 +159,8 @@ export class Deployments {
     const { shown = "version" } = survey;
     const record = deployment.records[shown];
     if (record === undefined) return null;
-    // `secret set --wait` learns from a new start that the operator has seen the edit, whichever rollout is shown.
+    // `secret set --wait` learns from a new `startedAt` that the operator has seen the edit, whichever rollout is
+    // shown.
     const startedAt = Object.values(deployment.records).map((one) => one?.startedAt ?? "").sort().at(-1) ?? "";
     const given = defined({
       rollout: { ...this.#staging.rollouts[shown].summaryOf(resource, record), identity, startedAt },
@@ -193,7 +200,10 @@ export class Deployments {
     }
   }
 
-  /** A deployment that is only lost or unreadable keeps its records while devices have it: it may come back. */
+  /**
+   * Deletes the records of a deployment that is gone. An unreadable deployment keeps its records, and so does a lost
+   * one while devices have it, because either may come back.
+   */
   async #cleanUp(name: string): Promise<null> {
     const isGone = this.#cache.isDeleted(name) ||
       (!this.#unreadable.has(name) && this.#cache.holders(name, undefined).next().done);
@@ -243,7 +253,11 @@ export class Deployments {
     }
   }
 
-  /** @param entry Null if the key is gone */
+  /**
+   * Caches a change in `desired-state`, and enqueues the device.
+   *
+   * @param entry Null if the key is gone
+   */
   #onDesired(rawKey: string, entry: BusEntry | null, how?: Deletion): void {
     const { interner, malformed } = this.#context;
     const key = malformed.decodeKey(BUCKETS.desiredState, rawKey, desiredKey);
@@ -266,7 +280,11 @@ export class Deployments {
     else this.#enqueueDeviceLater(id);
   }
 
-  /** @param entry Null if the report is gone */
+  /**
+   * Caches a change in a device's report, and enqueues what the report affects.
+   *
+   * @param entry Null if the report is gone
+   */
   #onReport(rawKey: string, entry: BusEntry | null): void {
     const { interner, malformed } = this.#context;
     const key = malformed.decodeKey(BUCKETS.deploymentStatus, rawKey, reportKey);
@@ -279,7 +297,7 @@ export class Deployments {
     }
     malformed.report(BUCKETS.deploymentStatus, rawKey, read?.problem);
     this.#touch(id, this.#cache.nameOf(uid));
-    // A device's reports decide whether it may get its first generation, and what it runs until its turn.
+    // A device's reports decide whether it may get its first generation, and what it runs until its wave begins.
     const { entries, generation } = this.#cache.held(id);
     const { identity, values } = entries.get(uid)?.content ?? {};
     const isOfEarlier = identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;
@@ -291,7 +309,7 @@ export class Deployments {
     this.#devices.addAfter(id, this.#context.foreignWriteSettleMs);
   }
 
-  /** The device may stand differently with this deployment now. */
+  /** Notes that a device's state in a deployment may have changed, and enqueues the deployment. */
   #touch(id: string, name: string | undefined): void {
     if (this.#cache.noteHealth(id)) this.#context.onHealth?.(id);
     if (name === undefined) return;
@@ -301,7 +319,10 @@ export class Deployments {
   }
 }
 
-/** Accepts any token: a device counts every key under its id, so the operator must too. */
+/**
+ * Decodes a key of `desired-state`. Any token is accepted: a device counts every key under its id, so the operator must
+ * too.
+ */
 function desiredKey(key: string, field: string): [id: string, token: string] {
   const [id, token] = splitKey(key);
   if (token === "") throw decodeError(field, "names no deployment");

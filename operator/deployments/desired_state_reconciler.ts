@@ -1,9 +1,10 @@
 /**
  * Writes the desired state of one device.
  *
- * Every write is a compare-and-set on what the plan saw, made only after the device, its groups, the deployments and their
- * rollouts were re-read and found unchanged, so any number of operators can run. Entries go first and the generation that counts
- * them last: a device that sees an interrupted update removes nothing. Its secrets come before the entries that name them, and go after.
+ * Every write is a compare-and-set on what the plan saw, made only after the device, its groups, the deployments and
+ * their rollouts were re-read and found unchanged, so any number of operators can run. Entries go first and the
+ * generation that counts them last: a device that sees an interrupted update removes nothing. Secrets are written
+ * before the entries that name them, and deleted after those entries.
  *
  * Entries are added before others are deleted, so a device never keeps too little.
  *
@@ -74,7 +75,11 @@ export class DesiredStateReconciler {
   readonly #onChange: (id: string, uid: string) => void;
   readonly #check: PlanCheck;
 
-  /** @param onChange Called for each deployment with which a device may stand differently now */
+  /**
+   * Creates the reconciler.
+   *
+   * @param onChange Called when a device's state in a deployment may have changed
+   */
   constructor(context: Context, cache: DeploymentCache, staging: Staging, onChange: (id: string, uid: string) => void) {
     this.#context = context;
     this.#cache = cache;
@@ -89,7 +94,7 @@ export class DesiredStateReconciler {
     this.#check.forget(name);
   }
 
-  /** See {@link Reconcile}. */
+  /** Plans and writes one device's desired state. See {@link Reconcile}. */
   async reconcile(id: string): Promise<number | null> {
     const { fleet, groups, time } = this.#context;
     const device = fleet.device(id)?.device ?? null;
@@ -149,7 +154,11 @@ export class DesiredStateReconciler {
     return !isAlive && fleet.isDeleted(id) ? null : undefined;
   }
 
-  /** @returns false in observe mode, which stores no entries for a generation to count */
+  /**
+   * Checks the plan against the store, and then writes and deletes its entries. Those without space go into `unfit`.
+   *
+   * @returns false in observe mode, which stores no entries for a generation to count
+   */
   async #writeEntries(
     basis: PlanBasis,
     plan: DesiredPlan,
@@ -193,16 +202,19 @@ export class DesiredStateReconciler {
     return isStored;
   }
 
-  /** Most devices get the same entry, which may be large. */
+  /** Encodes an entry. The result is cached, because most devices get the same entry, which may be large. */
   #encoded(entry: StagedEntry) {
     const encode = () => ({ bytes: documentBytes(entry), content: entryContent(entry) });
-    // These may differ on every device.
+    // Entries with these fields may differ on every device, so they are not cached.
     if ((entry.values ?? entry.logins ?? entry.changedAtMs) !== undefined) return encode();
     const key = JSON.stringify({ ...entry, podmanV0: workloadVersion(entry.podmanV0) });
     return this.#context.interner.sharedBy(key, encode);
   }
 
-  /** A lagging watch must not take a device back to the value before. */
+  /**
+   * Whether the cached secrets and registry logins that the plan changes match their bucket. A lagging watch must not
+   * take a device back to a previous value.
+   */
   async #secretsMatchBucket(device: Recipient, { puts }: DesiredPlan): Promise<boolean> {
     const refs = puts.flatMap(({ deployment, entry: { logins, podmanV0, values } }) => {
       const held = this.#cache.held(device.id).entries.get(deployment.uid)?.content?.document;
@@ -227,10 +239,10 @@ export class DesiredStateReconciler {
     const [{ entries, generation }, documents] = [this.#cache.held(id), this.#documentsOf(id)];
     // Taken now, because the cache may catch up with the bucket before the two are compared.
     const planned = new Set([...entries.values(), generation].map((one) => one?.revision));
-    // Another operator may have taken a value for unneeded in the moment before its entry was written.
+    // Another operator may have deleted a value as unneeded in the moment before its entry was written.
     await secrets.deliver(recipient, documents, hasChanged ? [] : documents);
     const unneeded = secrets.unneeded(recipient, documents, this.#cache.workloadsFor(subject));
-    // An entry that is lost or unreadable may name any of them.
+    // An entry that is lost or unreadable may name any of the values that seem unneeded.
     const isAnyUnknown = documents.length < entries.size || (generation === null && this.#cache.reports(id).size > 0);
     if (unneeded.size === 0 || isAnyUnknown) return;
     if (!hasChanged && !await deviceMatchesStore(this.#context, id, device, subject?.groups ?? null)) throw LOST_RACE;
@@ -243,7 +255,10 @@ export class DesiredStateReconciler {
     return [...this.#cache.held(id).entries.values()].flatMap(({ content }) => content?.document ?? []);
   }
 
-  /** A lagging watch must neither start a change that is held, nor take back one whose turn has just come. */
+  /**
+   * Whether the rollout records that the plan relies on match their bucket. A lagging watch must neither start a change
+   * whose rollout is held, nor undo a change on a device whose wave has just begun.
+   */
   async #rolloutsMatchBucket(reliance: ReadonlyMap<KnownDeployment, Reliance>): Promise<boolean> {
     const planned = Array.from(reliance, ([{ name }, [part, turn]]) => {
       const { records } = this.#staging.rollouts[part];
@@ -256,7 +271,8 @@ export class DesiredStateReconciler {
   }
 
   /**
-   * A device removes whatever its generation does not count, so a generation can remove containers by itself.
+   * Writes the device's next generation if one is due. A device removes whatever its generation does not count, so a
+   * generation can remove containers by itself.
    *
    * @param hasChanged Whether this reconcile has written entries, for which it has checked the plan
    * @param unfit The deployments whose entries found no space
@@ -307,7 +323,12 @@ export class DesiredStateReconciler {
     }
   }
 
-  /** @returns false in observe mode. @throws {@link LOST_RACE} on a conflict */
+  /**
+   * Deletes a key by compare-and-set, and drops it from the cache.
+   *
+   * @returns false in observe mode.
+   * @throws {@link LOST_RACE} on a conflict
+   */
   async #delete(name: BucketName, key: string, revision: number, uncache: () => void): Promise<boolean> {
     const { space } = this.#context;
     const bucket = await this.#context.bucket(name);

@@ -1,8 +1,6 @@
 /**
- * Takes over what an earlier operator kept about a deployment: its good workloads, and the round of values that shared
- * the workload's record. Every write can be repeated, and the old document goes last.
- *
- * @module
+ * Converts what an earlier version of the operator stored about a deployment: its stable workloads, and the round of
+ * values that shared the workload's rollout record. Every write can be repeated, and the old document is deleted last.
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { defined } from "../../contracts/core/defined.ts";
@@ -24,7 +22,11 @@ import type { Rollouts } from "../rollout/rollouts.ts";
 
 type Stores = Readonly<Record<Part, Rollouts<FleetDeployment>>>;
 
-/** @returns false if another operator was first */
+/**
+ * Converts a deployment's old document, if it has one.
+ *
+ * @returns false if another operator was first
+ */
 export async function migrate(context: OperatorContext, resource: FleetDeployment, stores: Stores): Promise<boolean> {
   const { name } = resource.metadata;
   const { uid } = resourceIdentity(resource.metadata);
@@ -76,7 +78,7 @@ async function migrateRound(
   return await rollouts.version.records.write(resource, ended);
 }
 
-/** Its waves are found again from the devices. */
+/** Marks a rollout as succeeded. The record needs no waves, because they are derived again from the devices. */
 function succeeded(record: RolloutRecord): RolloutRecord {
   return { ...record, phase: "Succeeded", rule: "AllAtOnce", openedAt: record.startedAt };
 }

@@ -59,7 +59,10 @@ export class PlanCheck {
     this.#recent.forget(name);
   }
 
-  /** Call it right after planning. After an `await`, the cache may agree with the store although the plan does not. */
+  /**
+   * Captures what a plan was made from. Call it right after planning. After an `await`, the cache may agree with the
+   * store although the plan does not.
+   */
   basisOf(planned: PlannedDevice, { deletes, puts }: DesiredPlan<KnownDeployment>): PlanBasis {
     const cache = this.#cache;
     const { entries } = cache.held(planned.id);
@@ -78,8 +81,10 @@ export class PlanCheck {
   }
 
   /**
-   * The device is checked first, and a removal accepts no older read of its deployment. So the two cannot come from
-   * different sides of a loss.
+   * Whether the device and the deployments that a plan was made from are unchanged in the store.
+   *
+   * The device is checked first, and a deployment that the plan removes is read afresh after that. So the check cannot
+   * combine a device from after a loss of data with a deployment from before the loss.
    */
   async matchesStore({ device, groups, id, removed, written }: PlanBasis): Promise<boolean> {
     if (!await deviceMatchesStore(this.#context, id, device, groups)) return false;

@@ -58,7 +58,7 @@ import { migrate } from "./migration.ts";
 export interface StagingContext extends RolloutContext {
   readonly secrets: Secrets;
   readonly onOutcome: (name: string, outcome: RolloutOutcome) => void;
-  /** This operator has begun a round for an edit. */
+  /** Called when this operator has begun a round of values: the rollout of an edited secret or label. */
   readonly onRound: (resource: FleetDeployment, round: ValueRound) => void;
 }
 
@@ -70,7 +70,7 @@ export class Staging {
   readonly #downloads = new Downloads((id) => this.#context.enqueueDevice(id));
   /** The deployments whose documents have been migrated and loaded, by name. */
   readonly #loaded = new Set<string>();
-  /** The deployments whose values were held at their last step, by name. */
+  /** The deployments whose rollout of values was on hold at their last step, by name. */
   readonly #withHeldValues = new Set<string>();
   #resumedAtMs: number | undefined;
 
@@ -119,7 +119,7 @@ export class Staging {
     };
   }
 
-  /** Decides for a device on which the deployment is placed. */
+  /** Decides the entry of a device on which the deployment is placed. */
   assign({ name, resource }: KnownDeployment, device: Device, groups: readonly string[]): WindowAssignment {
     if (!this.#loaded.has(name) || this.rollouts.version.stableOf(resource) === undefined) return {};
     const deployment = this.staged(resource);
@@ -152,7 +152,10 @@ export class Staging {
     });
   }
 
-  /** New devices wait while their secret is held. They are no targets of that round, so its steps do not wake them. */
+  /**
+   * Enqueues the waiting devices when the hold on a rollout of values ends. New devices wait during that hold, but they
+   * are not targets of the rollout, so its steps do not enqueue them.
+   */
   #followValuesHold(resource: FleetDeployment, standings: ReadonlyMap<string, DeploymentStanding>): void {
     const { name } = resource.metadata;
     if (this.staged(resource).records.values?.hold !== undefined) return void this.#withHeldValues.add(name);
@@ -160,7 +163,7 @@ export class Staging {
     for (const [id, { isWaiting }] of standings) if (isWaiting) this.#context.enqueueDevice(id, "low");
   }
 
-  /** Whether both records reflect this spec. */
+  /** Whether the rollout records of both the workload and the values reflect this spec. */
   isCurrent(resource: FleetDeployment): boolean {
     const { values, version } = this.rollouts;
     return version.isCurrent(resource) && (values.of(resource) === undefined || values.isCurrent(resource));

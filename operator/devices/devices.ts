@@ -117,7 +117,10 @@ export class Devices implements DeviceAccess {
     this.#queue.add(id, priority);
   }
 
-  /** The operator has read the record of a device's key. At a start, nearly every status shows it already. */
+  /**
+   * Enqueues a device unless its status already shows how it joined, as nearly every status does when the operator
+   * starts. Called when the record of the device's key has been read.
+   */
   onJoin(id: string): void {
     const { fleet, joins } = this.#context;
     const device = fleet.device(id)?.device;
@@ -258,7 +261,8 @@ export class Devices implements DeviceAccess {
       log.state(`lost ${id}`, "a device's resource is missing; apply or import it", { device: id }, "warn");
       return null;
     }
-    // Its info may have been deleted or lost together with its resource, and the two watches keep no order between them.
+    // The device's info may have been deleted or lost together with its resource, and the two watches keep no order
+    // between them.
     const wasKnown = fleet.isDeleted(id) || fleet.lost.has(id);
     if (wasKnown && !await this.#documents.hasInfo(id)) return null;
     if (await joins?.isJoining(id)) return null;
@@ -356,7 +360,9 @@ export class Devices implements DeviceAccess {
   }
 
   /**
-   * @param watchedSinceMs As it was before the status was planned
+   * Writes a device's status, and caches the result.
+   *
+   * @param watchedSinceMs The value of `time.watchedSinceMs` before the status was planned
    * @returns `retryMs` if the write was throttled or lost a race
    */
   async #writeStatus(

@@ -15,13 +15,19 @@ import type { OperatorContext } from "../controller/context.ts";
 
 type Documents = DeviceRecord["documents"];
 
-/** What decides an attempt. */
+/** The buckets whose documents decide whether a device gets an upgrade attempt. */
 const UPGRADE_BUCKETS = [BUCKETS.upgradeStatus, BUCKETS.deviceInfo, BUCKETS.upgradeIntent] as const;
 
-/** A lagging watch changes the cache during the first check, so a second check often succeeds. */
+/**
+ * How many times the cache is checked before the buckets are read instead. A lagging watch changes the cache during the
+ * first check, so a second check often succeeds.
+ */
 const CHECKS_MAX = 2;
 
-/** Its results are not cached: the cache must receive documents in the order of their watch. */
+/**
+ * Reads a device's current documents. The results are not cached, because the cache must receive documents in the order
+ * of their watch.
+ */
 export class DocumentReader {
   readonly #context: OperatorContext;
   readonly #watches = new Map<DeviceBucket, WatchProgress>();
@@ -30,7 +36,9 @@ export class DocumentReader {
     this.#context = context;
   }
 
-  /** For the informer that fills the cache. The heartbeats come with the mark of a clock step. */
+  /**
+   * The source for the informer that caches a bucket. The source of heartbeats also delivers the mark of a clock step.
+   */
   source(name: DeviceBucket): Source<BusEntry> {
     const { bucket, clock } = this.#context;
     const progress = new WatchProgress(clock);
@@ -54,7 +62,11 @@ export class DocumentReader {
     return await this.#read(BUCKETS.deviceInfo, id) !== null;
   }
 
-  /** The heartbeat is the cached one. @param distrustsCache Reads each document in any case */
+  /**
+   * Returns the current documents that decide an upgrade attempt. The heartbeat always comes from the cache.
+   *
+   * @param distrustsCache Whether to read the documents even if their watches are current
+   */
   async forAttempt(record: DeviceRecord, distrustsCache: boolean): Promise<Documents> {
     const confirmed = distrustsCache ? undefined : await this.#confirmed(record.id, UPGRADE_BUCKETS);
     if (confirmed !== undefined) return confirmed;

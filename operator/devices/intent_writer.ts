@@ -11,7 +11,7 @@ import type { OperatorContext } from "../controller/context.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 
-/** Each write returns false if it lost a race. */
+/** Writes the intents of agent upgrades. `write` and `withdraw` return false if they lost a race. */
 export class IntentWriter {
   readonly #context: OperatorContext;
   readonly #outrun = new Set<string>();
@@ -46,7 +46,7 @@ export class IntentWriter {
     return true;
   }
 
-  /** The watch may have been quicker than the answer to our write, and what it has delivered must stay. */
+  /** Caches the result of our own write, unless the watch has already delivered a newer revision. */
   #cache(id: string, intent: HeldDocument<typeof BUCKETS.upgradeIntent> | null, revision: number): void {
     const { fleet } = this.#context;
     const cached = fleet.device(id)?.documents[BUCKETS.upgradeIntent];

@@ -33,7 +33,7 @@ import { PACING, RECONCILE_CONCURRENCY, WorkQueue } from "../runtime/work_queue.
 
 interface JoinsOptions {
   readonly bucket: () => Promise<KvBucket>;
-  /** Without it, nothing is written. */
+  /** Where Devices are created. Without a store, nothing is written. */
   readonly store: ResourceStore | undefined;
   readonly clock: Clock;
   readonly log: Logger;
@@ -48,14 +48,14 @@ export class Joins {
   readonly #refusalInformer: Informer<BusEntry>;
   /** The public keys of devices that have no Device yet, by id. */
   readonly #joined = new Map<string, string>();
-  /** How each device got the key that has its id now. */
+  /** With which token, and when, each device's current key joined, by device id. */
   readonly #joins = new Map<string, DeviceStatus["joined"]>();
-  /** All by their key in the bucket. */
+  /** The keys that wait for approval. This map and the next three are indexed by the entry's key in the bucket. */
   readonly #waiting = new Map<string, KeyRecord>();
   readonly #tokens = new Map<string, TokenRecord>();
   readonly #revocations = new Map<string, RevocationRecord>();
   readonly #refusals = new Map<string, RefusalsRecord>();
-  /** Of the last key that the watch has delivered. */
+  /** The revision of the last key record that the watch has delivered. */
   #revision = 0;
   /** Called when a revocation ends. */
   onUnrevoked: (id: string) => void = () => {};
@@ -136,7 +136,7 @@ export class Joins {
     return isJoining;
   }
 
-  /** What needs a person, if anything does. */
+  /** The alarm about joins and revocations that need a person, or undefined if there are none. */
   alarm(): AlarmOf["joins"] | undefined {
     const unconfirmedTokens = [...this.#tokens.values()].filter((token) => token.unconfirmed).length;
     const notEvicted = [...this.#revocations].filter(([, { eviction }]) => eviction !== "done");
@@ -154,7 +154,7 @@ export class Joins {
     };
   }
 
-  /** Those with the most refused devices come first. */
+  /** The join tokens that are refusing devices. Those with the most refused devices come first. */
   #refusingTokens(): RefusingToken[] {
     const nowMs = this.#options.clock.nowMs();
     return [...this.#refusals].flatMap(([key, record]) => {

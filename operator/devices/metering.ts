@@ -22,7 +22,7 @@ import { wasObserved } from "../runtime/observe.ts";
 /**
  * Writes or removes a device's order.
  *
- * @param next The status that follows the device's own. A change of `metered` is the cue to look for an order to remove
+ * @param next The device's newly planned status. A change of `metered` is the cue to look for an order to remove
  * @returns false if another writer was faster
  */
 export async function deliverMetering(

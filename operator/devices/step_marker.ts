@@ -1,8 +1,7 @@
 /**
- * Writes the mark of a step of the broker's clock, and keeps the newest mark in the cache. The mark tells other
- * operators, later ones and `fleetctl` which heartbeats came before the step.
- *
- * @module
+ * Records that the broker's clock has stepped (jumped) by writing a mark into the heartbeat bucket, and keeps the
+ * newest mark in the cache. The mark tells other operators, later ones and `fleetctl` which heartbeats came before the
+ * step.
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { CLOCK_STEP_KEY, steppedAtMs } from "../../fleet/liveness/clock_step.ts";
@@ -30,7 +29,7 @@ export class StepMarker {
     });
   }
 
-  /** Adds the mark to the handlers of the heartbeats, whose watch delivers it. */
+  /** Extends the handlers of the heartbeat bucket to cache the mark, which the same watch delivers. */
   handlersWith(heartbeats: DocumentHandlers): Handlers<BusEntry> {
     const { fleet } = this.#context;
     return {
@@ -58,7 +57,10 @@ export class StepMarker {
     if (Math.max(atMs, fleet.clockStep?.receivedAtMs ?? 0) > time.nowMs() + toleranceMs) this.#mark();
   }
 
-  /** The cached heartbeats must not count until the mark is written, so the cache gets a provisional one. */
+  /**
+   * Enqueues the write of a mark. The cache gets a provisional mark at once, because the heartbeats from before the
+   * step must not count while the write is pending.
+   */
   #mark(): void {
     const { fleet, time } = this.#context;
     let newest = 0;

@@ -39,7 +39,11 @@ export async function writeRecord<T>(
 /** Takes the record of an event, and writes it in the background unless its key has one already. */
 export type Recorder = (key: string, record: unknown, afterwards?: () => void) => void;
 
-/** @param what Names its queue */
+/**
+ * Creates a {@link Recorder}.
+ *
+ * @param what The name of the recorder's work queue
+ */
 export function recorder(context: Pick<OperatorContext, "bucket" | "queue">, what: string): Recorder {
   const unwritten = new Map<string, { record: unknown; afterwards: (() => void) | undefined }>();
   const queue = context.queue(what, async (key) => {

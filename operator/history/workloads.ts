@@ -12,10 +12,14 @@ import type { OperatorContext } from "../controller/context.ts";
 /** Writes a workload in the background. Without `workload`, it writes the stored one again, which renews its age. */
 export type WorkloadWriter = (digest: string, workload: PodmanV0 | undefined) => void;
 
-/** A key of the queue, beside the digests. */
+/** The queue key that asks for a trim of the history. All other keys are digests of workloads. */
 const TRIM = "(trim)";
 
-/** @param what Names its queue */
+/**
+ * Creates a {@link WorkloadWriter}.
+ *
+ * @param what The name of the writer's work queue
+ */
 export function workloadWriter(context: OperatorContext, what: string): WorkloadWriter {
   const unwritten = new Map<string, PodmanV0>();
   const write = async (digest: string) => {

@@ -103,7 +103,7 @@ export const OPERATOR_GAUGES = {
   nats_lagging_servers: metric("Servers whose copy of a bucket is offline or stays behind.", "state"),
 };
 
-/** Each has exactly one label. */
+/** The histograms, each of which has exactly one label. */
 export const HISTOGRAMS = {
   upgrade_duration_seconds: metric(
     "The time that an agent upgrade took to end as complete, failed, rolled_back or quarantined.",

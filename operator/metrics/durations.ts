@@ -44,7 +44,10 @@ export class Durations {
     };
   }
 
-  /** Takes every upgrade status, with what was cached before and after it. */
+  /**
+   * Records the durations of an agent upgrade if this status ends the upgrade. `before` and `after` are the cached
+   * reports before and after the entry arrived.
+   */
   onUpgradeStatus(entry: BusEntry, before: Report, after: Report): void {
     if (after?.attemptId === undefined || !isTerminalPhase(after.phase) || !this.#isNew(entry.receivedAtMs)) return;
     // An agent may publish its last status again.
@@ -58,7 +61,7 @@ export class Durations {
     if (stopping !== undefined) this.#gap.observe(outcome, endMs - Date.parse(stopping.at));
   }
 
-  /** Takes the result that ends a device's part in a run. */
+  /** Records the duration in a device's final result of a run, if the result is new and has a duration. */
   onTaskResult(result: TaskResult, receivedAtMs: number): void {
     if ("durationMs" in result && this.#isNew(receivedAtMs)) {
       this.#systemUpgrade.observe(result.kind, result.durationMs);

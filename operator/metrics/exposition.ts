@@ -11,7 +11,7 @@ const METRICS = { ...GAUGES, ...CALLOUT_COUNTERS, ...HISTOGRAMS };
 
 type Name = keyof typeof METRICS;
 type Texts<Labels> = { readonly [Index in keyof Labels]: string };
-/** A sample without a value is left out. */
+/** The value of a sample. If it is undefined, the sample is left out. */
 type Value = number | boolean | undefined;
 /** A text for each of a metric's labels, in the catalog's order, and the value. */
 export type Sample<Labels extends readonly string[]> = readonly [labels: Texts<Labels>, value: Value];

@@ -11,7 +11,7 @@ import { errorText, FleetError } from "../../contracts/core/errors.ts";
 import { described } from "../../contracts/core/schema.ts";
 import type { Logger } from "../../lib/log.ts";
 
-/** Loopback, because neither the metrics nor the dashboard have a login. */
+/** The default address to listen on. It is loopback, because neither the metrics nor the dashboard have a login. */
 export const LISTEN_HOST_DEFAULT = "127.0.0.1";
 
 export const listenHost = text({

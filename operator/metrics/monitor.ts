@@ -27,7 +27,7 @@ export class Monitor implements Monitored {
   bus: { readonly connected: boolean } | undefined;
   /** The alarms that this operator has raised. */
   readonly alarms: Alarms = {};
-  /** When the first certificate of a NATS server ends, in ms since the epoch. */
+  /** The earliest expiry of a NATS server's certificate, in ms since the epoch. */
   certificateExpiresAtMs: number | undefined;
   #state: (() => OperatorState) | undefined;
 

@@ -28,7 +28,10 @@ export class Removals {
   }
 
   /**
-   * Decides again, and enqueues the devices that may no longer retain the deployment. @returns when to repeat, in ms
+   * Updates the verdict on removing a deployment from devices, and enqueues the devices that may no longer retain the
+   * deployment.
+   *
+   * @returns when to repeat, in ms
    */
   review(resource: FleetDeployment): number | null {
     const { clock, enqueueDevice, fleet, hasSeenAll, statusWriteIntervalMs, time } = this.#context;
@@ -67,14 +70,21 @@ export class Removals {
     return removeAt === undefined ? null : Date.parse(removeAt) - nowMs;
   }
 
-  /** @param remains Of a deployment that is stored, but cannot be read. Its spec is not accepted either */
+  /**
+   * Updates the verdict of a deployment that is gone or unreadable.
+   *
+   * @param remains What can be read of an unreadable deployment, whose spec then counts as not accepted
+   */
   onGone(name: string, remains?: UnreadableResource<"FleetDeployment">): void {
     this.#recountAtMs.delete(name);
     if (remains === undefined) this.#cache.removals.delete(name);
     else this.#cache.removals.set(name, { placement: remains.status?.placement, reason: "notAccepted" });
   }
 
-  /** After a restore a device has no entry, and only its report shows what it runs. */
+  /**
+   * The devices that have an entry or a report for the deployment. After a restore a device has no entry, and only its
+   * report shows what it runs.
+   */
   #running(uid: string): string[] {
     const cache = this.#cache;
     return [...cache.deviceIds].filter((id) => cache.held(id).entries.has(uid) || cache.reports(id).has(uid));

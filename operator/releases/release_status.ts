@@ -29,7 +29,7 @@ export interface ReleaseStatusFacts {
   readonly downloadedBytes?: number;
 }
 
-/** Counts, the latest error, and conditions that say in one line what is stuck. */
+/** Computes a release's status: counts, the latest error, and conditions that say in one line what is stuck. */
 export function nextReleaseStatus(
   previous: AgentReleaseStatus | undefined,
   facts: ReleaseStatusFacts,
@@ -78,19 +78,19 @@ function textsOf({ counts: { current, pending, targets, upgrading }, isPlacing, 
   };
 }
 
-/** Without the lost targets, which may come back. */
+/** Counts the failed targets. Lost targets are left out, because they may come back. */
 function failedOf({ failed, quarantined, rolledBack }: TargetCounts): number {
   return failed + rolledBack + quarantined;
 }
 
-/** The targets on their way that Helm and Flux wait for. */
+/** Counts the upgrading and pending targets that Helm and Flux wait for. */
 export function awaited(
   { spec, counts, due = counts.pending }: Pick<ReleaseStatusFacts, "spec" | "counts" | "due">,
 ): number {
   return counts.upgrading + (spec.waitForOffline === false ? due : counts.pending);
 }
 
-/** Why Helm and Flux should fail although nothing holds the release, or wait although it is ready. */
+/** The conditions that make Helm and Flux fail although the release is not on hold, or wait although it is ready. */
 function obstacles(facts: ReleaseStatusFacts): ConditionInput[] {
   const { awaitingUpdater = 0, counts, isPlacing, rollout, ties } = facts;
   if (isPlacing) return [];

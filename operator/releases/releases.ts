@@ -43,7 +43,11 @@ export interface DeviceAccess {
   readonly hasSeenAll: boolean;
   enqueue(id: string, priority?: Priority): void;
   view(id: string): DeviceView | undefined;
-  /** Never from a lagging cache. @throws {FleetError} if the device or its groups cannot be read */
+  /**
+   * Like `view`, but never answers from a lagging cache.
+   *
+   * @throws {FleetError} if the device or its groups cannot be read
+   */
   readView(id: string): Promise<DeviceView | undefined>;
 }
 
@@ -107,7 +111,11 @@ export class Releases {
     this.#history.onCounts(name);
   }
 
-  /** Something about a device has changed. @param selected The release that may have become its own */
+  /**
+   * Enqueues the releases that a change of a device may affect.
+   *
+   * @param selected The release that may now be selected for the device
+   */
   onDevice(id: string, selected?: string): void {
     for (const name of [...this.#standings.namesOf(id), ...selected === undefined ? [] : [selected]]) {
       this.#standings.touch(name, id);
@@ -127,7 +135,9 @@ export class Releases {
       rollout === this.rollouts.of(release);
   }
 
-  /** See {@link Reconcile}. */
+  /**
+   * Advances a release's rollout and writes its status, or cleans up after a deleted release. See {@link Reconcile}.
+   */
   async reconcile(name: string): Promise<number | null> {
     const { fleet } = this.#context;
     const release = fleet.release(name);
@@ -139,7 +149,10 @@ export class Releases {
     return null;
   }
 
-  /** For a release whose list is lost, or that an earlier operator has rolled out. */
+  /**
+   * Rebuilds a release's stable versions from its history. That is needed if their list was lost, or if an earlier
+   * version of the operator rolled the release out.
+   */
   async #stableFromHistory({ metadata, spec }: AgentRelease): Promise<StableVersion[]> {
     const own = (await this.#history.recordsOf(metadata.name)).filter(({ uid }) =>
       uid === resourceIdentity(metadata).uid
@@ -245,7 +258,7 @@ export class Releases {
     const groups = [...before?.spec.allowedGroups ?? [], ...resource?.spec.allowedGroups ?? []];
     for (const id of fleet.devicesIn(groups)) this.#devices().enqueue(id, "low");
     if (wasUnreadable && problem === undefined) {
-      // Its former groups are unknown, so search the fleet for the devices that were waiting for it.
+      // The release's former groups are unknown, so search the fleet for the devices that were waiting for the release.
       for (const id of fleet.idsWhere(({ device }) => device?.status?.desiredRelease === name)) {
         this.#devices().enqueue(id);
       }
