@@ -7,10 +7,13 @@ import type { Bus } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { CLOCK_STEP_MIN_MS } from "../liveness/clock_step.ts";
 
-/** How long a measurement holds, in ms. Most commands end sooner, and measure only once. */
+/** How long a measurement of the clock skew stays valid, in ms. Most commands end sooner, and measure only once. */
 export const SKEW_HOLDS_MS = 5_000;
 
-/** @returns a function that tells the broker's time. It measures again in the background, but only while it is used */
+/**
+ * Returns a function that tells the broker's time. Calling that function also measures the skew again in the
+ * background, if the last measurement has expired.
+ */
 export async function brokerClock(bus: Pick<Bus, "clockSkewMs">, clock: Clock = systemClock): Promise<() => number> {
   let skewMs = await bus.clockSkewMs() ?? 0;
   let dueMs = clock.monotonicMs() + SKEW_HOLDS_MS;

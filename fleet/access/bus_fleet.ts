@@ -57,12 +57,16 @@ import { followDeploymentStatuses, readDeploymentStatuses } from "./read_statuse
 export interface FleetOptions {
   /** Selects the Kubernetes store. */
   readonly cluster?: ClusterAccess | undefined;
-  /** For each request to the API server. */
+  /** The timeout of each request to the Kubernetes API server. */
   readonly timeoutMs: number;
   readonly onMalformed?: OnMalformed;
 }
 
-/** Closing the result closes the bus. @throws {FleetError} `E_BUS_NO_BUCKET` if the operator has never run */
+/**
+ * Opens a fleet over a NATS connection. Closing the result closes the bus.
+ *
+ * @throws {FleetError} `E_BUS_NO_BUCKET` if the operator has never run
+ */
 export async function fleetOnBus(bus: NatsBus, options: FleetOptions): Promise<FleetAccess> {
   // A task's deadline counts from its creation time, which must not depend on this machine's clock.
   const nowMs = await brokerClock(bus);

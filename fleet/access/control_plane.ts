@@ -29,14 +29,20 @@ export interface ControlPlaneSources {
   readonly bus: Bus;
   readonly store: ResourceStore;
   readonly nowMs: () => number;
-  /** Resolves to undefined if the login may not ask. */
+  /**
+   * Asks the server whether a restore has put the operators on hold. Resolves to undefined if the login may not ask.
+   */
   readonly hold?: (() => Promise<RestoreHold | undefined>) | undefined;
 }
 
 /** How long an operator may take to create the resource of a new device, in ms. */
 const REGISTRATION_MS = 5_000;
 
-/** @param hasDevices Whether the caller has found any device in the store */
+/**
+ * Reads the operators' alarms, and adds the problems that the client can detect itself.
+ *
+ * @param hasDevices Whether the caller has found any device in the store
+ */
 export async function readControlPlane(sources: ControlPlaneSources, hasDevices: boolean): Promise<ControlPlane> {
   const { bus, nowMs, store } = sources;
   // A restarted server has no heartbeat bucket until an operator creates it. Then there are no alarms either.
@@ -52,7 +58,10 @@ export async function readControlPlane(sources: ControlPlaneSources, hasDevices:
   };
 }
 
-/** Undefined if there is none, it has expired, or it is in a form that this version does not know. */
+/**
+ * Reads the alarm of one topic. Undefined if there is none, it has expired, or it is in a form that this version does
+ * not know.
+ */
 export async function readAlarm<T extends AlarmTopic>(
   bus: Pick<Bus, "bucket">,
   topic: T,
@@ -88,7 +97,7 @@ export function holdReader(core: BusCore): () => Promise<RestoreHold | undefined
 
 /**
  * Checks an alarm against the store. The alarm outlasts a repair by some seconds, and must not fail an export right
- * after it.
+ * after the repair.
  */
 async function isStillLost(store: ResourceStore, { deployments, devices }: NonNullable<Alarms["lost"]>) {
   for (const name of devices.names) if (await isLost(store, "Device", name)) return true;

@@ -35,14 +35,20 @@ export function copyKey(key: string): string {
   return COPY_PREFIX + key;
 }
 
-/** A value that is too large to copy is left out. Its device still keeps its time of last contact. */
+/**
+ * Encodes the copy of an entry. A value that is too large is left out, but the copy still records when the device was
+ * last heard from.
+ */
 export function copyValue({ receivedAtMs, revision, value }: BusEntry): Uint8Array {
   const encode = (value: string) => new TextEncoder().encode(JSON.stringify({ revision, receivedAtMs, value }));
   const whole = encode(Buffer.from(value).toString("base64"));
   return whole.length <= COPY_MAX_BYTES ? whole : encode("");
 }
 
-/** The heartbeat or mark that an entry is or stands for. Null for other entries, such as alarms and unreadable copies. */
+/**
+ * Returns the original of a copy, or the entry itself if it is a heartbeat or the mark of a clock step. Null for other
+ * entries, such as alarms and unreadable copies.
+ */
 export function originalOf(entry: BusEntry): BusEntry | null {
   const { key } = entry;
   if (!key.includes(".") || key === CLOCK_STEP_KEY) return entry;
@@ -58,7 +64,10 @@ export function originalOf(entry: BusEntry): BusEntry | null {
 class Originals {
   readonly #revisions = new Map<string, number>();
 
-  /** Skips a copy that says nothing new: a device may have sent a heartbeat while its previous one was being copied. */
+  /**
+   * Returns an entry's original, or null to skip the entry. Skips a copy that says nothing new: a device may have sent
+   * a heartbeat while its previous one was being copied.
+   */
   next(entry: BusEntry): BusEntry | null {
     const original = originalOf(entry);
     if (original === null) return null;
@@ -76,7 +85,10 @@ export async function getHeartbeat(bucket: Pick<KvBucket, "get">, key: string): 
   return entry && originalOf(entry);
 }
 
-/** Reads every device's newest heartbeat, and the mark. A later call for the same key replaces the earlier one. */
+/**
+ * Reads every device's newest heartbeat, and the mark of a clock step. A later call of `onEntry` for the same key
+ * replaces the earlier one.
+ */
 export async function listHeartbeats(bucket: KvBucket, onEntry: (entry: BusEntry) => void): Promise<void> {
   const originals = new Originals();
   await bucket.snapshot(">", (entry) => {
@@ -85,7 +97,7 @@ export async function listHeartbeats(bucket: KvBucket, onEntry: (entry: BusEntry
   });
 }
 
-/** Turns a watch of the whole bucket into a watch of the heartbeats and the mark. */
+/** Turns a watch of the whole bucket into a watch of the heartbeats and the mark of a clock step. */
 export async function* heartbeatEvents(events: AsyncIterable<WatchEvent>): AsyncIterable<WatchEvent> {
   let originals = new Originals();
   for await (const event of events) {

@@ -22,12 +22,15 @@ import { kindFilter } from "../stores/resource_document.ts";
 /** Where the fleet's resources are stored. */
 export interface StoreConfig extends EmbeddedStoreOptions {
   readonly bus: Pick<Bus, "bucket">;
-  /** With it, resources can be changed and deleted although their bucket is full. */
+  /** If given, resources can be changed and deleted even when their bucket is full. */
   readonly space?: BucketSpace | undefined;
   /** Selects the Kubernetes store. Default the embedded one. */
   readonly cluster?: ClusterAccess | undefined;
   readonly clusterOptions?: Partial<KubernetesStoreOptions>;
-  /** An operator keeps the ledger of deletions, and an observing one reads it. Default `client`. */
+  /**
+   * Who opens the store. On Kubernetes, an `operator` writes the ledger of deletions, and an `observer` only reads it.
+   * Default `client`.
+   */
   readonly role?: "client" | "observer" | "operator";
 }
 
@@ -64,7 +67,10 @@ export function storeName({ namespace }: StoreId): string {
   return namespace === undefined ? "the embedded store" : `the Kubernetes namespace ${namespace}`;
 }
 
-/** Undefined for a fleet that is new, or has never left the embedded store. */
+/**
+ * Reads which store is on record as holding the fleet. Undefined for a fleet that is new, or has never left the
+ * embedded store.
+ */
 export async function readActiveStore(bus: Buckets): Promise<StoreId | undefined> {
   try {
     const entry = await (await bus.bucket(BUCKETS.resources)).get(KEY);

@@ -74,13 +74,18 @@ import {
 import type { StagedKind } from "../ports/resource_store.ts";
 import { loadLeftOut, loadManifest, loadPlan } from "../tasks/plan.ts";
 
-/** Devices whose heartbeats `fleetctl` reads one by one; for more of them one snapshot of the bucket is cheaper. */
+/** The most devices whose heartbeats are read one by one. For more devices, one snapshot of the bucket is cheaper. */
 export const HEARTBEATS_ONE_BY_ONE_MAX = 16;
 
-/** Decoding a fleet's heartbeats in full would take several times as long. */
+/** Decodes only the interval of a heartbeat. Decoding a fleet's heartbeats in full would take several times as long. */
 const announcement = object({ intervalMs: optional(integer(1, HEARTBEAT_INTERVAL_MAX_MS)) });
 
-/** Even a malformed heartbeat shows that the device is alive. @param mark The entry at {@link CLOCK_STEP_KEY} */
+/**
+ * Extracts when a device was last heard from, and how often it reports. Even a malformed heartbeat shows that the
+ * device is alive.
+ *
+ * @param mark The entry at {@link CLOCK_STEP_KEY}
+ */
 export function heardIn(heartbeat: BusEntry, mark: BusEntry | null): Heard {
   const heard = defined({ atMs: heartbeat.receivedAtMs, steppedAtMs: steppedAtMs(heartbeat, mark) });
   try {
@@ -123,7 +128,10 @@ export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise
   return { found };
 }
 
-/** Most devices have identical entries, which may be large. Identical bytes are decoded once, and are not kept. */
+/**
+ * Reads the desired-state entries that match a filter. Most devices have identical entries, which may be large.
+ * Identical bytes are decoded once, and are not kept.
+ */
 async function readDesiredEntries(bucket: KvBucket, filter: string) {
   const found = new Map<string, Pick<DeploymentOnDevice, "desired" | "entry">>();
   const decoded = new Map<string, { desired: DeploymentOnDevice["desired"]; content: EntryContent | undefined }>();
@@ -159,7 +167,7 @@ export async function readSystemUpgrades(bus: Bus, deviceId: string): Promise<Li
   return { found: found.sort((a, b) => startedMs(b) - startedMs(a) || (a.runId < b.runId ? -1 : 1)) };
 }
 
-/** The plan outlives the resource. */
+/** Reads the manifest of a task's plan, which outlives the `TaskRun`. Null if the manifest is missing or unreadable. */
 async function readableManifest(plans: KvBucket, runId: string): Promise<TaskPlan["manifest"] | null> {
   try {
     return await loadManifest(plans, runId);
@@ -203,7 +211,8 @@ export async function readTask(bus: Bus, runId: string): Promise<TaskOnDevices> 
 }
 
 /**
- * Includes removed intents, which show that a device was released. A snapshot omits those, so this uses a watch.
+ * Reads which intents of a task are present and which were removed. A removed intent shows that the device was once
+ * told to start. A snapshot omits removed keys, so this function uses a watch.
  *
  * @throws {FleetError} `E_BUS_SNAPSHOT_INCOMPLETE` if nothing arrives for `stallMs`
  */
@@ -321,7 +330,10 @@ function allKeys(first: ReadonlyMap<string, unknown>, second: ReadonlyMap<string
 
 type Deployments = DeviceReport["deployments"];
 
-/** Keeps only the few facts of each document, since a large fleet has hundreds of thousands. */
+/**
+ * Reads what every device last reported about itself and its deployments. Only a few facts of each document are kept,
+ * because a large fleet has hundreds of thousands of documents.
+ */
 export async function readDeviceReports(bus: Bus): Promise<Listing<Map<string, DeviceReport>>> {
   const found = new Map<string, DeviceReport & { deployments: Deployments }>();
   await (await bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {

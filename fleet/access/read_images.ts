@@ -11,7 +11,7 @@ import { DEPLOYMENT_CONTAINERS_MAX, DEPLOYMENT_STATUS_MAX_BYTES } from "../../co
 import type { Bus } from "../../lib/bus/port.ts";
 import { decodeEntry, type ImageGroup, type Listing, reportedValue } from "../ports/fleet_access.ts";
 
-/** Decoding a fleet's statuses in full would take longer. */
+/** Decodes only what a status says about images. Decoding a fleet's statuses in full would take longer. */
 const statusImages = object({
   name: optional(resourceName),
   limitedBy: optional(reportedImage),
@@ -21,7 +21,10 @@ const statusImages = object({
   ),
 });
 
-/** A large fleet has hundreds of thousands of statuses but few different images, so little more than keys is kept. */
+/**
+ * Groups the devices by the images that they report for each deployment. A large fleet has hundreds of thousands of
+ * statuses but few different images, so little more than keys is kept.
+ */
 export async function readImageGroups(bus: Bus): Promise<Listing<ImageGroup[]>> {
   const groups = new Map<string, ImageGroup & { readonly deviceIds: string[] }>();
   const membersByKey = new Map<string, string[]>();

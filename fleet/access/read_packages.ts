@@ -15,10 +15,13 @@ import {
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { decodeEntry, type Listing, reportedValue } from "../ports/fleet_access.ts";
 
-/** Lists in flight: enough to hide the round trips, and few enough for a slow link to deliver in time. */
+/**
+ * How many package lists are read at once: enough to hide the round trips, and few enough for a slow link to deliver in
+ * time.
+ */
 const READS_AT_ONCE = 64;
 
-/** The versions by device id. A device that has not reported them has no entry. */
+/** Reads the installed versions of a source package, by device id. A device that has not reported them has no entry. */
 export async function readPackageVersions(bus: Bus, name: string): Promise<Listing<Map<string, string[]>>> {
   const bucket = await bus.bucket(BUCKETS.devicePackages);
   const found = new Map<string, string[]>();
@@ -31,7 +34,7 @@ export async function readPackageVersions(bus: Bus, name: string): Promise<Listi
       // A list that has changed since its digest was read must not answer for other devices.
       const isShared = deviceIds.length > 1 && sha256Hex(entry.value) === sha256;
       const owners = isShared ? deviceIds.slice(index) : [id];
-      // The copy lets go of the list, which a substring would keep in memory.
+      // Each version is copied, because a substring would keep the whole list in memory.
       const versions = versionsIn(list, name)?.map((version) => [...version].join(""));
       if (versions !== undefined) owners.forEach((owner) => found.set(owner, versions));
       if (isShared) return;

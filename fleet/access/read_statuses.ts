@@ -13,7 +13,10 @@ import { Informer } from "../../lib/informer.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { decodeEntry, type FleetAccess, type ReceivedStatus, reportedValue } from "../ports/fleet_access.ts";
 
-/** Devices whose statuses are read with a consumer each. For more of them, one for the whole bucket is cheaper. */
+/**
+ * The most devices whose statuses are read with a NATS consumer each. For more devices, one consumer for the whole
+ * bucket is cheaper.
+ */
 export const STATUSES_ONE_BY_ONE_MAX = 8;
 /** The pauses before a watch that has failed is opened again. */
 const WATCH_RETRY = { minMs: 1_000, maxMs: 30_000 };
@@ -51,7 +54,7 @@ class Statuses {
     return new Set(this.#byDevice.values().flatMap((own) => own.keys()));
   }
 
-  /** Sorted by deployment name. Leaves out the devices that report none. */
+  /** The statuses of these devices, sorted by deployment name. Leaves out the devices that report none. */
   of(ids: readonly string[]): [deviceId: string, ReceivedStatus[]][] {
     return ids.flatMap((id) => {
       const own = [...this.#byDevice.get(id)?.values() ?? []].sort((a, b) => (a.name ?? "") < (b.name ?? "") ? -1 : 1);
@@ -73,8 +76,8 @@ export async function readDeploymentStatuses(bus: Bus, ids: readonly string[]) {
 }
 
 /**
- * Implements {@link FleetAccess.followDeploymentStatuses}. Whenever its watches are not current it reads as usual, so it
- * neither waits for them nor hides why the bucket cannot be read.
+ * Implements {@link FleetAccess.followDeploymentStatuses}. While the watches are not current, the returned function
+ * reads the bucket directly, so it neither waits for them nor hides why the bucket cannot be read.
  */
 export function followDeploymentStatuses(
   bus: Bus,

@@ -5,7 +5,7 @@
  */
 import type { KvBucket } from "../../lib/bus/port.ts";
 
-/** The key in `task-history`. It has two tokens, because a key of one token is a run's. */
+/** The key in `task-history`. It contains a dot, because a key without one is read as the record of a task run. */
 const RESUME_KEY = "restore.resumed";
 
 export async function recordResume(history: KvBucket): Promise<void> {

@@ -12,27 +12,36 @@ export type Tone = "good" | "busy" | "bad" | "faint" | "strong";
 export interface Cell {
   readonly text: string;
   readonly tone?: Tone | undefined;
-  /** What a pipe gets instead, because scripts know it. */
+  /** Replaces `text` when the output is piped, because scripts rely on this wording. */
   readonly inPipe?: string | undefined;
-  /** Set if the text is a list of images, so that a terminal can leave out the part of their paths that tells nothing. */
+  /** Set if the text is a list of images, so that a terminal can leave out the uninformative part of their paths. */
   readonly images?: { readonly names: readonly string[]; readonly separator: string };
 }
 
-/** For `undefined`, a table shows a dash and a list of fields omits the line. */
+/** The content of a cell or a field. For `undefined`, a table shows a dash and a list of fields omits the line. */
 export type CellValue = Cell | string | undefined;
 
 export interface Column<Row> {
-  /** In upper case. */
+  /** The heading, in upper case. */
   readonly title: string;
   readonly cell: (row: Row) => CellValue;
   readonly align?: "right";
-  /** Whether its text may be broken into lines. Never set for names or numbers. */
+  /** Whether the column's text may be broken into lines. Never set for names or numbers. */
   readonly cuttable?: boolean;
-  /** Set if a narrow terminal may leave it out: 1 is the most useful of such columns. The command needs `-o wide`. */
+  /**
+   * If set, a narrow terminal may leave the column out. The number is a rank, where 1 is the most useful. A command
+   * with such columns must offer `-o wide`.
+   */
   readonly optional?: number;
-  /** Whether a screen shows it second, because people know a row by it. In a pipe, no column ever moves. */
+  /**
+   * Whether a screen shows the column right after the name, because people recognize a row by it. In piped output, no
+   * column ever moves.
+   */
   readonly isAlias?: boolean;
-  /** Whether a table leaves it out if no row has a value. It comes last, so that the other columns never move. */
+  /**
+   * Whether a table leaves the column out if no row has a value. Such a column comes last, so that the other columns
+   * never move.
+   */
   readonly isSparse?: boolean;
 }
 
@@ -48,7 +57,7 @@ export function inScreenOrder<Row>(columns: readonly Column<Row>[]): Column<Row>
   return others.toSpliced(afterName, 0, ...columns.filter(({ isAlias }) => isAlias));
 }
 
-/** The columns that a table of these rows has. */
+/** Drops the sparse columns that no row fills, and moves the other sparse columns to the end. */
 export function filledColumns<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): Column<Row>[] {
   const filled = columns.filter(({ cell, isSparse }) => isSparse && rows.some((row) => cell(row) !== undefined));
   return [...columns.filter(({ isSparse }) => !isSparse), ...filled];
@@ -69,10 +78,10 @@ export type Block =
 
 /** A problem, and how to fix it. */
 export interface Advice {
-  /** PascalCase and stable: scripts match on it. */
+  /** Identifies the problem, in PascalCase. Scripts match on the code, so it must not change. */
   readonly code: string;
   readonly problem: string;
-  /** In order. */
+  /** What to do, in order. */
   readonly steps: readonly Step[];
 }
 
@@ -85,7 +94,11 @@ export function toned(text: string | undefined, tone: Tone | undefined): Cell | 
   return text === undefined ? undefined : { text, tone };
 }
 
-/** @param text What the dashboard and a pipe show, if not the whole names */
+/**
+ * Builds a cell that lists images, or undefined if there are none.
+ *
+ * @param text What the dashboard and a pipe show, if not the whole names
+ */
 export function imagesCell(names: readonly string[], separator: string, text = names.join(separator)): CellValue {
   return names.length === 0 ? undefined : { text, images: { names, separator } };
 }

@@ -7,11 +7,14 @@ import { bounded } from "../../contracts/core/formats.ts";
 import { withoutUrlSecrets } from "../../lib/printable.ts";
 
 export interface FieldChange {
-  /** Dotted. Artifacts are indexed by architecture and build type, containers by name, and files by target. */
+  /**
+   * The field's dotted path. Artifacts are indexed by architecture and build type, containers by name, and files by
+   * target.
+   */
   readonly path: string;
-  /** Absent for an added field. */
+  /** The old value. Absent for an added field. */
   readonly from?: unknown;
-  /** Absent for a removed field. */
+  /** The new value. Absent for a removed field. */
   readonly to?: unknown;
 }
 
@@ -37,7 +40,7 @@ function hasNamedItems(value: unknown): boolean {
   return Array.isArray(value) ? members(value, "") !== undefined : Object.values(value).some(hasNamedItems);
 }
 
-/** Containers start in order, so reordering them is a change. */
+/** Detects reordered containers. Containers start in order, so reordering them is a change. */
 function orderChange(from: unknown, to: unknown, path: string): FieldChange[] {
   const [before, after] = [containerNames(from), containerNames(to)];
   if (before === undefined || after === undefined) return [];

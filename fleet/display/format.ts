@@ -13,7 +13,10 @@ const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 
-/** `45s`, `3m`, `26h`, `12d`: the largest unit that fits twice. A negative span is clock skew, and shows as `0s`. */
+/**
+ * Formats a time span in the largest unit that fits twice: `45s`, `3m`, `26h`, `12d`. A negative span is clock skew,
+ * and shows as `0s`.
+ */
 export function age(spanMs: number): string {
   const span = Math.max(0, spanMs);
   if (span < 2 * MINUTE_MS) return `${Math.floor(span / SECOND_MS)}s`;
@@ -28,19 +31,19 @@ export function ageOf(instant: string | undefined, nowMs: number): string {
   return Number.isNaN(atMs) ? "-" : age(nowMs - atMs);
 }
 
-/** `830ms`, `4.2s`, and from two minutes on the same as {@link age}. */
+/** Formats a time span as `830ms`, `4.2s`, and from two minutes on the same as {@link age}. */
 export function duration(spanMs: number): string {
   if (spanMs < SECOND_MS) return `${Math.round(Math.max(0, spanMs))}ms`;
   if (spanMs < 2 * MINUTE_MS) return `${(Math.floor(spanMs / 100) / 10).toFixed(1)}s`;
   return age(spanMs);
 }
 
-/** `2026-01-31T12:00:00.000Z (3m ago)` */
+/** Formats a timestamp with its age: `2026-01-31T12:00:00.000Z (3m ago)`. */
 export function instantWithAge(instant: string, nowMs: number): string {
   return `${instant} (${ageOf(instant, nowMs)} ago)`;
 }
 
-/** `512 B`, `64.0 MiB` */
+/** Formats a size in binary units: `512 B`, `64.0 MiB`. */
 export function byteSize(sizeBytes: number): string {
   let value = sizeBytes;
   let unit = 0;
@@ -52,7 +55,7 @@ export function byteSize(sizeBytes: number): string {
   return `${unit === 0 ? value : value.toFixed(1)} ${BYTE_UNITS[unit]}`;
 }
 
-/** `1 device`, `2 devices` */
+/** Formats a count with its noun: `1 device`, `2 devices`. */
 export function counted(number: number, noun: string): string {
   return `${number} ${noun}${number === 1 ? "" : "s"}`;
 }
@@ -62,12 +65,12 @@ export function joined(parts: readonly (string | undefined)[], separator = ", ")
   return parts.filter(Boolean).join(separator) || undefined;
 }
 
-/** `a, b and 3 more` */
+/** Lists some items and counts the rest: `a, b and 3 more`. */
 export function partialList(shown: readonly string[], total: number): string {
   return shown.join(", ") + (total > shown.length ? ` and ${total - shown.length} more` : "");
 }
 
-/** `text (detail)`, or just the text. */
+/** Returns `text (detail)`, or just the text if there is no detail. */
 export function withDetail(text: string, detail: string | undefined): string {
   return detail === undefined ? text : `${text} (${detail})`;
 }

@@ -17,9 +17,8 @@ export function shortDigest(digest: string): string {
 }
 
 /**
- * `app:1.4` for `registry.example/shop/app:1.4`.
- *
- * @param others The images shown with it. It keeps as much of its path as tells it from their repositories.
+ * Shortens an image's name: `registry.example/shop/app:1.4` becomes `app:1.4`. Enough of the path is kept to tell the
+ * image's repository from those of `others`, the images that are shown with it.
  */
 export function shortImage(image: string, others: Iterable<string> = []): string {
   const [name = "", digest] = image.split("@");
@@ -34,12 +33,15 @@ function repositoryOf(image: string): string {
   return image.replace(/@.*/, "").replace(/:[^/]*$/, "");
 }
 
-/** Each once, in the order of the containers. */
+/** The distinct images of a workload, in the order of its containers. */
 export function imagesOf({ containers }: PodmanV0): string[] {
   return [...new Set(containers.map(({ image }) => image))];
 }
 
-/** `app:1.4, redis:7 (workload 3fa9c2d1e07b)`. The digest tells apart two workloads that differ only in a setting. */
+/**
+ * Names a workload, such as `app:1.4, redis:7 (workload 3fa9c2d1e07b)`. The digest tells apart two workloads that
+ * differ only in a setting.
+ */
 export function workloadTitle(workload: PodmanV0): string {
   const images = imagesOf(workload);
   const named = images.slice(0, NAMED_IMAGES_MAX).map((image) => shortImage(image, images));

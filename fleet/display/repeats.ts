@@ -5,15 +5,18 @@
  */
 import type { Advice, Block, CellValue } from "./blocks.ts";
 
-/** A shorter text, such as a reason or a name, takes no more room than the pointer that would replace it. */
+/**
+ * The shortest text that counts as a repeat. A shorter text, such as a reason or a name, takes no more room than the
+ * pointer that would replace it.
+ */
 const REPEAT_MIN_CHARS = 24;
 const POINTER = 'see "What to do next"';
 
-/** The blocks without the texts that the advice quotes. A table in a pipe keeps them. */
+/** Removes from the blocks the texts that the advice already quotes. Tables in piped output keep those texts. */
 export function withoutQuoted(blocks: readonly Block[], advice: readonly Advice[]): Block[] {
   const quoted = (value: CellValue) => {
     const text = typeof value === "string" ? value : value?.text ?? "";
-    // A last error starts with its device, and the condition `Stalled` with its reason.
+    // Strip the prefix: `lastError` starts with a device's name, and the message of `Stalled` with a reason.
     const core = text.replace(/^\S+: /, "");
     const isSentence = core.length >= REPEAT_MIN_CHARS && core.includes(" ");
     return isSentence && advice.some(({ problem }) => problem.includes(core)) ? text : undefined;

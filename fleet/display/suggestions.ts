@@ -11,9 +11,9 @@ import { shell, type ShellCommand } from "../../lib/shell_command.ts";
 
 export type RolloutVerb = "pause" | "resume" | "proceed" | "retry" | "undo";
 
-/** One of a device's logs. Without any member, it is the log of the running agent. */
+/** One of a device's logs. An empty object selects the log of the running agent. */
 interface LogChoice {
-  /** `DEPLOYMENT/CONTAINER`. */
+  /** The container whose log to read, as `DEPLOYMENT/CONTAINER`. */
   readonly container?: string;
   /** Whether to read the container that a rollback has removed. */
   readonly previous?: boolean;
@@ -27,7 +27,7 @@ export interface SuggestedAction {
   readonly noun: string;
   /** Undefined if the reader has to choose the resource. The command then says `NAME`. */
   readonly name: string | undefined;
-  /** Narrows the list of the verb `devices`. */
+  /** For the verb `devices`: lists only the devices in this phase. */
   readonly phase?: string;
   /** What the verb `logs` reads. */
   readonly log?: LogChoice;

@@ -11,13 +11,14 @@ import { counted, joined, partialList, withDetail } from "./format.ts";
 
 type StagedResource = AgentRelease | FleetDeployment;
 
-/** Nothing if the status is about another spec. */
+/** Lists what a resource's rollout waits for. Empty if the status describes an earlier spec. */
 export function awaitedBy({ metadata: { generation }, status }: StagedResource): readonly Awaited[] {
   if (status === undefined || (status.observedGeneration ?? generation) !== generation) return [];
   if (status.rollout?.waitingFor !== undefined) return status.rollout.waitingFor;
-  // Values that are stable in an earlier time zone have no rollout any more, but still wait for their window.
+  // New secrets or labels have no rollout any more once they are stable in an earlier time zone, but the other devices
+  // still wait for their window.
   const { hold, phase = "Succeeded" } = status.rollout ?? {};
-  // Until then, devices may be waiting for their turn in a window that is open.
+  // Until the rollout is over, devices may be waiting for their wave although their window is open.
   const isOver = hold === undefined && isStable({ phase });
   const waitsAlone = isOver && "window" in status && status.window?.waiting === status.pending;
   const [opening] = waitsAlone ? status.window?.openings ?? [] : [];
@@ -28,12 +29,12 @@ export function isAwaited(resource: StagedResource, ...reasons: AwaitedReason[])
   return awaitedBy(resource).some(({ reason }) => reasons.includes(reason as AwaitedReason));
 }
 
-/** Completes "it waits for …". Such as `the soak (until 2026-06-02T04:01:30Z); 1 device on hold (till-7)`. */
+/** Describes what a rollout waits for, such as `the soak (until 2026-06-02T04:01:30Z); 1 device on hold (till-7)`. */
 export function waitingText(awaited: readonly Awaited[] = []): string | undefined {
   return joined(awaited.map((one) => withDetail(subjectOf(one), detailOf(one))), "; ");
 }
 
-/** The same without names and times, for a table. */
+/** Like {@link waitingText}, but without names and times, for a table. */
 export function shortWaitingText(awaited: readonly Awaited[]): string | undefined {
   return joined(awaited.map(subjectOf));
 }

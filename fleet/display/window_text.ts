@@ -31,7 +31,10 @@ export function windowFields({ spec, status }: FleetDeployment): Field[] {
   ];
 }
 
-/** Such as `12 devices from Tue 2026-06-02 02:00 to 05:00 Europe/Berlin`. */
+/**
+ * Describes the next openings of a window, each in a line such as `12 devices from Tue 2026-06-02 02:00 to 05:00
+ * Europe/Berlin`.
+ */
 export function openingLines({ noTimeZone, openings, waiting }: WindowStatus): string[] {
   const lines = openings.map(({ closesAt, devices, opensAt, timeZone }) => {
     const from = localTimeText(timeZone, Date.parse(opensAt));
@@ -42,7 +45,7 @@ export function openingLines({ noTimeZone, openings, waiting }: WindowStatus): s
   return others > 0 ? [...lines, `${counted(others, "device")} in other time zones`] : lines;
 }
 
-/** The waiting devices that need a person. */
+/** Advises on the devices that wait for a change window and need someone to act. */
 export function windowAdvice(status: WindowStatus | undefined): Advice[] {
   const advice = (code: string, named: NamedDevices | undefined, problem: string, step: string): Advice[] => {
     if (named === undefined) return [];
@@ -77,7 +80,7 @@ export function windowAdvice(status: WindowStatus | undefined): Advice[] {
   ];
 }
 
-/** Canaries that are off in the window keep the change from every device. */
+/** Advises on canaries that are switched off during their window, which keeps the change from reaching any device. */
 export function canaryAdvice(name: string, awaited: readonly Awaited[] = []): Advice[] {
   return awaited.filter(({ reason }) => reason === "CanariesOffInWindow").map((
     { devices = 0, names = [], reason },
@@ -96,7 +99,7 @@ export function canaryAdvice(name: string, awaited: readonly Awaited[] = []): Ad
 
 const DOWNLOAD_TEXTS = { pulling: "downloading", done: "downloaded", failed: "cannot download" };
 
-/** Such as `downloaded the next images`. */
+/** Describes a device's advance download, such as `downloaded the next images`. */
 export function downloadText({ download }: DeploymentStatus): string | undefined {
   return download && `${DOWNLOAD_TEXTS[download.state]} the next images`;
 }

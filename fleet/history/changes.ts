@@ -34,13 +34,13 @@ type Spec = StagedResource["spec"];
 interface StoredChange {
   readonly key: string;
   readonly record: ChangeRecord<Spec> | StoredDeploymentChange;
-  /** Those that the record refers to. They are to be stored after it. */
+  /** The workloads that the record refers to. They must be stored after the record. */
   readonly workloads: readonly PodmanV0[];
 }
 
 /**
- * A record as it is stored. If the specs have very long lists of groups and labels, the previous spec is left out to
- * fit.
+ * Converts a change record into its stored form. If the specs have very long lists of groups and labels, the previous
+ * spec is left out to fit.
  */
 export function storedChange(kind: StagedKind, whole: ChangeRecord<Spec>): StoredChange {
   const { previous, spec, ...bare } = whole;
@@ -61,7 +61,7 @@ function fitsHistory(record: unknown): boolean {
   return new TextEncoder().encode(JSON.stringify(record)).length <= TASK_HISTORY_MAX_BYTES;
 }
 
-/** The records for going from one state of a name to another: none, one, or a deletion and a creation. */
+/** The records that describe how the resource with one name has changed: none, one, or a deletion and a creation. */
 export function changeRecords(
   before: StagedResource | null,
   after: StagedResource | null,
@@ -137,11 +137,14 @@ type AnyChange = ChangeRecord<Spec> & Pick<DeploymentChangeRecord, "valueChange"
 
 export interface ExplainedChange extends AnyChange {
   readonly action: "created" | "changed" | "deleted";
-  /** Empty unless it is `changed` and the previous spec is known. */
+  /** The fields that changed. Empty unless `action` is `changed` and the previous spec is known. */
   readonly fields: readonly FieldChange[];
 }
 
-/** The changes of one name, newest first. They are ordered by generation, because their times come from several clocks. */
+/**
+ * Explains the changes recorded under one resource name, newest first. They are ordered by generation, because their
+ * times come from several clocks.
+ */
 export function explainChanges(records: readonly AnyChange[]): ExplainedChange[] {
   // A name may have been deleted and created again. A secret may be older than the deployment, so only changes of the
   // spec show which resource of that name came first.
@@ -159,8 +162,8 @@ export function explainChanges(records: readonly AnyChange[]): ExplainedChange[]
 }
 
 /**
- * A secret that was set before a workload named it is sorted by the time at which it was set, not by the start of its
- * rollout.
+ * Sorts the changes of one resource, oldest first. A secret that was set before a workload named it is sorted by the
+ * time at which it was set, not by the start of its rollout.
  */
 function inOrder(life: readonly AnyChange[]): AnyChange[] {
   const edits = life.filter((record) => record.valueChange === undefined && !isDeletion(record));

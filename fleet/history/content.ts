@@ -15,12 +15,12 @@ export function contentOf(spec: VersionContent): VersionContent {
   return "podmanV0" in spec ? { podmanV0: spec.podmanV0 } : { version: spec.version, artifacts: spec.artifacts };
 }
 
-/** As in the history's records. */
+/** The agent's version or the workload's digest, as the history records it. */
 export function versionOf(content: VersionContent): string {
   return "podmanV0" in content ? workloadVersion(content.podmanV0) : content.version;
 }
 
-/** Whether devices would run the same. The URLs of an agent's binaries do not count. */
+/** Whether devices would run the same agent or workload. The URLs of an agent's binaries do not count. */
 export function isSameVersion(a: VersionContent, b: VersionContent): boolean {
   const binaries = (content: VersionContent) =>
     "artifacts" in content ? content.artifacts.map(({ arch, form, sha256 }) => [arch, form, sha256].join()).sort() : [];

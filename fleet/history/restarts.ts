@@ -12,18 +12,22 @@ const RESTARTS_LISTED_MAX = 10;
 
 const OUTCOME_TONES = { Restarted: "good", Refused: "faint", Unanswered: "busy", Failed: "bad" } as const;
 
-/** `web` or `web/app` */
+/** Names what was restarted, such as `web` or `web/app`. */
 export function restartTargetText({ container, deployment }: RestartTarget): string {
   return container === undefined ? deployment : `${deployment}/${container}`;
 }
 
-/** The name is missing if `fleetctl` ran without `USER`, as in many containers. */
+/** Names who asked for a restart. The name is missing if `fleetctl` ran without `USER`, as in many containers. */
 function authorText({ login, name }: RestartRecord["author"]): string | undefined {
   const loginText = login && `login ${login}`;
   return name === undefined ? loginText : withDetail(name, loginText);
 }
 
-/** @param records Newest first */
+/**
+ * Builds the section of a description that lists the requested restarts.
+ *
+ * @param records Newest first
+ */
 export function restartsSection(records: readonly RestartRecord[], nowMs: number): Block {
   const table = tableBlock(records.slice(0, RESTARTS_LISTED_MAX), [
     { title: "AT", cell: ({ at }) => instantWithAge(at, nowMs) },

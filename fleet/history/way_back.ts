@@ -17,7 +17,7 @@ export interface Destination {
   readonly generation: number;
   readonly version: string;
   readonly content: VersionContent | undefined;
-  /** Whether it is from the list of stable versions, which has the latest URLs. */
+  /** Whether the target comes from the list of stable versions, which has the latest URLs. */
   readonly isListed?: boolean;
 }
 
@@ -31,7 +31,7 @@ interface WayBack {
    * not stable.
    */
   readonly lastGood: Destination | undefined;
-  /** Newest first. */
+  /** The stable versions, newest first. */
   readonly stable: readonly Destination[];
   /** Why some stable versions may be missing. */
   readonly problem: string | undefined;
@@ -56,7 +56,7 @@ async function readStable(resource: StagedResource, fleet: FleetAccess): Promise
   return { found: stable, problem };
 }
 
-/** An earlier operator keeps no list of stable versions, so they are derived from its history. */
+/** Derives the stable versions from the history, because older operators keep no list of them. */
 async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promise<Listing<Destination[]>> {
   const { metadata, metadata: { name } } = resource;
   const { uid } = resourceIdentity(metadata);

@@ -21,15 +21,18 @@ import { forEachConcurrently } from "../../lib/async.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { decodeEntry, reportedValue } from "../ports/fleet_access.ts";
 
-/** Reads in flight: enough to hide the round trips, and at most 2 MiB. */
+/** How many workloads are read at once: enough to hide the round trips, and at most 2 MiB. */
 const READ_CONCURRENCY = 16;
 
-/** The value is the bare workload, because the largest one leaves no room for anything else. */
+/**
+ * Stores a workload under its digest. The value is the bare workload, because the largest one leaves no room for
+ * anything else.
+ */
 export async function storeWorkload(history: KvBucket, workload: PodmanV0): Promise<void> {
   await history.put(workloadKey(workloadVersion(workload)), new TextEncoder().encode(JSON.stringify(workload)));
 }
 
-/** By digest. One that is missing, or is not what its digest says, is left out. */
+/** Reads workloads by digest. A workload that is missing, or does not match its digest, is left out. */
 export async function readWorkloads(history: KvBucket, digests: readonly string[]): Promise<Map<string, PodmanV0>> {
   const distinct = [...new Set(digests)].filter((digest) => /^[0-9a-f]+$/.test(digest));
   const found = new Map<string, PodmanV0>();
@@ -59,7 +62,10 @@ export function specReference({ podmanV0, ...settings }: FleetDeploymentSpec): S
   return { ...settings, workload: workloadVersion(podmanV0) };
 }
 
-/** A change whose workload is missing keeps `tooLarge`, and is shown without its details. */
+/**
+ * Restores the full specs of stored changes by reading their workloads. A change whose workload is missing keeps
+ * `tooLarge`, and is shown without its details.
+ */
 export async function changesWithWorkloads(
   history: KvBucket,
   records: readonly StoredDeploymentChange[],

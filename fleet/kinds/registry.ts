@@ -28,7 +28,7 @@ export const KINDS: { readonly [K in ResourceKind]: KindDefinition<ResourceOf[K]
   TaskSchedule: SCHEDULE_KIND,
 };
 
-/** For the kinds whose advice quotes errors. */
+/** Wraps a kind so that its description does not repeat the errors that its advice quotes. */
 function sayingOnce<R extends ResourceOf[ResourceKind]>(kind: KindDefinition<R>): KindDefinition<R> {
   return {
     ...kind,
@@ -45,13 +45,13 @@ export function namesOfKind(kind: ResourceKind): string[] {
   return [...new Set([plural, singular, `${kind.toLowerCase()}s`, kind.toLowerCase(), ...aliases])];
 }
 
-/** `devices, releases, deployments, tasks or schedules` */
+/** Lists the kinds in words: `devices, releases, deployments, tasks or schedules`. */
 export function kindsText(number: "singular" | "plural"): string {
   const words = RESOURCE_KINDS.map((kind) => KINDS[kind][number]);
   return `${words.slice(0, -1).join(", ")} or ${words.at(-1)}`;
 }
 
-/** `agentrelease/NAME` */
+/** Names a resource with its kind, such as `agentrelease/NAME`. */
 export function qualifiedName(kind: ResourceKind, name: string): string {
   return `${kind.toLowerCase()}/${name}`;
 }

@@ -29,11 +29,11 @@ function describedSpec(kind: ResourceKind): Decoder<unknown> {
   const { spec, immutable } = KINDS[kind];
   const desired = described("The desired state.", spec);
   if (immutable === undefined) return desired;
-  // A rule on each field would not run when an optional one is added or removed.
+  // The rule is on the whole spec. A rule on each field would not run when an optional one is added or removed.
   return withRules(desired, { rule: "self == oldSelf", message: immutable.replace(/^spec: /, "") });
 }
 
-/** Whole sentences. The values of an enum are left to the caller. */
+/** Describes a schema's limits, rules and default, one sentence each. The values of an enum are left to the caller. */
 export function constraintsOf(schema: Schema): string[] {
   const { items, propertyNames, additionalProperties } = schema;
   const each = (part: string, inner: Schema = {}) => limitsOf(inner).map((limits) => `each ${part}: ${limits}`);

@@ -23,7 +23,7 @@ interface StagedDefinition {
   /** The word for what the kind rolls out. `attemptNoun` is the word for applying that on one device. */
   readonly contentNoun: "version" | "workload";
   readonly attemptNoun: "upgrade" | "change";
-  /** For help texts. */
+  /** The resource name that examples in help texts use. */
   readonly exampleName: string;
   rollouts(fleet: FleetAccess, name?: string): Promise<History<RolloutHistoryRecord>>;
   changes(fleet: FleetAccess, name: string): Promise<History<ChangeRecord<StagedResource["spec"]>>>;
@@ -56,7 +56,7 @@ export function changeOf(resource: StagedResource): Change {
   return resource.kind === "AgentRelease" ? releaseChange(resource) : deploymentChange(resource);
 }
 
-/** The status's rollout, unless the spec starts another. */
+/** The rollout in a resource's status, unless it is still undecided or the spec starts a new one. */
 export function continuedRollout(resource: StagedResource | undefined): RolloutStatus | undefined {
   const rollout = resource?.status?.rollout;
   return resource && rollout?.identity === changeOf(resource).identity && rollout.rule !== "Undecided"
@@ -76,7 +76,7 @@ export async function progressOf(
   return { progress: deploymentProgress(resource), description };
 }
 
-/** Begins a deployment's advice about failed devices with what helps against the reason that they report. */
+/** If a deployment's advice mentions failed devices, prepends the remedy for the reason that one of them reports. */
 export async function withFailureAdvice(
   description: Description,
   deployment: FleetDeployment,
@@ -86,7 +86,7 @@ export async function withFailureAdvice(
   return { ...description, advice: withoutRepeats([...await causeAdvice(deployment, fleet), ...description.advice]) };
 }
 
-/** Numbers of targets. Those that are `waiting` have not been given the change. */
+/** Counts a resource's targets by state. Those that are `waiting` have not been given the change. */
 export function targetCounts({ status }: StagedResource): Record<"waiting" | "running" | "failed", number> {
   if (status === undefined) return { waiting: 0, running: 0, failed: 0 };
   if ("current" in status) {

@@ -15,10 +15,16 @@ export const DEVICES_ACCOUNT = "DEVICES";
 /** The empty account in which a device with a key learns its id, or why it is kept out. */
 export const JOINING_ACCOUNT = "JOINING";
 
-/** Not part of `callout.json`, because the callout of an earlier release refuses settings that it does not know. */
+/**
+ * The file of {@link registrySettings}. They are not part of `callout.json`, because the callout of an earlier release
+ * refuses settings that it does not know.
+ */
 export const REGISTRY_SETTINGS_FILE = "joining.json";
 
-/** That file, beside `callout.json`. It lets the callout admit devices by their keys, and keep revoked ones out. */
+/**
+ * The settings in `joining.json`, beside `callout.json`. They let the callout admit devices by their keys, and keep
+ * revoked ones out.
+ */
 export const registrySettings = object({
   nats: described("A login that may read and write the bucket device-logins.", natsSettings),
   receiptKeyFile: described(
@@ -32,7 +38,10 @@ export const registrySettings = object({
   ),
 });
 
-/** Asymmetric ones only: with a shared secret, whoever can verify a token could also issue one. */
+/**
+ * The signature algorithms that a token may use. Asymmetric ones only: with a shared secret, whoever can verify a token
+ * could also issue one.
+ */
 const ALGORITHMS = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"] as const;
 
 /** Claims that every user has or can ask for. Zitadel, for one, puts any requested project into `aud`. */

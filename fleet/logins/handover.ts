@@ -27,11 +27,11 @@ export interface Holder {
 
 export interface Handover {
   readonly successor: Stored<KeyRecord>;
-  /** The other keys that have had the name. */
+  /** The other keys that have had the device's name. */
   readonly replaced: readonly Stored<KeyRecord>[];
   /** Whether the successor has the name already, so that only its former id is left to remove. */
   readonly isDone: boolean;
-  /** Present if the name is revoked. */
+  /** When the name was revoked, if it is revoked. */
   readonly revokedAt: string | undefined;
 }
 
@@ -46,6 +46,8 @@ export function successorKeys(old: Holder, fresh: Holder): Stored<KeyRecord>[] {
 }
 
 /**
+ * Checks that the new machine may take the old device's name, and plans the handover.
+ *
  * @param successor One of {@link successorKeys}
  * @param tokenGroups The groups that the successor got by joining
  * @throws {FleetError} `E_CONFLICT` if the names look mistaken, or the old login could not be kept out
@@ -88,7 +90,11 @@ export async function invalidateKeys(bucket: KvBucket, { replaced }: Handover, a
   }
 }
 
-/** @throws {FleetError} `E_CONFLICT` if somebody has approved, revoked or renamed the successor meanwhile */
+/**
+ * Admits the successor's key under the old device's name.
+ *
+ * @throws {FleetError} `E_CONFLICT` if somebody has approved, revoked or renamed the successor meanwhile
+ */
 export async function giveName(bucket: KvBucket, { successor }: Handover, deviceId: string): Promise<void> {
   const before = successor.record;
   const isUnchanged = (key: KeyRecord) =>

@@ -45,7 +45,10 @@ const tokenRecord = object({
   labels,
   uses: integer(1, FLEET_SIZE_MAX),
   used: integer(0),
-  /** The key that spent the last use. Its record may still be missing, because that takes a second write. */
+  /**
+   * The key that used the token most recently. The key's own record may still be missing, because storing it takes a
+   * second write.
+   */
   lastKey: optional(publicKey),
   requiresApproval: flag,
   /** Set by a restore, which may have undone the token's revocation or some of its uses. */
@@ -67,11 +70,16 @@ const keyRecord = object({
    */
   state: oneOf(["waiting", "returning", "joined", "admitted", "revoked"]),
   since: instant,
-  /** Where it first connected from, which may be a proxy. Absent for a WebSocket, whose client can claim any address. */
+  /**
+   * The address that the device first connected from, which may be a proxy. Absent for a WebSocket, whose client can
+   * claim any address.
+   */
   address: optional(shortText),
   /** What the device says about itself. It is kept only until the approval, because callouts cache every record. */
   inventory: optional(inventory),
-  /** The id that it had before it took over the name of another key. Its device may still have that id's receipt. */
+  /**
+   * The id that this key had before it took over the name of another key. Its device may still have that id's receipt.
+   */
   formerId: optional(deviceId),
   /**
    * When another key took over this key's name. This key then stays `revoked` permanently, but the name is not revoked.
@@ -85,8 +93,9 @@ const revocationRecord = object({
   revokedAt: instant,
   reason: optional(shortText),
   /**
-   * What a callout last saw. `done`: the device has no connection on any server. `partial`: it has none on the servers
-   * that answered. `password`: it is connected with a password, which the server checks without a callout.
+   * The result of a callout's last attempt to disconnect the device. `done`: the device has no connection on any
+   * server. `partial`: it has none on the servers that answered. `password`: it is connected with a password, which the
+   * server checks without a callout.
    */
   eviction: optional(oneOf(["done", "partial", "password"])),
 });
@@ -134,7 +143,7 @@ export class Records<T> {
     return key.slice(this.#prefix.length);
   }
 
-  /** Null for a malformed record, which admits nobody. */
+  /** Decodes an entry. Null for a malformed record, which admits nobody. */
   decode({ key, revision, value }: BusEntry): Stored<T> | null {
     try {
       const record = decodeBytes(this.#decoder, value, documentMaxBytes(BUCKETS.logins));
@@ -161,7 +170,11 @@ export class Records<T> {
     return (await (revision === undefined ? bucket.create(key, value) : bucket.update(key, value, revision))).ok;
   }
 
-  /** Tries again after each conflict. @returns the new record, or null if there is none to change */
+  /**
+   * Applies `change` to a record, and tries again after each conflict.
+   *
+   * @returns the new record, or null if there is none to change
+   */
   async change(bucket: KvBucket, name: string, change: (record: T) => T): Promise<T | null> {
     while (true) {
       const stored = await this.get(bucket, name);
@@ -172,14 +185,14 @@ export class Records<T> {
   }
 }
 
-/** By token id. */
+/** The join tokens, by token id. */
 export const TOKENS = new Records("token", tokenRecord);
-/** By public key. */
+/** The devices' keys, by public key. */
 export const KEYS = new Records("key", keyRecord);
-/** By device id. */
+/** The revocations, by device id. */
 export const REVOCATIONS = new Records("revoked", revocationRecord);
 
-/** By token id. */
+/** The devices that each token has refused, by token id. */
 export const REFUSALS = new Records("refused", refusalsRecord);
 
 /** What a callout watches: all records. Nobody else uses this filter, so such a watch shows that a callout runs. */
@@ -189,7 +202,7 @@ export const CALLOUT_FILTER = "*.*";
 export const CALLOUT_HEARTBEAT_KEY = "callout.heartbeat";
 export const CALLOUT_HEARTBEAT_MS = 15_000;
 
-/** A token is 256 random bits, so a fast hash is enough. */
+/** Hashes a join token for storage. A token is 256 random bits, so a fast hash is enough. */
 export function tokenDigest(token: string): string {
   return createHash("sha256").update(token).digest("hex");
 }

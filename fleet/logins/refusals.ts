@@ -19,7 +19,7 @@ export const REFUSAL_COUNTS_MS = 3 * 3_600_000;
 /** A device that asks again within this time causes no write, in ms. */
 const RENEW_AFTER_MS = 30 * 60_000;
 
-/** A time is in the future if a clock was set back since. */
+/** The age of a timestamp. It is an absolute value, because setting a clock back puts timestamps in the future. */
 const ageMs = (at: string, nowMs: number) => Math.abs(nowMs - Date.parse(at));
 
 function recent(record: RefusalsRecord | undefined, nowMs: number): Map<string, string> {
@@ -37,7 +37,9 @@ export function withRefusal(record: RefusalsRecord | undefined, key: string, now
   return { keys: Object.fromEntries(keys) };
 }
 
-/** If another callout writes first, the device is counted when it next asks. */
+/**
+ * Records that a token has refused a device. If another callout writes first, the device is counted when it next asks.
+ */
 export async function recordRefusal(bucket: KvBucket, tokenId: string, key: string, nowMs: number): Promise<void> {
   const stored = await REFUSALS.get(bucket, tokenId);
   const record = withRefusal(stored?.record, key, nowMs);

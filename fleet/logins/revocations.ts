@@ -1,5 +1,5 @@
 /**
- * What administrators do with revocations. Callouts enforce them.
+ * Revokes devices, lifts revocations, and keeps them across a restore. The auth callouts enforce them.
  *
  * @module
  */
@@ -17,13 +17,13 @@ const EVICTION_POLL_MS = 100;
  */
 export const HANDOVER_REASON = "its name passes to a new key";
 
-/** Undefined for a revocation that only serves a handover. */
+/** When a device was revoked. Undefined for a revocation that only serves a handover. */
 export function revokedSince(record: RevocationRecord | undefined): string | undefined {
   return record?.reason === HANDOVER_REASON ? undefined : record?.revokedAt;
 }
 
 /**
- * Revoking a device again keeps the time of the first revocation, and makes the callouts report again.
+ * Revokes a device. Revoking it again keeps the time of the first revocation, and makes the callouts report again.
  *
  * @param keys The device's keys
  */
@@ -46,7 +46,10 @@ export async function revokeDevice(
   return record;
 }
 
-/** Undefined if no callout has reported by `endMs` of the monotonic clock. */
+/**
+ * Waits for a callout to report whether a revoked device has been disconnected. Undefined if no callout has reported by
+ * `endMs` of the monotonic clock.
+ */
 export async function awaitEviction(
   bucket: KvBucket,
   deviceId: string,
@@ -60,7 +63,10 @@ export async function awaitEviction(
   }
 }
 
-/** A key that had not been admitted waits for approval again. A key that was replaced stays revoked. */
+/**
+ * Lifts a device's revocation. A key that had not been admitted waits for approval again. A key that was replaced stays
+ * revoked.
+ */
 export async function liftRevocation(
   bucket: KvBucket,
   deviceId: string,
@@ -86,7 +92,7 @@ export async function keepRevocations(
   return kept;
 }
 
-/** Carries replaced keys over into a restored bucket, which may admit them. */
+/** Carries replaced keys over into a restored bucket, whose older records might otherwise admit them. */
 export async function keepReplacedKeys(bucket: KvBucket, keys: readonly Stored<KeyRecord>[]): Promise<void> {
   for (const { name, record } of keys) {
     if (record.replacedAt === undefined) continue;

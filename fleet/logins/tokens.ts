@@ -1,5 +1,5 @@
 /**
- * What administrators do with join tokens.
+ * Creates, extends, confirms and revokes join tokens.
  *
  * @module
  */
@@ -17,7 +17,7 @@ export type TokenTerms = Pick<
 
 const randomHex = (bytes: number) => randomBytes(bytes).toString("hex");
 
-/** Only the result has the secret. */
+/** Creates a join token. Only its digest is stored, so the result holds the only copy of the secret. */
 export async function createToken(
   bucket: KvBucket,
   terms: TokenTerms,
@@ -34,8 +34,8 @@ export async function createToken(
 }
 
 /**
- * Devices that have joined keep their access. Devices that wait for approval are taken off the list, and may join with
- * another token.
+ * Revokes a join token. Devices that have joined keep their access. Devices that wait for approval are taken off the
+ * list, and may join with another token.
  *
  * @returns null if there is no such token
  */
@@ -49,13 +49,17 @@ export async function revokeToken(bucket: KvBucket, id: string, revokedAt: strin
 }
 
 export interface Extension {
-  /** Null for no limit. */
+  /** When the token is to expire, or null for never. */
   readonly expiresAt?: string | null;
-  /** The total, including the uses that are spent. */
+  /** The new total number of uses, including those already spent. */
   readonly uses?: number;
 }
 
-/** @throws {FleetError} `E_STATE` if the token is revoked, or would let fewer devices join than before */
+/**
+ * Returns a token's record with the extension applied.
+ *
+ * @throws {FleetError} `E_STATE` if the token is revoked, or would let fewer devices join than before
+ */
 function extended(id: string, token: TokenRecord, extension: Extension): TokenRecord {
   const refusal = (why: string) => new FleetError(`Cannot extend token/${id}: ${why}`, { code: "E_STATE" });
   const { expiresAt = token.expiresAt ?? null, uses = token.uses } = extension;
@@ -71,7 +75,8 @@ function extended(id: string, token: TokenRecord, extension: Extension): TokenRe
 }
 
 /**
- * The secret stays the same, so the devices that have it join when they next ask.
+ * Gives a join token more time or more uses. The secret stays the same, so the devices that have it join when they next
+ * ask.
  *
  * @returns null if there is no such token
  * @throws {FleetError} as {@link extended}
@@ -88,12 +93,16 @@ export async function extendToken(
   return token;
 }
 
-/** @returns null if there is no such token */
+/**
+ * Confirms that a token is still valid after a restore.
+ *
+ * @returns null if there is no such token
+ */
 export function confirmToken(bucket: KvBucket, id: string): Promise<TokenRecord | null> {
   return TOKENS.change(bucket, id, ({ unconfirmed: _, ...rest }) => rest);
 }
 
-/** After a restore: a token may have been revoked or used up since the backup. */
+/** Marks the usable tokens as unconfirmed after a restore: they may have been revoked or used up since the backup. */
 export async function distrustTokens(bucket: KvBucket, nowMs: number): Promise<void> {
   for (const { name, record } of await TOKENS.list(bucket)) {
     if (tokenRefusal(record, nowMs) === null) {

@@ -27,21 +27,21 @@ export const ALARM_NAMES_MAX = 3;
 const BUCKETS_MAX = 32;
 
 const missing = object({ count: integer(0), names: list(shortText, ALARM_NAMES_MAX) });
-/** Resources that the store should have, and the first of their names. */
+/** How many resources are affected, such as those missing from the store, and the first few of their names. */
 export type Missing = Decoded<typeof missing>;
 
 const refusingToken = object({
   id: shortText,
   devices: integer(1),
-  /** Present if it has expired. */
+  /** When the token expired, if it has. */
   expiredAt: optional(instant),
-  /** Present if it is used up. */
+  /** The token's number of uses, if all of them are spent. */
   uses: optional(integer(1)),
 });
 export type RefusingToken = Decoded<typeof refusingToken>;
 
 const SHAPES = {
-  /** For logins that may not ask the server about the hold. */
+  /** A restore has put the operators on hold. The alarm serves logins that may not ask the server directly. */
   hold: object({ hold: oneOf(["restoring", "restored"]) }),
   standby: object({ reason: detail, remedy: detail, since: instant }),
   lost: object({ devices: missing, deployments: missing }),
@@ -56,13 +56,14 @@ const SHAPES = {
     refusing: optional(list(refusingToken, ALARM_NAMES_MAX)),
   }),
   /**
-   * `lastSeenAt` is absent if no callout has ever sent a heartbeat. Callouts of earlier releases send no heartbeats.
+   * No auth callout is running. `lastSeenAt` is absent if no callout has ever sent a heartbeat. Callouts of earlier
+   * releases send no heartbeats.
    */
   callout: object({ lastSeenAt: optional(instant) }),
   certificate: object({ server: shortText, expiresAt: instant }),
-  /** `since` is when the timer last took a backup, or else when it was set up. */
+  /** A scheduled backup is overdue. `since` is when the timer last took a backup, or else when it was set up. */
   backup: object({ since: instant }),
-  /** A cluster keeps its heartbeats in memory. */
+  /** A NATS cluster stores its heartbeat bucket in memory instead of on disk. */
   heartbeats: object({}),
   replicas: object({
     servers: list(
@@ -78,7 +79,10 @@ export type Alarms = { [T in AlarmTopic]?: AlarmOf[T] | undefined };
 
 export const ALARM_DECODERS: { [T in AlarmTopic]: Decoder<AlarmOf[T]> } = SHAPES;
 
-/** No device id contains a dot, so no device can write this key, and no reader of heartbeats sees it. */
+/**
+ * The key of an alarm in the heartbeat bucket. No device id contains a dot, so no device can write this key, and no
+ * reader of heartbeats sees it.
+ */
 export function alarmKey(topic: AlarmTopic): string {
   return `_operator.${topic}`;
 }

@@ -39,7 +39,7 @@ import type { SecretStore } from "../secrets/secret_store.ts";
 export type Reported<T> =
   | { readonly kind: "absent" }
   | { readonly kind: "value"; readonly value: T; readonly receivedAtMs: number }
-  /** It exists but violates its contract. */
+  /** The document exists but violates its contract. */
   | { readonly kind: "unreadable"; readonly problem: string; readonly receivedAtMs: number }
   /** The bucket is missing, or the login may not read it. */
   | { readonly kind: "unavailable"; readonly problem: string };
@@ -77,14 +77,14 @@ export interface DeploymentOnDevice {
 
 /** What a device last said about one of its deployments. */
 export interface ReceivedStatus extends DeploymentStatus {
-  /** On the broker's clock. */
+  /** When the broker received the status, by its own clock. */
   readonly receivedAtMs: number;
 }
 
 export interface SystemUpgradeOnDevice {
   /** The task's UID. */
   readonly runId: string;
-  /** Unknown once the task's plan has expired. */
+  /** The task's name. Unknown once the task's plan has expired. */
   readonly runName?: string | undefined;
   /** Whether the task only reboots the device. */
   readonly isReboot?: boolean;
@@ -100,7 +100,7 @@ export interface TaskPlan {
   readonly baseline?: readonly DeploymentBaseline[];
 }
 
-/** A device that matches but is not a target. */
+/** A device that matches a task's groups and selector but is not a target. */
 export interface LeftOutDevice {
   readonly id: string;
   readonly isCanary: boolean;
@@ -110,14 +110,17 @@ export interface LeftOutDevice {
 
 export interface TaskTargetDocuments {
   readonly hasIntent: boolean;
-  /** Its intent was withdrawn, or removed after the upgrade ended. */
+  /** Whether the device's intent was withdrawn, or removed after the upgrade ended. */
   readonly hadIntent: boolean;
   readonly status: Reported<SystemUpgradeStatus>;
 }
 
-/** `found` has every device that has or had an intent, or reports a status. */
+/**
+ * A task's plan and its documents on each device. `found` has every device that has or had an intent, or reports a
+ * status.
+ */
 export interface TaskOnDevices extends Listing<ReadonlyMap<string, TaskTargetDocuments>> {
-  /** Null if missing or unreadable. */
+  /** The task's plan. Null if it is missing or unreadable. */
   readonly plan: TaskPlan | null;
   /** Devices that matched but are not targets. Null if the list is missing or unreadable. */
   readonly leftOut: readonly LeftOutDevice[] | null;
@@ -132,7 +135,7 @@ export type TaskHistory = History<TaskHistoryRecord>;
 
 /** What a device last published about itself. */
 export interface DeviceReport {
-  /** The members of its status that come from its info. */
+  /** The fields of the device's status that come from its device info. */
   readonly status: Partial<DeviceStatus>;
   /** When the broker received the device's info. */
   readonly receivedAtMs: number;
@@ -149,7 +152,10 @@ export interface ReportedDeployment extends Pick<DeploymentStatus, "generation" 
 
 /** What the history knows about the ticks of schedules. Unlike the other reads, these throw. */
 export interface PastTicks {
-  /** Records under this name, whatever their UID. They include the tick's own, if it has any. */
+  /**
+   * Reads the records of a schedule name, under any UID, that may describe this tick. The result may include records of
+   * other ticks.
+   */
   around(name: string, tick: Pick<TickRecord, "dueAt" | "manual">): Promise<readonly TickRecord[]>;
   /** When the schedules and the history were last replaced by a backup. */
   restoredAt(): Promise<string | undefined>;
@@ -161,21 +167,24 @@ export type ContainerImage = Pick<DeploymentStatus["containers"][number], "image
 export interface ImageGroup {
   readonly deployment: string | undefined;
   readonly containers: readonly ContainerImage[];
-  /** The registry whose limit on pulls they wait for. */
+  /** The registry whose rate limit these devices are waiting for. */
   readonly limitedBy?: string | undefined;
   readonly deviceIds: readonly string[];
 }
 
 export type DeploymentScope = { readonly deploymentId: string } | { readonly deviceId: string };
 
-/** An unavailable bucket never makes these reads throw, so a resource can still be shown without it. */
+/**
+ * A client's access to a fleet. An unavailable bucket never makes these reads throw, so a resource can still be shown
+ * without it.
+ */
 export interface FleetAccess {
   readonly store: ResourceStore;
-  /** For administrators only. Unlike the other reads, these throw. */
+  /** The fleet's secrets, for administrators only. Unlike the other reads, its methods throw. */
   readonly secrets: SecretStore;
   /** The store that the operators used when this connection was opened, if one is on record. */
   readonly activeStore?: Pick<ResourceStore, "namespace"> | undefined;
-  /** Whether that is not {@link store}. */
+  /** Whether the operators used a different store than {@link store} when this connection was opened. */
   readonly isStoreUnused?: boolean;
   /** Reads {@link isStoreUnused} again, because a fleet can move to another store while a program runs. */
   readonly checkStoreUnused?: () => Promise<boolean>;
@@ -185,7 +194,7 @@ export interface FleetAccess {
   readonly loginInClear: boolean;
   /** The broker's time in ms since the epoch, or the local time if the broker does not report one. */
   nowMs(): number;
-  /** Of the operator that started last. */
+  /** The record that the most recently started operator wrote about itself. */
   operatorInfo(): Promise<Reported<OperatorInfo>>;
   info(deviceId: string): Promise<Reported<DeviceInfo>>;
   heartbeat(deviceId: string): Promise<Reported<Heartbeat>>;
@@ -195,18 +204,18 @@ export interface FleetAccess {
   upgradeIntent(deviceId: string): Promise<Reported<AgentUpgradeAttempt>>;
   /** When the device was revoked, if it is. Its Device says so only once `fleetctl device revoke` has finished. */
   revokedAt(deviceId: string): Promise<Listing<string | undefined>>;
-  /** By device id, for every device with a readable info. */
+  /** The latest reports of every device whose device info is readable, by device id. */
   deviceReports(): Promise<Listing<ReadonlyMap<string, DeviceReport>>>;
   imageGroups(): Promise<Listing<readonly ImageGroup[]>>;
   /** By device id: the installed versions of a source package, for every device that has reported them. */
   packageVersions(name: string): Promise<Listing<ReadonlyMap<string, readonly string[]>>>;
-  /** Sorted by device, then by deployment UID. */
+  /** The desired entries and statuses of one device or one deployment, sorted by device, then by deployment UID. */
   deployments(scope: DeploymentScope): Promise<Listing<readonly DeploymentOnDevice[]>>;
   /** By device id: the readable statuses of these devices, sorted by deployment name. */
   deploymentStatuses(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, readonly ReceivedStatus[]>>>;
   /**
-   * For a client that reads statuses again and again. From its first call until the signal aborts, the result watches the
-   * bucket, and answers from memory.
+   * Returns a {@link deploymentStatuses} for clients that read repeatedly. From its first call until the signal aborts,
+   * that function watches the bucket, and answers from memory.
    *
    * @param deviceIds The only devices that it will be asked about; undefined for any
    */
@@ -214,7 +223,7 @@ export interface FleetAccess {
     deviceIds: readonly string[] | undefined,
     signal: AbortSignal,
   ): FleetAccess["deploymentStatuses"];
-  /** Unanswered ones first, then newest first. */
+  /** A device's system upgrades and reboots: unanswered ones first, then newest first. */
   systemUpgrades(deviceId: string): Promise<Listing<readonly SystemUpgradeOnDevice[]>>;
   task(runId: string): Promise<TaskOnDevices>;
   /** Finished and deleted tasks, newest first. */
@@ -223,7 +232,7 @@ export interface FleetAccess {
   operatorHeartbeatTime(): Promise<Listing<number | undefined>>;
   /** The rollouts of one release name, or of all, newest first. */
   rollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
-  /** In no particular order. */
+  /** The recorded changes of a release, in no particular order. */
   releaseChanges(name: string): Promise<History<ReleaseChangeRecord>>;
   /** What operators share about a resource's latest rollout. */
   rolloutRecord(kind: StagedKind, name: string): Promise<Reported<RolloutRecord>>;
@@ -236,20 +245,27 @@ export interface FleetAccess {
   stableVersions(kind: StagedKind, name: string, uid: string): Promise<Listing<readonly StableVersion[] | undefined>>;
   /** The rollouts of one deployment name, or of all, newest first. */
   deploymentRollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
-  /** In no particular order. */
+  /** The recorded changes of a deployment, in no particular order. */
   deploymentChanges(name: string): Promise<History<DeploymentChangeRecord>>;
   /** What an earlier operator kept in place of {@link stableVersions}, newest first. */
   goodWorkloads(name: string, uid: string): Promise<Listing<readonly DesiredDeployment[]>>;
-  /** Replaces the operator's record of the same change, which has no author. Unlike the reads, it throws. */
+  /**
+   * Records a change in the history. Replaces the operator's record of the same change, which has no author. Unlike the
+   * reads, it throws.
+   */
   recordChange(kind: StagedKind, record: ChangeRecord<StagedResource["spec"]>): Promise<void>;
   /** The restarts that people have asked for, newest first. */
   restarts(scope: RestartScope): Promise<History<RestartRecord>>;
   /** The ticks of one schedule name, or of all, in no particular order. */
   ticks(name?: string): Promise<History<TickRecord>>;
   readonly pastTicks: PastTicks;
-  /** Leaves out buckets that do not exist. */
+  /** How much space each bucket uses. Leaves out buckets that do not exist. */
   bucketUsage(buckets?: readonly BucketName[]): Promise<Listing<ReadonlyMap<BucketName, BucketUsage>>>;
-  /** @param hasDevices Whether the caller has found any device in the store */
+  /**
+   * The operators' alarms, and the problems of the control plane that the client can detect itself.
+   *
+   * @param hasDevices Whether the caller has found any device in the store
+   */
   controlPlane(hasDevices: boolean): Promise<Listing<ControlPlane>>;
   /** Whether an operator says that it waits for a restore to end. Takes one read, which every login may make. */
   isRestoreHeld(): Promise<boolean>;

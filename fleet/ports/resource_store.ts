@@ -41,7 +41,7 @@ export interface UnreadableResource<K extends ResourceKind = ResourceKind>
 export interface ResourceInput<K extends ResourceKind> {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** Added to the stored ones. Null removes one. */
+  /** Annotations to add to the stored ones. A null value removes an annotation. */
   readonly annotations?: AnnotationEdits;
   readonly spec: ResourceOf[K]["spec"];
 }
@@ -73,13 +73,13 @@ export interface MalformedChange<K extends ResourceKind = ResourceKind> {
   readonly kind: "malformed";
   readonly name: string;
   readonly problem: string;
-  /** Absent if its name or status cannot be read either. */
+  /** The readable parts of the resource. Absent if its name or status cannot be read either. */
   readonly remains?: UnreadableResource<K>;
 }
 
 /**
- * A watch yields every resource, `current`, then changes. After a loss it yields `restarted` and does the same again; an
- * informer works out what has vanished in between.
+ * A watch yields every resource, `current`, then changes. After an interruption it yields `restarted` and does the same
+ * again; an informer works out what has vanished in between.
  */
 export type StoreEvent<K extends ResourceKind> =
   | StoreChange<K>
@@ -92,7 +92,10 @@ export interface ChangesSpan {
   readonly since: string | null;
   /** A `resourceVersion` of any kind that the caller has seen. The answer is at least this recent. */
   readonly notOlderThan: string;
-  /** What the caller has from that watch. A store that keeps no history reports the differences from it. */
+  /**
+   * The versions that the caller has cached from its watch. A store that keeps no history reports what differs from
+   * them.
+   */
   readonly cachedVersions?: () => Iterable<readonly [name: string, resourceVersion: string | undefined]>;
 }
 
@@ -103,8 +106,8 @@ export interface ResourceStore {
   /** All resources of a kind, in order of name; one that cannot be read goes to `onSkipped`, or else to the store's own report. */
   list<K extends ResourceKind>(kind: K, onSkipped?: (change: MalformedChange<K>) => void): Promise<ResourceOf[K][]>;
   /**
-   * Reports what a watch has not delivered yet. Together they give the state at the time of the call, or later. Events
-   * may repeat; the last one for a name wins.
+   * Reports what a watch has not delivered yet. The watch and these events together give the state at the time of the
+   * call, or later. Events may repeat; the last one for a name wins.
    *
    * @throws `E_STORE_BEHIND` (transient) if the replica is older than `notOlderThan`; discard the events then
    */
@@ -115,7 +118,7 @@ export interface ResourceStore {
   ): Promise<void>;
   /** One resource, or null. @throws `E_STORE_MALFORMED` when the document cannot be read */
   get<K extends ResourceKind>(kind: K, name: string): Promise<ResourceOf[K] | null>;
-  /** Creates; `exists` when the name is taken. */
+  /** Creates a resource. Fails with `exists` if the name is taken. */
   create<K extends ResourceKind>(kind: K, input: ResourceInput<K>): Promise<StoreWrite<K>>;
   /**
    * Replaces labels and spec if `resourceVersion` is the newest; status is kept; generation rises if the spec changed.
@@ -136,7 +139,10 @@ export interface ResourceStore {
     members: SpecMembers<K>,
     resourceVersion: string,
   ): Promise<StoreWrite<K>>;
-  /** Replaces the labels only, if `resourceVersion` is the newest. Forced labels stay. */
+  /**
+   * Replaces the labels only, if `resourceVersion` is the newest. Labels that the kind enforces, such as `device-id`,
+   * stay.
+   */
   replaceLabels<K extends ResourceKind>(
     kind: K,
     name: string,
@@ -157,10 +163,9 @@ export interface ResourceStore {
   /** Deletes if `resourceVersion` is the newest or omitted. Works on malformed documents too. */
   delete(kind: ResourceKind, name: string, resourceVersion?: string): Promise<StoreDelete>;
   /**
-   * Existing resources, `current`, then changes, until the signal aborts.
-   *
-   * @param progress For the one watch whose reader caches the resources and writes their statuses. A store whose
-   *   versions have no order leaves it alone, so that it never catches up.
+   * Yields the existing resources, then `current`, then changes, until the signal aborts. `progress` tracks how far the
+   * watch has got, and is for the one watch whose reader caches the resources and writes their statuses. A store whose
+   * versions have no order does not update `progress`, which then never counts as caught up.
    */
   watch<K extends ResourceKind>(kind: K, signal: AbortSignal, progress?: WatchProgress): AsyncIterable<StoreEvent<K>>;
   /** Releases the store's own connections, if it has any. */

@@ -53,7 +53,7 @@ export const CONDITION_REASONS = {
   DocumentsReadable: ["Malformed"],
   GroupsKnown: ["GroupSourceFailed"],
   UniqueId: ["SharedId"],
-  /** Has no reasons of the operator's: it repeats the one in the heartbeat, which a newer agent may have added. */
+  /** The reason is copied from the heartbeat. None is listed here, because a newer agent may add reasons. */
   UpgradeDeferred: [],
   LoginInClear: ["NoTls"],
   AgentReplaced: ["Starting"],

@@ -56,7 +56,7 @@ export interface Description {
   /** The JSON form, without the advice. Scripts depend on its shape. */
   readonly data: Readonly<Record<string, unknown>>;
   readonly blocks: readonly Block[];
-  /** Most urgent first. */
+  /** The problems and their remedies, most urgent first. */
   readonly advice: readonly Advice[];
   /** Caveats for the reader, one line each. */
   readonly notes?: readonly string[];
@@ -74,14 +74,14 @@ export interface KindDefinition<R extends Resource> extends KindRules<R["spec"]>
   readonly example: string;
   readonly applyWarnings?: (spec: R["spec"], stored: R["spec"] | undefined) => string[];
 
-  // Words.
+  // Names and help texts.
   readonly singular: string;
   readonly plural: string;
   /** Additional command-line names. The kind's own name always works. */
   readonly aliases: readonly string[];
   /** One line for `fleetctl --help`. */
   readonly summary: string;
-  /** Shown instead of an empty list: how to get the first one. */
+  /** Shown instead of an empty list: how to get the first resource of this kind. */
   readonly emptyHint: string;
   /** What a deletion does to devices. */
   readonly deleteHint?: string;
@@ -90,7 +90,7 @@ export interface KindDefinition<R extends Resource> extends KindRules<R["spec"]>
   readonly columns: (nowMs: number) => readonly Column<ResourceRow<R>>[];
   /** What `-o wide` adds. */
   readonly wideColumns: readonly Column<ResourceRow<R>>[];
-  /** Needed only if the columns show more than the stored resource. */
+  /** Loads additional data for a table's rows. Needed only if the columns show more than the stored resource. */
   readonly loadRows?: (resources: readonly R[], fleet: FleetAccess) => Promise<LoadedRows<R>>;
   readonly listWarnings?: (resources: readonly R[]) => string[];
   readonly describe: (resource: R, nowMs: number, fleet: FleetAccess) => Description | Promise<Description>;

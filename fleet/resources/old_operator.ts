@@ -1,7 +1,7 @@
 /**
- * An operator never writes a status that says that it is too old for a feature. One that is older than reboots cannot
- * decode their tasks and schedules, and one that is older than change windows ignores them. Only its own record shows
- * its age.
+ * Warns when the operator is too old for a feature, which no status would say. An operator that predates reboots cannot
+ * decode their tasks and schedules, and one that predates change windows ignores them. Only the operator's record about
+ * itself shows what it supports.
  *
  * @module
  */
@@ -18,13 +18,13 @@ type Operator = Pick<FleetAccess, "operatorInfo">;
 export const TOO_OLD_FOR_REBOOTS = "fleet-operator is too old for reboots, and starts none";
 export const UPGRADE_OPERATOR = "upgrade fleet-operator, and on Kubernetes its CRDs";
 
-/** Undefined if the operator has left no record, as 0.1.0 does not. */
+/** Whether the operator supports a feature. Undefined if it has no readable record; version 0.1.0 writes none. */
 export async function hasOperatorCapability(fleet: Operator, capability: string): Promise<boolean | undefined> {
   const info = await fleet.operatorInfo();
   return info.kind === "value" ? info.value.capabilities?.includes(capability) === true : undefined;
 }
 
-/** What to tell whoever creates tasks or schedules with these specs. */
+/** A warning if any of these task specs is a reboot, and the operator may be too old for reboots. */
 export async function rebootWarning(specs: readonly TaskRunSpec[], fleet: Operator): Promise<string | undefined> {
   if (specs.every(({ rebootV1 }) => rebootV1 === undefined)) return undefined;
   const canReboot = await hasOperatorCapability(fleet, REBOOT_V1);
@@ -34,7 +34,7 @@ export async function rebootWarning(specs: readonly TaskRunSpec[], fleet: Operat
   return canReboot ? undefined : `${TOO_OLD_FOR_REBOOTS}; ${UPGRADE_OPERATOR}`;
 }
 
-/** What to tell whoever applies deployments with these specs. */
+/** A warning if any of these deployment specs has a change window, and the operator may be too old for windows. */
 export async function windowWarning(
   specs: readonly FleetDeploymentSpec[],
   fleet: Operator,
@@ -48,14 +48,17 @@ export async function windowWarning(
   return `${problem} ignores spec.window and changes devices at any hour; ${UPGRADE_OPERATOR}`;
 }
 
-/** Whether it is a reboot, or a schedule of reboots, that no operator has processed. */
+/** Whether a resource is a reboot, or a schedule of reboots, that no operator has processed. */
 export function isUnseenReboot(resource: TaskRun | TaskSchedule): boolean {
   if (resource.kind === "TaskRun") return resource.spec.rebootV1 !== undefined && resource.status === undefined;
   const { metadata, spec, status } = resource;
   return spec.template.rebootV1 !== undefined && status?.observedGeneration !== metadata.generation;
 }
 
-/** Takes the place of all other advice, which would only say to check that the operator is running. */
+/**
+ * Advises upgrading an operator that is too old for this reboot. The result replaces all other advice, which would only
+ * say to check that the operator is running.
+ */
 export async function oldOperatorAdvice(
   resource: TaskRun | TaskSchedule,
   fleet: Operator,

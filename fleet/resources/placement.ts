@@ -12,17 +12,24 @@ export function grantedGroups({ spec }: Pick<Device, "spec">): readonly string[]
   return spec.retired === undefined ? spec.groups : [];
 }
 
-/** Whether it has no groups, and nobody has edited its spec. That is how the operator creates a Device. */
+/** Whether a device has no groups, and nobody has edited its spec. That is how the operator creates a Device. */
 export function isAsRegistered({ metadata, spec }: Device): boolean {
   return metadata.generation === 1 && spec.groups.length === 0 && spec.retired === undefined;
 }
 
-/** A hold does not affect placement: the device stays a target, and gets the change later. */
+/**
+ * The groups and labels by which a device is targeted. A hold does not affect placement: the device stays a target, and
+ * gets the change later.
+ */
 export function placementSubject(device: Device): PlacementSubject {
   return { groups: grantedGroups(device), labels: device.metadata.labels ?? {} };
 }
 
-/** @param groups The device's groups, if they come from elsewhere than its spec */
+/**
+ * Whether a resource's groups and selector target a device.
+ *
+ * @param groups The device's groups, if they come from elsewhere than its spec
+ */
 export function isPlacedOn(
   { spec }: { readonly spec: PlacementRule },
   device: Device,
@@ -36,7 +43,7 @@ export function isSamePlacement(a: PlacementRule, b: PlacementRule): boolean {
   return summaryOf(a) === summaryOf(b);
 }
 
-/** Equal for two rules exactly if {@link isSamePlacement} holds. */
+/** A digest of a placement rule. Two rules have the same digest exactly if {@link isSamePlacement} is true. */
 export function placementDigest(rule: PlacementRule): string {
   return sha256Hex(summaryOf(rule));
 }

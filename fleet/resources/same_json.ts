@@ -11,7 +11,7 @@ export function sameJson(a: unknown, b: unknown): boolean {
   }
   const left = a as Record<string, unknown>;
   const right = b as Record<string, unknown>;
-  // Every member of `left` is in `right`, so equal counts leave room for no other.
+  // If every member of `left` is in `right` and both have equally many, `right` has no extra members.
   let unmatched = 0;
   for (const name in left) {
     const value = left[name];

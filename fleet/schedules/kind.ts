@@ -28,7 +28,10 @@ import { oldOperatorAdvice } from "../resources/old_operator.ts";
 import { activeStop } from "./schedule_plan.ts";
 import { readTicks, recurrenceText, tickText } from "./ticks.ts";
 
-/** How long after a tick a missing reaction suggests that no operator is running, in ms: more than one claim. */
+/**
+ * How long after a tick a missing reaction suggests that no operator is running, in ms: longer than an operator's claim
+ * on a run lasts.
+ */
 const TICK_OVERDUE_MS = 5 * 60_000;
 
 export const SCHEDULE_KIND: KindDefinition<TaskSchedule> = {
@@ -78,13 +81,13 @@ spec:
 
 const RUN_TONES = { Planning: "faint", Running: "busy", Complete: "good", Failed: "bad", Deleted: "faint" } as const;
 
-/** `01-31 02:00`, with the year unless it is this one. */
+/** Formats a time as `01-31 02:00`, with the year unless that is the current year. */
 function shortTime(time: string, nowMs: number): string {
   const isThisYear = new Date(time).getUTCFullYear() === new Date(nowMs).getUTCFullYear();
   return time.slice(isThisYear ? 5 : 0, 16).replace("T", " ");
 }
 
-/** Empty if the operator does not accept the schedule. */
+/** A schedule's next three ticks. Empty if the operator does not accept the schedule. */
 export function nextTicks({ spec, status }: TaskSchedule, nowMs: number): string[] {
   if (spec.template.targetSelector.matchExpressions !== undefined) return [];
   return readTicks(spec.schedule).ticks?.nextThree(Math.max(nowMs, handledUntilMs(status))) ?? [];
@@ -146,7 +149,7 @@ export function stopText({ canary, task }: { readonly canary: string; readonly t
   return `The canary ${canary} did not pass task ${task} after its packages began to change`;
 }
 
-/** Most urgent first. */
+/** Lists a schedule's problems and their remedies, most urgent first. */
 export function* scheduleAdvice(schedule: TaskSchedule, nowMs: number): Iterable<Advice> {
   const { metadata, spec, status } = schedule;
   const advice = (code: string, problem: string, ...steps: Step[]) => ({ code, problem, steps });

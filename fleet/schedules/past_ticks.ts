@@ -23,7 +23,7 @@ import { reasonsText } from "../rollout/rollout_history.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { openRunName, planSchedule, type SchedulePlan, type Trigger } from "./schedule_plan.ts";
 
-/** Two tokens, because a key of one token is a run's. */
+/** The key of the last restore's time. It contains a dot, because a key without one is read as a task run's record. */
 const RESTORE_KEY = "restore.latest";
 const restoreRecord = object({ restoredAt: instant });
 
@@ -49,7 +49,10 @@ export function pastTicksIn(history: () => Promise<KvBucket>): PastTicks {
   };
 }
 
-/** Reads what {@link planSchedule} needs. The history is read only for triggers that are about to be run or skipped. */
+/**
+ * Reads what {@link planSchedule} needs, and calls it. The history is read only for triggers that are about to be run
+ * or skipped.
+ */
 export async function readAndPlan(
   schedule: TaskSchedule,
   store: Pick<ResourceStore, "get">,
@@ -94,10 +97,10 @@ export function tickRecords(
   return records;
 }
 
-/** `outcome` is undefined for a skipped tick, and while its run is active. */
+/** A tick with the result of its run. `outcome` is undefined for a skipped tick, and while its run is active. */
 export type TickOutcome = TickRecord & { readonly outcome: TaskHistoryRecord | undefined };
 
-/** Newest first. */
+/** Pairs each tick with the result of its run, newest first. */
 export function tickOutcomes(ticks: readonly TickRecord[], runs: readonly TaskHistoryRecord[]): TickOutcome[] {
   const byName = new Map(runs.map((run) => [run.name, run]));
   // A moved schedule has a new UID, under which its latest ticks are recorded again.

@@ -44,7 +44,7 @@ export interface Trigger {
 interface Past {
   /** Triggers that the history shows as run or skipped, each with its run if that still exists. */
   readonly handled: readonly (Trigger & { readonly run: TaskRun | null })[];
-  /** Whether a trigger before this time has run is lost with the history. */
+  /** When NATS was last restored. The history may no longer show whether an earlier trigger has run. */
   readonly restoredAt?: string | undefined;
 }
 
@@ -58,13 +58,19 @@ export interface SchedulePlan {
   readonly againAtMs: number;
 }
 
-/** Keeps a run's name within the 63 characters that fit into a label or a table. */
+/**
+ * How much of a schedule's name its runs use. The limit keeps a run's name within the 63 characters that fit into a
+ * label or a table.
+ */
 const NAME_PREFIX_CHARS = 29;
 
 const iso = (ms: number) => new Date(ms).toISOString();
 const latestMs = (...times: (string | undefined)[]) => Math.max(...times.map((time) => time ? Date.parse(time) : 0));
 
-/** `nightly-3f2a9c1e-202601310200`. The UID sets it apart from the runs of a deleted schedule of the same name. */
+/**
+ * Names the run of a trigger, such as `nightly-3f2a9c1e-202601310200`. The UID sets it apart from the runs of a deleted
+ * schedule of the same name.
+ */
 export function runName({ name, uid }: StoredMetadata, { dueAt, manual }: Trigger): string {
   const digits = dueAt.replaceAll(/[^0-9]/g, "");
   const prefix = name.slice(0, NAME_PREFIX_CHARS).replace(/[.-]+$/, "");
@@ -85,7 +91,10 @@ export function activeStop({ spec, status }: Pick<TaskSchedule, "spec" | "status
   return status?.stoppedBy?.task === spec.acknowledgedTask ? undefined : status?.stoppedBy;
 }
 
-/** The request that has been neither run nor skipped. One that came along in a copied manifest does not count. */
+/**
+ * The time of a request to run now that has been neither run nor skipped. A request that is older than the schedule
+ * came from a copied manifest, and does not count.
+ */
 export function openRunRequest({ metadata, spec }: TaskSchedule, lastRequest: string | undefined): string | undefined {
   const { runRequestedAt = "" } = spec;
   return runRequestedAt >= metadata.creationTimestamp && runRequestedAt > (lastRequest ?? "")
@@ -94,6 +103,8 @@ export function openRunRequest({ metadata, spec }: TaskSchedule, lastRequest: st
 }
 
 /**
+ * Decides a schedule's next status, and whether to create a run.
+ *
  * @param run The run that {@link openRunName} names, read from the store, or null
  * @param nowMs A time after that read, by which a missing run had been deleted
  * @param askedAtMs A time before that read. A missing run disproves a claim only if the claim had expired by then
@@ -111,7 +122,7 @@ export function planSchedule(
   const wasClaimed = status.claim !== undefined;
   for (const { run, ...trigger } of handled) {
     markHandled(status, trigger);
-    // It may be active, and then keeps the next tick from starting a second one.
+    // The run may still be active. Recording it keeps the next tick from starting a second run.
     if (run !== null && trigger.dueAt > (status.lastRun?.dueAt ?? "")) status.lastRun = runRecord(run, trigger, nowMs);
   }
   const stop = newStop(stored?.lastRun, status.lastRun) ?? status.stoppedBy;
@@ -156,7 +167,7 @@ function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs:
   const { claim, lastRun } = status;
   if (claim !== undefined) {
     if (run === null && askedAtMs < Date.parse(claim.expiresAt)) return;
-    // Without a run, the trigger is open again.
+    // If the claim expired without a run, the trigger can be claimed again.
     status.claim = undefined;
     if (run === null) return;
     markHandled(status, claim);
@@ -202,7 +213,10 @@ function handleTick(status: Draft, ticks: Ticks, isSuspended: boolean, nowMs: nu
   claimOrSkip(status, tick, ticks.lateMaxMs(tickMs), nowMs, restoredAt);
 }
 
-/** Does neither while the outcome depends on a claim, or on an expired run that is about to be marked as failed. */
+/**
+ * Claims a trigger for a run, or skips it. Does neither while the outcome depends on a claim, or on an expired run that
+ * is about to be marked as failed.
+ */
 function claimOrSkip(status: Draft, trigger: Trigger, lateMaxMs: number, nowMs: number, restoredAt: string): void {
   if (status.claim !== undefined) return;
   const { dueAt } = trigger;
