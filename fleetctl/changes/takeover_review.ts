@@ -74,7 +74,7 @@ interface TakeoverPreview {
   readonly lines: readonly string[];
 }
 
-/** Agents spread their rereads after an outage, so that a whole fleet does not ask at once. */
+/** Explains late reports: agents spread out their resyncs after an outage, so that a fleet does not ask all at once. */
 const RECHECK = "an agent rechecks its containers' reports within 10 minutes of reconnecting";
 
 const VERBS = ["downgrade", "revert", "remove", "replace", "upgrade", "start", "check"];
@@ -136,7 +136,7 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   return { lines, total: impactText({ ...impact, ...losses }, reached("systemUpgradeV1"), reached("rebootV1")) };
 }
 
-/** Sorts the devices that have not reported on any container since a restore, by what else has come from them. */
+/** Classifies the devices that have reported on no container since a restore, by what else they have sent. */
 async function withoutFreshReports(
   fleet: FleetAccess,
   reports: ReadonlyMap<string, DeviceReport>,
@@ -157,7 +157,7 @@ async function withoutFreshReports(
   return found;
 }
 
-/** Who would go first. After a restore the rollouts' records are too old to tell. */
+/** Renders which devices would go first. Not used after a restore, when the rollouts' records are too old to tell. */
 async function rolloutLines(fleet: FleetAccess, { before, ...handover }: Handover, devices: readonly DeviceEffects[]) {
   const after = [...devices.map(({ device }) => device), ...handover.after.filter(({ kind }) => kind !== "Device")];
   const sources = await readRolloutSources(fleet, { before, after });
@@ -187,7 +187,7 @@ async function startingRuns(fleet: FleetAccess, { after, before, restoredAt }: H
     // The run has no plan, because the backup is older than the plan. The operator will fail the run.
     if (plan === null && problem === undefined && run.status?.phase === "Running") continue;
     const planned = plan && [...plan.canaries, ...plan.others];
-    // A device that has answered does not run it again.
+    // A device that has already reported on the task does not run the task again.
     const targets = planned?.filter((id) => found.get(id)?.status.kind !== "value") ?? targetsOf(run.spec);
     runs.push({ label: `${plan === null ? "start" : "continue"} task/${run.metadata.name}`, spec: run.spec, targets });
   }

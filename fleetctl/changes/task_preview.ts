@@ -19,7 +19,7 @@ import { indentedLines, renderFields } from "../render/description.ts";
 import type { Paint } from "../render/terminal.ts";
 import { GROUPS_FROM } from "./impact.ts";
 
-/** Numbers of devices, unless noted. `task run -o json` prints it. */
+/** The predicted targets of a task, as `task run -o json` prints them. Numbers count devices, unless noted. */
 interface RunPreview {
   /** Set if the task only reboots its devices. */
   readonly reboot?: true;
@@ -27,7 +27,7 @@ interface RunPreview {
   readonly canaries: number;
   /** Targets without a recent heartbeat. */
   readonly offline: number;
-  /** The canaries among them, if there are any. */
+  /** The ids of the canaries that are offline, if there are any. */
   readonly offlineCanaries?: readonly string[];
   /** Targets that have not reported their capabilities. The operator waits briefly, then leaves them out. */
   readonly unknown: number;
@@ -83,7 +83,7 @@ export function previewRun(spec: TaskRunSpec, devices: Iterable<Device>, nowMs =
     if (!spec.allowedGroups.some((group) => groups.includes(group))) unauthorized++;
     if (status?.liveness === "Online") online.add(id);
     if (status?.capabilities === undefined) unknown.add(id);
-    // It may yet report the capability, so count it as a target.
+    // A device that has not reported its capabilities may still do so, and therefore counts as a target.
     const capabilities = status?.capabilities ?? [workloadOf(spec).capability];
     collector.add({
       id,

@@ -14,7 +14,7 @@ import { namedBy } from "../../fleet/secrets/device_values.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 
-/** The warnings for each input. There are none for a login that may not read the secrets. */
+/** Returns the warnings of unset secrets for each input. There are none if the login may not read the secrets. */
 export async function unsetSecretWarnings(
   inputs: readonly ManifestInput[],
   devices: readonly Device[],
@@ -28,7 +28,7 @@ export async function unsetSecretWarnings(
   return inputs.map(({ kind, spec }) => kind === "FleetDeployment" ? warningsOf(spec, devices, catalog) : []);
 }
 
-/** Undefined for a login that may not read the secrets. */
+/** Reads the catalog of the fleet's secrets. Undefined if the login may not read them. */
 export async function readCatalog(fleet: FleetAccess): Promise<SecretCatalog | undefined> {
   try {
     return new SecretCatalog(await fleet.secrets.list());

@@ -20,7 +20,7 @@ import type { PredictedTarget } from "./rollout_targets.ts";
 
 export type WindowPreview = WindowStatus & Partial<Forecast>;
 
-/** Undefined if no device would wait for a window. */
+/** Predicts when devices change under a deployment's window. Undefined if no device would wait for a window. */
 export function windowPreview(
   resource: StagedResource,
   targets: ReadonlyMap<string, PredictedTarget>,

@@ -15,7 +15,7 @@ import { getOrSalvage, type MaybeReadable } from "../../fleet/stores/unreadable.
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { type ApplyResult, conflictError, planApply } from "./plan.ts";
 
-/** Returns `unknown` if the write got no reply. The caller then reads again to see whether it happened. */
+/** Attempts a write. Returns `unknown` if it got no reply; the caller then reads again to see whether it happened. */
 export async function writeOnce<T>(write: () => Promise<T>): Promise<T | "unknown"> {
   try {
     return await write();
@@ -43,9 +43,9 @@ export function retryOnConflict<K extends ResourceKind, T>(
 }
 
 /**
- * Like {@link retryOnConflict}, for a write that replaces the whole spec, and so needs no readable one.
+ * Like {@link retryOnConflict}, for a write that replaces the whole spec, and so also accepts an unreadable resource.
  *
- * @param known The result of an earlier read, which spares the first one
+ * @param known The resource from an earlier read. The first attempt uses it instead of reading again
  */
 export function retryOverwrite<K extends ResourceKind, T>(
   verb: string,
@@ -102,6 +102,8 @@ export function changeFields<K extends ResourceKind>(
 }
 
 /**
+ * Creates or updates the resource of one document, and retries after a conflict or a lost reply.
+ *
  * @param known See {@link retryOverwrite}
  * @throws {FleetError} `E_CONFLICT`, from {@link planApply} or {@link retryOnConflict}
  */

@@ -23,7 +23,11 @@ Examples:
 
 type Fleetctl = (argv: readonly string[], world: FleetctlWorld) => Promise<ExitCode>;
 
-/** @param fleetctl Runs the command line behind a button */
+/**
+ * Adds `fleetctl dashboard`.
+ *
+ * @param fleetctl Runs the command line behind a button
+ */
 export function addDashboard(root: Command, runner: CommandRunner, fleetctl: Fleetctl): void {
   async function dashboardCommand({ port = 0 }, { fleet, terminal }: CommandContext, signal: AbortSignal) {
     const { settings, world } = runner;
@@ -79,7 +83,7 @@ function commandsOf(fleetctl: Fleetctl, world: FleetctlWorld, fleet: FleetAccess
   };
 }
 
-/** Borrows the dashboard's connection, and so leaves it open. */
+/** Wraps the dashboard's fleet so that listing devices returns `devices`, and closing leaves the connection open. */
 function withKnownDevices(fleet: FleetAccess, devices: CommandLine["devices"]): FleetAccess {
   const list = (async (kind) => kind === "Device" ? devices : await fleet.store.list(kind)) as ResourceStore["list"];
   return { ...fleet, store: { ...fleet.store, list }, close: async () => {} };

@@ -1,6 +1,6 @@
 /**
- * Finds the device and the container that a person means. A device can claim any host name, so only commands that read
- * accept one, and an id always wins over it.
+ * Finds the device and the container that a user has named. A device can claim any host name, so only read-only
+ * commands accept host names, and a device id always takes precedence.
  *
  * @module
  */
@@ -54,7 +54,10 @@ export async function idOfHost(name: string, devices: readonly Device[], termina
   return id;
 }
 
-/** Reads the fleet only if it must, so that logs stay readable by their full names while the resource store is down. */
+/**
+ * Resolves the device and container whose logs to read. The resources are read only if necessary, so that a device id
+ * with a full container name still works while the resource store is down.
+ */
 export async function findLogSource(
   name: string,
   target: RestartTarget | undefined,
@@ -73,7 +76,7 @@ export async function findLogSource(
   return { device, container: { deployment, name: await onlyContainer(device, deployment, fleet) } };
 }
 
-/** None if they cannot be read, so that the command goes on to say that it knows no such id. */
+/** Lists the devices. If that fails, warns and returns none, so that the command treats the name as an id. */
 async function readDevices(core: BusCore, runner: CommandRunner): Promise<Device[]> {
   const { terminal } = runner.world;
   try {
@@ -87,11 +90,15 @@ async function readDevices(core: BusCore, runner: CommandRunner): Promise<Device
   }
 }
 
-/** @throws {FleetError} `E_USAGE` unless the deployment has exactly one container; the message lists the choices */
+/**
+ * Returns the name of a deployment's only container on a device.
+ *
+ * @throws {FleetError} `E_USAGE` unless the deployment has exactly one container; the message lists the choices
+ */
 export async function onlyContainer(device: string, deployment: string, fleet: FleetAccess): Promise<string> {
   const statuses = (await fleet.deploymentStatuses([device])).found.get(device) ?? [];
   const reported = statuses.filter(({ name }) => name === deployment).flatMap(({ containers }) => containers);
-  // A device that has rolled back a new deployment reports no container, but still has its last lines.
+  // A device that has rolled back a new deployment reports no container, but still has the container's previous logs.
   const containers = reported.length > 0
     ? reported
     : (await fleet.store.get("FleetDeployment", deployment))?.spec.podmanV0.containers ?? [];

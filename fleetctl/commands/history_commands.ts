@@ -84,7 +84,7 @@ async function rolloutHistoryCommand(
   return EXIT.ok;
 }
 
-/** A stable version can outlive its history records. It is named here, because nothing else shows its generation. */
+/** Lists the stable versions that have outlived their history records, because nothing else shows their generations. */
 async function noteUnrecorded(
   kind: StagedKind,
   name: string,

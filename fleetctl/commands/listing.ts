@@ -23,12 +23,16 @@ import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { hostAndSiteColumns, siteColumn, sortedBySiteAndHost } from "../../fleet/devices/familiar_names.ts";
 
-/** A resource that is not in the store matches only the empty selector. */
+/** Whether a resource's labels match a selector. A missing resource matches only the empty selector. */
 export function isSelected(resource: Pick<Device, "metadata"> | undefined, selector: Labels): boolean {
   return labelsMatch({ matchLabels: selector }, resource?.metadata.labels ?? {});
 }
 
-/** Reads the named resources, or all of the kind if there are no names. @param onSkipped Takes the unreadable ones */
+/**
+ * Reads the named resources, or all of the kind if there are no names. @param onSkipped Takes the unreadable ones
+ *
+ * @param onSkipped Called for each unreadable resource
+ */
 export async function findResources(
   { kind, names }: NamedResources,
   context: CommandContext,
@@ -108,7 +112,7 @@ export function renderDeviceTable<Row>(
   return renderTable([...columns, ...hostAndSiteColumns(deviceOf)], sortedBySiteAndHost(rows, deviceOf), layout);
 }
 
-/** A wide table is printed as for a pipe: with every column, and one line for each row. */
+/** Returns the layout for a table. `-o wide` prints as for a pipe: with every column, and one line for each row. */
 export function tableLayout(output: OutputFormat, { paint, width }: Layout): Layout {
   return { paint, width: output === "wide" ? null : width };
 }
@@ -158,7 +162,7 @@ export async function printTargets<T extends DeviceTarget>(
   else if (targets.length === 0) {
     await note(terminal, `${name} has no matching devices${phase === "targets" ? "" : ` in phase ${phase}`}`);
   } else {
-    // Only the wide columns show containers, which take every deployment status to find.
+    // Finding containers requires reading every deployment status, so they are loaded only for the wide columns.
     const loadRows = output === "wide" ? KINDS.Device.loadRows : loadLiveness;
     const devices = byName(await tableRows("Device", targets.flatMap(({ device }) => device ?? []), context, loadRows));
     const nowMs = fleet.nowMs();

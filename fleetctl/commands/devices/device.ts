@@ -1,5 +1,5 @@
 /**
- * `fleetctl device`, and its `confirm`
+ * `fleetctl device` and `fleetctl device confirm`
  *
  * @module
  */
@@ -68,7 +68,7 @@ async function confirmDeviceCommand({ names }: NamedResources, context: CommandC
   return exitCode;
 }
 
-/** Returns whether the device exists. */
+/** Sets a device's `spec.confirmedAt` to now. Returns whether the device exists. */
 function confirm(name: string, fleet: FleetAccess): Promise<boolean> {
   return retryOnConflict("confirm", fleet.store, "Device", name, async (device) => {
     if (device === null) return false;

@@ -43,7 +43,7 @@ interface EnrollOptions {
   readonly zitadelTokenFile?: string;
   readonly newKey?: boolean;
   readonly withPassword?: boolean;
-  /** Not `passwordFile`, which is the administrator's own login. */
+  /** The file with the device's existing password. The name `passwordFile` is taken by the administrator's login. */
   readonly readmit?: string;
 }
 
@@ -161,7 +161,10 @@ async function keyLogin(
   return { flags, steps: [] };
 }
 
-/** The key is made here and its public half goes to the issuer, so a second run keeps the key that the issuer knows. */
+/**
+ * Prepares a device's login at an OpenID issuer, with a key that is generated here. A second run reuses the saved key,
+ * because the issuer may already know its public half.
+ */
 async function oidcLogin(
   deviceId: string,
   { issuer, audience, requiredClaim }: TokenSettings,
@@ -196,9 +199,9 @@ function savedKey(out: Folder, file: string, deviceId: string): ServiceKey | nul
   return key;
 }
 
-// A device's key for an OpenID issuer that does not hand out keys, as Zitadel does.
+// Generates device keys for OpenID issuers that, unlike Zitadel, do not hand out keys.
 
-/** In the format that the agent reads. */
+/** Generates an RSA key, and returns it in the file format that the agent reads. */
 function newKeyFile(deviceId: string): string {
   const { privateKey, publicKey } = generateKeyPairSync("rsa", { modulusLength: 2_048 });
   // Keycloak derives this ID from an uploaded certificate, and knows the key by no other.

@@ -169,7 +169,7 @@ async function review(old: Device, fresh: Holder, plan: Handover, options: Optio
   if (!options.dryRun && !willAsk(options, terminal)) await noteRemovals(removals, terminal);
 }
 
-/** By its heartbeats too, because no operator may be running to keep its status current. */
+/** Whether a device is online. Its heartbeats are checked too, because no operator may be updating its status. */
 async function isHeard({ metadata: { name }, status }: Device, { fleet }: Context): Promise<boolean> {
   const heard = (await fleet.heartbeatTimes([name])).found.get(name);
   if (heard === undefined) return status?.liveness === "Online";
@@ -178,8 +178,8 @@ async function isHeard({ metadata: { name }, status }: Device, { fleet }: Contex
 }
 
 /**
- * A server that does not answer does not stop the handover. Otherwise no handover could finish while a cluster's server
- * is down.
+ * Whether the result of a disconnection stops the handover. A server that does not answer does not stop it, because
+ * then no handover could finish while one of a cluster's servers is down.
  */
 function isStuck(eviction: Eviction | undefined): boolean {
   return eviction === undefined || eviction === "password";
@@ -207,7 +207,7 @@ async function takeName(name: string, plan: Handover, context: Context): Promise
   return eviction;
 }
 
-/** The device learns its new name when it next logs in, so its connection is closed. */
+/** Disconnects the new device and deletes its former id. The device learns its new name when it logs in again. */
 async function removeFormerId(id: string, context: Context): Promise<Eviction | undefined> {
   const { bus, fleet, logins, terminal } = context;
   const eviction = await disconnect(id, context);
@@ -221,7 +221,10 @@ async function removeFormerId(id: string, context: Context): Promise<Eviction | 
   return eviction;
 }
 
-/** Only a callout may close connections, and it does so for revoked ids. The caller ends the revocation. */
+/**
+ * Closes a device's connections by revoking its id: only a callout may close connections, and it does so for revoked
+ * ids. The caller must lift the revocation.
+ */
 async function disconnect(id: string, context: Context): Promise<Eviction | undefined> {
   const { fleet, logins, signal, terminal, timeoutMs } = context;
   const revokedAt = new Date(fleet.nowMs()).toISOString();

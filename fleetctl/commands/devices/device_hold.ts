@@ -46,9 +46,9 @@ and keeps its volumes. It can still log in until you run 'fleetctl device revoke
 export interface DeviceSpecEdit {
   readonly verb: string;
   readonly done: string;
-  /** Whether to ask before it starts upgrades or removes containers. */
+  /** Whether to ask for confirmation if the edit starts upgrades or removes containers. */
   readonly asks?: true;
-  /** Null if the device is already as wanted. */
+  /** Returns the fields of the spec to set, or null if the device needs no change. */
   readonly fields: (device: Device) => SpecMembers<"Device"> | null;
   readonly notes?: (device: Device, fleet: FleetAccess) => string[] | Promise<string[]>;
 }
@@ -170,7 +170,7 @@ export async function changeDevices(
     items: [...new Set(names)],
     run: async (name) => {
       const result = await changeFields(change.verb.toLowerCase(), fleet.store, "Device", name, change.fields);
-      // The change stands, and is printed, even if reading for the notes fails.
+      // The change has been written, so it is printed even if the notes cannot be read.
       const notes = Promise.resolve(result && change.notes?.(result.resource, fleet));
       await notes.catch(() => {});
       return { result, notes };

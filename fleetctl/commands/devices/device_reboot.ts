@@ -75,7 +75,7 @@ async function rebootCommand(options: RebootOptions, context: CommandContext): P
   }, context);
   if (devices.length === 0) return exitCode;
 
-  // The random part keeps two orders of the same minute apart.
+  // The random part gives different task names to two reboots that are requested in the same minute.
   const minute = new Date(fleet.nowMs()).toISOString().slice(0, 16).replaceAll(/\D/g, "");
   const suffix = `${minute}-${crypto.randomUUID().slice(0, 4)}`;
   const tasks = devices.map((device) => ({

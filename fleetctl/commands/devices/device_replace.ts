@@ -62,7 +62,7 @@ export function addReplace(device: Command, runner: CommandRunner): void {
     );
 }
 
-/** Writes the successor first. If it is interrupted, the same command finishes the job. */
+/** Configures the new device, and then retires the old one. After an interrupt, the same command finishes the job. */
 async function replaceCommand(
   options: ChangeOptions & { readonly from: string; readonly to: string },
   context: CommandContext,
@@ -115,9 +115,10 @@ async function replaceCommand(
 }
 
 /**
- * A successor that is at work under other labels, such as those of another site, is probably the wrong device.
+ * Describes the labels that would change on a successor that already runs deployments. Such a successor, for example
+ * one at another site, is probably the wrong device.
  *
- * @returns the changes of its labels, to complete "This would …". Undefined if none changes, or if it runs nothing
+ * @returns text that completes "This would …". Undefined if no label changes, or if the device runs nothing
  */
 async function relabelingInService(
   device: Device | null,
@@ -132,7 +133,7 @@ async function relabelingInService(
   return `relabel ${device.metadata.name} ${changes.join(" and ")}`;
 }
 
-/** Its reports count too, because the operator may take its groups from another source. */
+/** Whether a device runs a deployment. Its reports count too, because the operator may take groups from elsewhere. */
 async function runsDeployments(device: Device, { fleet }: CommandContext): Promise<boolean> {
   if (device.status?.agentVersion === undefined) return false;
   const { name } = device.metadata;
@@ -141,7 +142,10 @@ async function runsDeployments(device: Device, { fleet }: CommandContext): Promi
   return (await fleet.store.list("FleetDeployment")).some((deployment) => isPlacedOn(deployment, device));
 }
 
-/** Whoever has a revoked device knows its secrets, so they must not stay in use. */
+/**
+ * Splits a device's own secrets into those to pass on and those to withhold. All are withheld if the device is revoked,
+ * because whoever has the device knows them.
+ */
 async function secretsOf({ metadata: { name }, spec }: Device, context: CommandContext) {
   const own = await ownSecrets(name, context);
   if (own.length === 0) return { kept: [], withheld: [] };
@@ -149,7 +153,11 @@ async function secretsOf({ metadata: { name }, spec }: Device, context: CommandC
   return revokedAt === undefined ? { kept: own, withheld: [] } : { kept: [], withheld: own };
 }
 
-/** @throws {FleetError} `E_CONFLICT` if the names look mistaken, as when they are swapped */
+/**
+ * Builds the new device's resource, with the old device's groups, labels, annotations and metering.
+ *
+ * @throws {FleetError} `E_CONFLICT` if the names look mistaken, as when they are swapped
+ */
 function successor({ metadata, spec: { groups, metered, retired } }: Device, name: string, stored: Device | null) {
   const refusal = (why: string) => conflictError("replace", "Device", metadata.name, why);
   if ((retired?.replacedBy ?? name) !== name) throw refusal(`it was already replaced by ${retired?.replacedBy}`);

@@ -60,7 +60,7 @@ interface RevokeOptions extends ChangeOptions, OutputOptions {
 
 interface Context {
   readonly fleet: FleetAccess;
-  /** Null if the server asks no callout that knows of revocations. */
+  /** The bucket of device logins. Null if no auth callout enforces revocations. */
   readonly logins: KvBucket | null;
   readonly keysOf: (deviceId: string) => readonly Stored<KeyRecord>[];
   readonly settings: ConnectionSettings;
@@ -218,7 +218,7 @@ async function offerTokenRevocation(
   } else await note(terminal, `${risk}; to stop further joins: ${shell`fleetctl token revoke ${id}`}`);
 }
 
-/** A retirement that came before the revocation stays. */
+/** Returns the spec fields that undo a revocation, or null if there is none. An earlier retirement stays in force. */
 function unrevoked({ spec: { retired } }: Device) {
   if (retired?.revokedAt === undefined) return null;
   const { revokedAt, ...rest } = retired;

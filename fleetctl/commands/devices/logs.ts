@@ -33,7 +33,9 @@ import { findLogSource, parseContainers } from "../device_lookup.ts";
 const TAIL_DEFAULT = 100;
 /** Pause between the requests of `--follow`, in ms. */
 const FOLLOW_PAUSE_MS = 1_000;
-/** From this difference between the device's clock and ours, in ms, an absolute time gets a note. */
+/**
+ * If the device's clock differs from this machine's by this many ms, an absolute `--since` or `--until` gets a note.
+ */
 const CLOCK_NOTE_MS = 60_000;
 const FULL_ANSWER = "the answer is full, so older lines are left out";
 const SLOW_JOURNAL = "the device is reading its journal slowly, so older lines are left out";
@@ -135,13 +137,16 @@ function parseTime(text: string): LogTime {
   }
 }
 
-/** Only the device can compare an age with a time. */
+/** Whether `one` is later than `other`. False for an age and an absolute time, which only the device can compare. */
 function isAfter(one: LogTime, other: LogTime): boolean {
   if ("ageS" in one) return "ageS" in other && one.ageS < other.ageS;
   return "atUs" in other && one.atUs > other.atUs;
 }
 
-/** Lines are printed with whole milliseconds, and a time that is copied from a line must include that line. */
+/**
+ * Moves an absolute time to the last microsecond of its millisecond. Lines are printed with whole milliseconds, and a
+ * time that is copied from a line must include that line.
+ */
 function toEndOfMillisecond(time: LogTime | undefined): LogTime | undefined {
   return time !== undefined && "atUs" in time ? { atUs: time.atUs + 999 } : time;
 }
@@ -209,7 +214,7 @@ async function showLogs(
       id = crypto.randomUUID();
       problem = undefined;
     } catch (error) {
-      // A device reboots, and a container is missing while it is replaced.
+      // Most errors are temporary: the device may be rebooting, or the container may be being replaced.
       if (!isFleetError(error) || error.code === "E_OUTPUT_CLOSED" || error.code === "E_BUS_CLOSED") throw error;
       if (error.message !== problem) await note(terminal, `${error.message}; still trying`);
       problem = error.message;

@@ -32,7 +32,10 @@ import { parseContainers } from "../device_lookup.ts";
 
 /** How long a device may need to create containers again, and to see whether they stay up, in ms. */
 const START_WAIT_MS = 30_000;
-/** That, and how long it may need to begin and to stop a frozen container, in ms. `--timeout` is added for the rest. */
+/**
+ * The longest wait for a restart, in ms: to begin, to stop a frozen container, and to start it. `--timeout` is added to
+ * this.
+ */
 const RESTART_WAIT_MS = RESTART_BEGINS_WITHIN_MS + CONTAINER_STOP_MAX_S * 1_000 + START_WAIT_MS;
 
 const PROBLEM_CODES = { NotFound: "E_NOT_FOUND", Busy: "E_STATE", Failed: "E_RESTART", Exited: "E_RESTART" } as const;
@@ -135,7 +138,10 @@ async function requireRestarts(requests: DeviceRequests, target: RestartTarget):
   await requests.requireReachable("E_RESTART");
 }
 
-/** Only warns if the write fails, because a full history must not prevent the restart of a frozen container. */
+/**
+ * Writes a restart's record to the history. Only warns if the write fails, because a full history must not prevent the
+ * restart of a frozen container.
+ */
 async function writeRecord(record: RestartRecord, core: BusCore, terminal: Terminal): Promise<void> {
   try {
     await new NatsBucket(core, BUCKETS.taskHistory).put(

@@ -6,7 +6,7 @@
 import type { Eviction } from "../../../fleet/logins/records.ts";
 import { shell } from "../../../lib/shell_command.ts";
 
-/** What the control plane's folder says. It is `unknown` on a machine without that folder. */
+/** The state of a device's password in the control plane's folder. It is `unknown` on a machine without that folder. */
 export type PasswordState =
   | { readonly state: "none" | "unknown" }
   | { readonly state: "deleted"; readonly activation: string }
@@ -17,7 +17,7 @@ interface RevocationFacts {
   readonly name: string;
   readonly hasKey: boolean;
   readonly password: PasswordState;
-  /** Undefined if no callout has reported in time. */
+  /** The callout's result of disconnecting the device. Undefined if no callout has reported in time. */
   readonly eviction: Eviction | "unsupported" | undefined;
 }
 

@@ -71,14 +71,16 @@ Run 'install.sh --join FILE --podman' on a device or an image. Whoever has the f
 A device that was refused keeps asking, so it joins by itself once you extend its token. Revoking a token does not
 affect devices that have joined. After a restore, a new device needs approval until you confirm its token.`;
 
-/** A century: dates beyond the year 9999 have another format. */
+/**
+ * Largest `--expires`, in s: a century. There must be a limit, because dates after the year 9999 have another format.
+ */
 const EXPIRES_MAX_S = 36_500 * 86_400;
 
 interface CreateOptions {
   readonly group?: string[];
   readonly label?: Labels;
   readonly uses: number;
-  /** In s. */
+  /** How long the token is valid, in s. */
   readonly expires?: number;
   readonly prefix?: string;
   readonly requireApproval?: boolean;
@@ -89,7 +91,7 @@ interface CreateOptions {
 }
 
 interface ExtendOptions {
-  /** In s; infinite for no limit. */
+  /** How long the token is valid from now on, in s. `Infinity` means no limit. */
   readonly expires?: number;
   readonly uses?: number;
 }
@@ -110,7 +112,7 @@ function parseUses(command: Command, text: string): number {
   return checked(command, () => integer(1, FLEET_SIZE_MAX)(/^\d+$/.test(text) ? Number(text) : text, "--uses"));
 }
 
-/** In s. */
+/** Parses `--expires`, which needs a unit, into seconds. */
 function parseExpires(command: Command, text: string): number {
   const seconds = /\D$/.test(text) ? parseSpanSeconds(text) ?? 0 : 0;
   if (seconds < 1 || seconds > EXPIRES_MAX_S) {
@@ -158,7 +160,7 @@ export function addToken(root: Command, runner: CommandRunner): void {
   const checkedIds = (ids: string[]) =>
     ids.map((given) => {
       const id = given.replace(/^token\//, "");
-      // Not repeated in the message, since it may be the whole secret.
+      // The message does not repeat the argument, because the user may have pasted the token's secret.
       if (!accepts(tokenId, id)) {
         token.error("token: must be an id of 8 hexadecimal digits, as in 'fleetctl token list'");
       }
@@ -265,7 +267,9 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
   }
 }
 
-/** None if the resources cannot be read, which a token does not need. */
+/**
+ * Returns warnings of unused groups. Returns none if the resources cannot be read, since a token works without them.
+ */
 async function groupWarnings(core: BusCore, groups: readonly string[], runner: CommandRunner): Promise<string[]> {
   if (groups.length === 0) return [];
   try {
@@ -278,8 +282,8 @@ async function groupWarnings(core: BusCore, groups: readonly string[], runner: C
 }
 
 /**
- * Detects a callout by its watch, which in an earlier release covered only the revocations. False if the login may not
- * ask.
+ * Whether no auth callout is running. A callout is detected by its watch on the logins bucket, which in an earlier
+ * release covered only the revocations. False if the login may not list the watches.
  */
 async function lacksCallout(core: BusCore): Promise<boolean> {
   const subject = `${API_PREFIX}.CONSUMER.LIST.${streamName(BUCKETS.logins)}`;

@@ -40,7 +40,10 @@ export function addCompletion(root: Command, runner: CommandRunner): void {
   });
 }
 
-/** A prompt must neither hang nor fill with errors, so a slow or unreachable fleet simply has no resources. */
+/**
+ * Returns a function that lists resources for completion. A prompt must neither hang nor fill with errors, so a slow or
+ * unreachable fleet simply has no resources.
+ */
 function quietListing(runner: CommandRunner): ListResources {
   return async (kind) => {
     const { signal, terminal } = runner.world;
@@ -60,7 +63,8 @@ function quietListing(runner: CommandRunner): ListResources {
   };
 }
 
-// What may come next on a command line. It is read from the commands' definitions, so new ones complete by themselves.
+// Finds what may come next on a command line. The candidates come from the commands' definitions, so a new command
+// needs no completion code.
 
 /** Leaves the word to the shell's own completion of file names. */
 const FILES = ":files";
@@ -75,7 +79,10 @@ interface Position {
   readonly option: Option | undefined;
 }
 
-/** Connection options on the line are set on `root` before `list` is called. */
+/**
+ * Returns the candidates for the last word of a command line. Connection options on the line are set on `root` before
+ * `list` is called.
+ */
 async function complete(
   root: Command,
   line: string,
@@ -152,7 +159,9 @@ async function optionValues(option: Option, at: Position, typed: string, list: L
   }
 }
 
-/** Keys first, then values, because every device has a `device-id` of its own. */
+/**
+ * Completes label keys, and values only after the `=`. Otherwise the list would have a `device-id` for every device.
+ */
 function labelValues(resources: readonly ResourceOf[ResourceKind][], typed: string): string[] {
   const earlier = typed.slice(0, typed.lastIndexOf(",") + 1);
   return resources.flatMap(({ metadata }) => labelPairs(metadata.labels))
@@ -165,7 +174,7 @@ async function operandValues(at: Position, typed: string, list: ListResources): 
     return command.createHelp().visibleCommands(command).map((child) => `${child.name()}\t${child.description()}`);
   }
   const argument = declared[operands.length] ?? declared.find(({ variadic }) => variadic);
-  // These two name something that does not exist yet.
+  // The argument of `run` and `enroll` names something that does not exist yet.
   if (argument === undefined || ["run", "enroll"].includes(command.name())) return [];
   if (argument.argChoices) return argument.argChoices;
   if (/^(?:files?|folder)$/.test(argument.name())) return FILES;

@@ -35,10 +35,10 @@ export function addDemo(root: Command, runner: CommandRunner): void {
     });
 }
 
-/** Waits for the demo even after an interrupt, since it has processes to stop. */
+/** Runs the demo program. Waits for its end even after an interrupt, because the demo has processes to stop. */
 async function runDemo(flags: readonly string[], signal: AbortSignal): Promise<ExitCode> {
   const args = [...DENO_ARGUMENTS, findDemo(), ...flags];
-  // Detached, or Ctrl-C would reach it twice: from the terminal and from here.
+  // The demo is detached, or it would get Ctrl-C twice: from the terminal and from this process.
   const demo = new Deno.Command(Deno.execPath(), { args, detached: true }).spawn();
   using _ = onAbort(signal, () => demo.kill(signal.reason instanceof StopRequest ? signal.reason.signal : "SIGTERM"));
   const { code } = await demo.status;

@@ -19,12 +19,12 @@ Examples:
   fleetctl explain deployment.spec.podmanV0.containers  the fields of a container
   fleetctl explain device.status --recursive            all nested fields, as a tree`;
 
-/** Longer lines of prose are hard to read, however wide the screen. */
+/** Maximum width of descriptions. Longer lines of prose are hard to read, however wide the screen. */
 const TEXT_COLUMNS = 100;
 
 interface ExplainOptions {
   readonly kind: ResourceKind;
-  /** Empty for the resource itself. */
+  /** The path of the field to explain. Empty for the resource itself. */
   readonly path: readonly string[];
   readonly schema: Schema;
   readonly recursive?: boolean;
@@ -74,7 +74,7 @@ async function explainCommand(options: ExplainOptions, { terminal }: FleetctlWor
   return EXIT.ok;
 }
 
-/** What a list or map holds; any other schema itself. */
+/** Returns the schema of a list's or map's innermost elements. Any other schema is returned unchanged. */
 export function elementOf(schema: Schema): Schema {
   const element = schema.items ?? schema.additionalProperties;
   return element === undefined ? schema : elementOf(element);
@@ -88,7 +88,7 @@ function fieldsOf(schema: Schema): { heading: string; field: Schema }[] {
   }));
 }
 
-/** In kubectl's notation. */
+/** Names a schema's type in kubectl's notation, such as `[]string`. */
 function typeName({ type, items, additionalProperties }: Schema): string {
   if (items !== undefined) return `[]${typeName(items)}`;
   if (additionalProperties !== undefined) return `map[string]${typeName(additionalProperties)}`;

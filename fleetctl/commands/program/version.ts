@@ -28,7 +28,7 @@ interface VersionOptions extends OutputOptions {
 
 interface Versions {
   readonly client: OperatorInfo;
-  /** Null if it is unknown, and absent if the fleet was not asked or not reached. */
+  /** The operator's version. Null if it is unknown, and absent if the fleet was not asked or not reached. */
   operator?: OperatorInfo & { readonly since: string } | null;
 }
 

@@ -81,13 +81,17 @@ export function addApply(root: Command, runner: CommandRunner): void {
     .action(async ({ file: files = [], ...options }: ApplyOptions & { file?: string[] }) => {
       if (files.length === 0) apply.error("missing manifest: use -f FILE, or -f - for standard input");
       if (files.filter((file) => file === "-").length > 1) apply.error("-f - can be given only once");
-      // Before connecting, so that a typo is reported without a server.
+      // The manifests are read before connecting, so that a typo is reported without a server.
       const inputs = await runner.interruptible(() => readManifests(files, runner.world));
       await runner.connected(applyCommand, { ...options, inputs });
     });
 }
 
-/** @throws {FleetError} `E_MANIFEST`, after printing the problems */
+/**
+ * Reads and validates the manifests in these files and folders.
+ *
+ * @throws {FleetError} `E_MANIFEST`, after printing the problems
+ */
 export async function readManifests(
   names: readonly string[],
   world: Pick<FleetctlWorld, "listInputs" | "readInput" | "terminal">,
@@ -114,7 +118,11 @@ export function renderProblems(problems: readonly PlacedProblem[]): string {
 
 type ApplyRequest = ApplyOptions & { readonly inputs: readonly ManifestInput[] };
 
-/** @throws {FleetError} `E_CONFLICT` if a document cannot be applied, and the errors of {@link confirmTasks} */
+/**
+ * Checks and applies documents, or previews them for a dry run.
+ *
+ * @throws {FleetError} `E_CONFLICT` if a document cannot be applied, and the errors of {@link confirmTasks}
+ */
 export async function applyCommand(request: ApplyRequest, context: CommandContext): Promise<ExitCode> {
   requireNamespace(request.inputs, context.fleet.store.namespace);
   await refuseLongHolds(request.inputs, context);
@@ -136,7 +144,7 @@ function runSpecsOf(input: ManifestInput): TaskRunSpec[] {
   return input.kind === "TaskRun" ? [input.spec] : [];
 }
 
-/** Another namespace is another fleet. */
+/** Refuses a document that names another Kubernetes namespace, because it belongs to another fleet. */
 function requireNamespace(inputs: readonly ManifestInput[], namespace: string | undefined): void {
   const stray = namespace && inputs.find((input) => (input.namespace ?? namespace) !== namespace);
   if (!stray) return;
@@ -144,7 +152,7 @@ function requireNamespace(inputs: readonly ManifestInput[], namespace: string | 
   throw new FleetError(`Cannot apply ${qualifiedName(stray.kind, stray.name)}: ${problem}`, { code: "E_MANIFEST" });
 }
 
-/** Refuses holds that are too long, except a hold that is already stored. */
+/** Refuses device holds that are too long, except a hold that is already stored. */
 async function refuseLongHolds(inputs: readonly ManifestInput[], { fleet }: CommandContext): Promise<void> {
   for (const { kind, name, spec } of inputs) {
     if (kind !== "Device" || !spec.hold || Date.parse(spec.hold.until) <= fleet.nowMs() + HOLD_MAX_S * 1_000) continue;
@@ -164,7 +172,11 @@ async function printPreview({ inputs, output }: ApplyRequest, context: CommandCo
   await warnOfVolumeExchanges(impact, terminal);
 }
 
-/** @throws {FleetError} `E_CONFLICT` wherever applying would */
+/**
+ * Reads the fleet, and predicts the results, warnings and effects of applying these documents.
+ *
+ * @throws {FleetError} `E_CONFLICT` wherever applying would
+ */
 export async function readPreview(inputs: readonly ManifestInput[], context: CommandContext) {
   const { terminal } = context;
   await warnOfGroupSource(context);
@@ -207,7 +219,11 @@ function isDeployment(remains: UnreadableResource): remains is UnreadableResourc
   return remains.kind === "FleetDeployment";
 }
 
-/** @throws {FleetError} `E_STATE` if a deployment would not fit into the buckets */
+/**
+ * Checks that the documents fit into the buckets, and predicts their effect, including that on rollouts.
+ *
+ * @throws {FleetError} `E_STATE` if a deployment would not fit into the buckets
+ */
 async function predictApply(inputs: readonly ManifestInput[], before: FleetState, context: CommandContext) {
   const { fleet } = context;
   const change = { before, after: planAll(inputs, before).after };
@@ -222,8 +238,8 @@ function isStagedInput({ kind }: ManifestInput): boolean {
 }
 
 /**
- * Finds the releases and deployments for which nothing will start, or not yet. It reads the devices only if one of them
- * changes.
+ * Finds the releases and deployments for which nothing will start, or not yet. The devices are read only if a release
+ * or deployment in the documents is changed, paused or held.
  *
  * @returns The reasons by qualified name
  * @throws {FleetError} `E_CONFLICT` wherever the dry run would, as for a version that has another binary already
@@ -273,7 +289,7 @@ async function applyAll({ inputs, output }: ApplyRequest, context: CommandContex
   };
   const results = new Map<ManifestInput, ApplyResult>();
   let printed = 0;
-  /** In the order of the files, as far as they have been applied. */
+  /** Prints new results in the order of the files. Stops at the first unapplied document, unless `isLast` is set. */
   const print = async (isLast: boolean) => {
     for (; printed < inputs.length; printed++) {
       const result = results.get(inputs[printed] as ManifestInput);

@@ -47,7 +47,10 @@ export function addDelete(root: Command, runner: CommandRunner): void {
   refuseKubectlOptions(root, command);
 }
 
-/** Says what to type instead. It does so while parsing, or Commander would complain of a missing kind first. */
+/**
+ * Refuses kubectl's `-f`, `-l` and `--all`, and says what to type instead. This happens during parsing, because
+ * Commander would otherwise complain of a missing kind first.
+ */
 function refuseKubectlOptions(root: Command, command: Command): void {
   const refuse = (flags: string, instead: (value: string | null) => string) => {
     const option = new Option(flags).hideHelp();
@@ -59,7 +62,7 @@ function refuseKubectlOptions(root: Command, command: Command): void {
     const kind = root.args.map(findKind).find((kind) => kind !== undefined);
     return kind === undefined ? "KIND" : KINDS[kind].plural;
   };
-  // A dry run, because delete cannot ask for confirmation under xargs.
+  // The advice is a dry run, because `delete` cannot ask for confirmation under xargs.
   const piped = (get: string) => `preview with: ${get} -o name | xargs fleetctl delete --dry-run`;
   const byName = () =>
     "use 'fleetctl delete KIND NAME...'; 'fleetctl apply -f FILE --dry-run' lists a file's resources";
@@ -69,7 +72,7 @@ function refuseKubectlOptions(root: Command, command: Command): void {
   refuse("--all", () => piped(shell`fleetctl get ${plural()}`));
 }
 
-/** Not atomic: resources deleted before an error stay deleted. */
+/** Deletes the named resources. This is not atomic: resources deleted before an error stay deleted. */
 export async function deleteCommand(
   options: NamedResources & DeleteOptions,
   context: CommandContext,
@@ -96,7 +99,9 @@ export async function deleteCommand(
   return exitCode;
 }
 
-/** A deleted device reappears without groups or labels. Anything else is gone. */
+/**
+ * Predicts a resource after its deletion: a device reappears without its groups and labels, and other kinds are gone.
+ */
 function afterDeletion(resource: ResourceOf[ResourceKind]): Device | null {
   if (resource.kind !== "Device") return null;
   const labels = { [DEVICE_ID_LABEL]: resource.metadata.name };
@@ -112,15 +117,15 @@ async function exists(store: ResourceStore, kind: ResourceKind, name: string): P
   }
 }
 
-/** Returns whether the resource existed. */
+/** Deletes a resource, and retries after a lost reply. Returns whether the resource existed. */
 export async function deleteResource(store: ResourceStore, kind: ResourceKind, name: string): Promise<boolean> {
-  // Unconditional, so that a status write by the operator cannot make it fail.
+  // The deletion names no resource version, so that a status write by the operator cannot make it fail.
   const remove = () => store.delete(kind, name);
   for (let attempt = 0;; attempt++) {
     const result = await (attempt < CONFLICT_RETRIES_MAX ? writeOnce(remove) : remove());
     if (result === "unknown") continue;
     if (!result.ok && result.why === "conflict") throw conflictError("delete", kind, name, "it changed concurrently");
-    // If it is gone after an unanswered write, that write deleted it.
+    // If the resource is gone after an unanswered write, that write deleted it.
     return result.ok || attempt > 0;
   }
 }

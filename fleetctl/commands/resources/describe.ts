@@ -79,13 +79,18 @@ export async function describeCommand(
   return exitCode;
 }
 
-/** The other names are still described. */
+/**
+ * Prints the error about an ambiguous host name instead of throwing it, so that the other names are still described.
+ */
 async function noteAmbiguity(error: unknown, { terminal }: CommandContext): Promise<undefined> {
   if (!isFleetError(error, "E_NOT_FOUND")) throw error;
   await note(terminal, error.message);
 }
 
-/** `fleetctl status` names devices that wait for approval, although they have no resource yet. */
+/**
+ * Reports that a resource does not exist, or that the device waits for approval. `fleetctl status` names such devices,
+ * although they have no resource yet.
+ */
 async function explainAbsence(kind: ResourceKind, name: string, context: CommandContext, known?: readonly Device[]) {
   const joins = kind === "Device" ? (await context.fleet.controlPlane(true)).found.joins : undefined;
   if (![joins?.waiting, joins?.returning].some((devices) => devices?.names.includes(name))) {

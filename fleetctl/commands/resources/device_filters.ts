@@ -29,7 +29,7 @@ export interface DeviceFilters {
   readonly agentVersion?: string;
   readonly image?: string;
   readonly package?: PackageQuery;
-  /** In ms. */
+  /** The minimum time since the last system upgrade, in ms. */
   readonly unpatchedFor?: number;
 }
 
@@ -70,7 +70,7 @@ export function addDeviceFilters(get: Command): Command {
     );
 }
 
-/** An empty value is refused, so that a script's unset variable does not select the whole fleet. */
+/** Trims an option's value and refuses an empty one, so that a script's unset variable does not select every device. */
 function nonEmpty(text: string): string {
   if (/^[\s,]*$/.test(text)) throw new InvalidArgumentError("Expected at least one word.");
   return text.trim();
@@ -97,7 +97,7 @@ export function firstDeviceFilter(filters: DeviceFilters): string | undefined {
   return name && `--${kebab(name)}`;
 }
 
-/** Applies the filters that a Device answers by itself, which are those that work in a watch. */
+/** Returns a predicate for the filters that need only the Device resource. Only these filters work in a watch. */
 export function deviceMatcher({ agentVersion, group, search }: DeviceFilters): (device: Device) => boolean {
   const isFound = deviceSearch(search);
   return (device) =>

@@ -118,9 +118,10 @@ async function unfinishedRuns(store: ResourceStore) {
 }
 
 /**
- * Unlike a list, fails on a resource of which nothing can be read: an incomplete export would pass for the whole fleet.
+ * Returns one line of JSON for each resource of a kind, sorted by name. Fails on a resource of which nothing can be
+ * read, because an incomplete export would pass for the whole fleet.
  *
- * @param unreadable Gets the problems of the resources that are exported as they are stored
+ * @param unreadable Collects the problems of partly readable resources, which are exported as they are stored
  */
 async function exportedLines(
   store: ResourceStore,
@@ -187,7 +188,10 @@ async function importCommand(
   return EXIT.ok;
 }
 
-/** Confirms targets that were edited in the file. A removal that waited when it was exported goes on waiting. */
+/**
+ * Records a deployment's targets as confirmed, so that editing them in the file starts no delayed removal. A removal
+ * that was pending at the time of the export stays pending.
+ */
 function withTargetsInForce(item: MovedResource): MovedResource {
   if (item.kind !== "FleetDeployment") return item;
   const { spec, status, ...given } = item as MovedResource<"FleetDeployment">;
@@ -229,7 +233,7 @@ async function writeImport({ dryRun, extra, isMove, items }: ImportPlan, context
       await terminal.out(`${counted(some.length, KINDS[kind].singular)} ${would}imported\n`);
     }
     context.signal?.throwIfAborted();
-    // Last, so that no operator acts on half a fleet.
+    // The store is activated last, so that no operator acts on half a fleet.
     if (isMove && !dryRun) await fleet.activateStore();
   } catch (error) {
     if (!dryRun && deleted + imported > 0) {
@@ -244,7 +248,10 @@ async function writeImport({ dryRun, extra, isMove, items }: ImportPlan, context
   context.signal?.throwIfAborted();
 }
 
-/** Also names what cannot be read: devices keep running such a deployment until it is deleted. */
+/**
+ * Reads the stored resources of the kinds that an import writes. Also returns the names of unreadable resources,
+ * because devices keep running an unreadable deployment until it is deleted.
+ */
 async function readStored(context: CommandContext) {
   const lists = [];
   const unreadable: { kind: ResourceKind; name: string }[] = [];
@@ -294,7 +301,7 @@ async function importOne<K extends ResourceKind>(store: ResourceStore, item: Mov
   });
 }
 
-/** Restates the identity for the generation that the stored resource is about to have. */
+/** Prepares an item to replace a stored resource, by rewriting its identity annotation for the coming generation. */
 function inputOver<K extends ResourceKind>(stored: MaybeReadable<K>, item: MovedResource<K>): ResourceInput<K> {
   if (item.annotations?.[IDENTITY_ANNOTATION] === undefined) return item;
   const identity = resourceIdentity({ ...stored.metadata, annotations: item.annotations, generation: 1 });

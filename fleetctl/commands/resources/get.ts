@@ -64,7 +64,9 @@ export function addGet(root: Command, runner: CommandRunner): void {
     });
 }
 
-/** Adds `list` to the command of each kind, as secrets and tokens have it, and lets the kind's plural name that command. */
+/**
+ * Adds `list` to each kind's command, to match `secret list` and `token list`, and makes the kind's plural an alias.
+ */
 export function addKindLists(root: Command, runner: CommandRunner): void {
   for (const kind of RESOURCE_KINDS) {
     const { plural, singular } = KINDS[kind];
@@ -102,7 +104,7 @@ function runList(root: Command, query: GetQuery, runner: CommandRunner): Promise
   return query.watch ? runner.untilInterrupted(getAndWatch, query) : runner.connected(getCommand, query);
 }
 
-/** Unlike `fleetctl watch`, it does not wait for a name to appear. */
+/** Runs `get --watch`. Unlike `fleetctl watch`, it fails if a named resource does not exist yet. */
 async function getAndWatch(options: GetQuery, context: CommandContext, signal: AbortSignal) {
   const [missing] = options.names.length === 0 ? [] : (await findResources(options, context)).missing;
   if (missing !== undefined) return await notFound(options.kind, missing, context);
@@ -201,7 +203,7 @@ async function printForScripts(listing: Listing, query: GetQuery, { terminal }: 
   if (document !== undefined) await terminal.out(printJson(document));
 }
 
-/** Undefined if a warning or an error explains the empty table. */
+/** Explains why a table has no rows. Undefined if a warning or an error already explains it. */
 function whyEmpty({ isAnyFound, missing, skipped }: Listing, query: GetQuery): string | undefined {
   const { emptyHint, plural } = KINDS[query.kind];
   if (isAnyFound && hasDeviceFilter(query)) return "no device matches";

@@ -45,7 +45,7 @@ interface LabelFlags extends SelectionOptions, ChangeOptions {
 }
 
 interface LabelOptions extends NamedResources, LabelFlags {
-  /** Null removes the label. */
+  /** The new value of each label. Null removes the label. */
   readonly edits: ReadonlyMap<string, string | null>;
 }
 
@@ -121,7 +121,10 @@ function labelLines({ kind, metadata }: Resource, withName: boolean): string {
   return labelPairs(metadata.labels).map((pair) => `${prefix}${pair}\n`).join("");
 }
 
-/** Returns the same object if nothing changes. @throws {FleetError} `E_CONFLICT`, or `E_USAGE` for too many labels */
+/**
+ * Returns a resource with the label edits applied. Returns the same object if nothing changes. @throws {FleetError}
+ * `E_CONFLICT`, or `E_USAGE` for too many labels
+ */
 function relabeled(resource: Resource, { edits, overwrite }: LabelOptions): Resource {
   const { kind, metadata } = resource;
   const pairs = new Map(Object.entries(metadata.labels ?? {}));
@@ -139,7 +142,7 @@ function relabeled(resource: Resource, { edits, overwrite }: LabelOptions): Reso
   }
 }
 
-/** Returns whether the resource still exists. */
+/** Writes the label edits to one resource. Returns whether the resource still exists. */
 function write(store: ResourceStore, name: string, options: LabelOptions): Promise<boolean> {
   return retryOnConflict("label", store, options.kind, name, async (stored) => {
     if (stored === null) return false;

@@ -60,7 +60,10 @@ interface WaitFlags extends SelectionOptions {
 
 interface WaitOptions extends NamedResources, WaitFlags {
   readonly timeoutS: number | undefined;
-  /** Why the status does not show the result of a change that raises no generation. Undefined once it does */
+  /**
+   * For a change that raises no generation: says why the status does not reflect the change yet, or returns undefined
+   * once the status does.
+   */
   readonly whyOutdated?: (resource: Resource) => string | undefined;
 }
 
@@ -83,7 +86,10 @@ export function addWait(root: Command, runner: CommandRunner): void {
     });
 }
 
-/** `--timeout` belongs to the root command. Here it means what it does in kubectl, so the connection gets its default. */
+/**
+ * Parses the root command's `--timeout` as the limit of the whole wait, in s, as kubectl does. Clears the option, so
+ * that the connection uses its default timeout.
+ */
 export function takeTimeout(root: Command): number | undefined {
   const text: string | undefined = root.getOptionValue("timeout");
   if (text === undefined) return undefined;
@@ -133,7 +139,10 @@ export async function waitCommand(
 
 type Resource = ResourceOf[ResourceKind];
 
-/** As in kubectl, a selector picks its resources once, and each is done when it first meets the goals. */
+/**
+ * Tracks resources until they meet the goals. As in kubectl, a selector picks its resources once, and a resource is
+ * done when it first meets the goals.
+ */
 class Waiter {
   readonly #options: WaitOptions;
   readonly #context: CommandContext;
@@ -150,7 +159,11 @@ class Waiter {
     this.#open = new Map(options.names.map((name) => [name, {}]));
   }
 
-  /** @returns the exit code once the wait is over */
+  /**
+   * Handles one event of the watch.
+   *
+   * @returns the exit code once the wait is over
+   */
   async see(event: ResourceEvent<ResourceKind>): Promise<ExitCode | undefined> {
     const { kind, selector } = this.#options;
     if (event.kind === "current") {
@@ -207,7 +220,8 @@ class Waiter {
         await terminal.out(`${qualifiedName(kind, name)} condition met\n`);
         continue;
       }
-      // The advice explains a blocked goal, and an outdated status has the failures of the change before.
+      // Failures are left out for a blocked goal, which the advice explains, and for an outdated status, whose failures
+      // belong to the previous change.
       const failures = unmet.state === "waiting" && outdated === undefined ? failuresOf(resource) : undefined;
       const awaited = unmet.state === "waiting" && outdated === undefined ? awaitedText(resource) : undefined;
       const why = [unmet.text, failures, awaited].filter(Boolean).join("; ");
@@ -246,7 +260,7 @@ function failuresOf(resource: Resource | undefined): string | undefined {
 async function hasRolledBack(resource: Resource | undefined, fleet: FleetAccess): Promise<boolean> {
   if (resource?.kind !== "FleetDeployment" || deploymentState(resource) !== "Degraded") return false;
   const { failed, pending } = resource.status ?? {};
-  // The status has only one device's error. It spares reading all the reports while devices are retrying.
+  // The status has only one device's error. Checking that first avoids reading all reports while devices are retrying.
   if (pending !== 0 || !isRolledBack(lastFailureOf(resource.status))) return false;
   const { found } = await fleet.deployments({ deploymentId: resourceIdentity(resource.metadata).uid });
   const unready = targetsOfDeployment(resource, found, new Map()).filter(({ state }) => state !== "ready");
@@ -310,19 +324,26 @@ function isReadyGoal(goal: Goal): boolean {
   return goal.kind === "condition" && goal.type === "Ready" && goal.status === "True";
 }
 
-/** Just after an apply, the status still describes the previous spec. */
+/** Whether a resource's status is missing or describes a previous spec, as it does just after an apply. */
 function isOutdated({ metadata: { generation }, status }: Resource): boolean {
   return status === undefined || (status.observedGeneration ?? generation) < generation;
 }
 
-/** Whether it will not get ready unless somebody acts. Devices retry a deployment, so its failures alone do not count. */
+/**
+ * Whether a release or deployment cannot become ready unless somebody acts. Devices retry a deployment, so failures
+ * alone do not block one.
+ */
 function isBlocked(resource: Resource): boolean {
   if (resource.kind === "AgentRelease") return releaseProgress(resource) === "blocked";
   return resource.kind === "FleetDeployment" &&
     ["Held", "Paused", "RemovalPending"].includes(deploymentState(resource));
 }
 
-/** @param resource Undefined if it does not exist */
+/**
+ * Decides whether a resource meets a goal, may still meet it, or is blocked.
+ *
+ * @param resource Undefined if it does not exist
+ */
 function judgeGoal(goal: Goal, resource: ResourceOf[ResourceKind] | undefined): Verdict {
   const verdict = (isMet: boolean, text: string, isFinal = false): Verdict => (
     { state: isMet ? "met" : isFinal ? "blocked" : "waiting", text }
@@ -345,7 +366,7 @@ function judgeGoal(goal: Goal, resource: ResourceOf[ResourceKind] | undefined): 
   if (stalled !== undefined && isReadyGoal(goal) && !isHeld) {
     return verdict(false, stalled.message, true);
   }
-  // Stalled is there only while it is true.
+  // The `Stalled` condition exists only while it is true, so its absence counts as `False`.
   const absent = goal.type === "Stalled" ? "False" : undefined;
   return verdict((found?.status ?? absent) === goal.status, text, hasEnded || isHeld);
 }

@@ -45,7 +45,7 @@ export function addWatch(root: Command, runner: CommandRunner): void {
     );
 }
 
-/** `-o json` prints these as they are. */
+/** One event of a watch. `-o json` prints it unchanged. */
 type Change<K extends ResourceKind = ResourceKind> =
   | { readonly event: "put"; readonly resource: ResourceOf[K] }
   | { readonly event: "delete"; readonly kind: K; readonly name: string }
@@ -94,7 +94,10 @@ export async function watchCommand(
   return EXIT.ok;
 }
 
-/** Reading a device's containers anew for each row would make the server create a consumer for each. */
+/**
+ * Returns a context that serves deployment statuses from a running watch. Reading them again for each row would make
+ * the NATS server create a consumer for each row.
+ */
 function withFollowedStatuses(context: CommandContext, { names }: NamedResources, signal: AbortSignal): CommandContext {
   const { fleet } = context;
   const deploymentStatuses = fleet.followDeploymentStatuses(names.length === 0 ? undefined : names, signal);
@@ -139,7 +142,7 @@ class ChangeTable<K extends ResourceKind> {
   readonly #context: CommandContext;
   /** The first listing, which is held back to be sorted and measured. Null once it is printed. */
   #initial: Map<string, ResourceOf[K]> | null = new Map();
-  /** Of all rows so far, so that columns only grow. */
+  /** The measures of each column over all rows so far, so that columns only grow. */
   #measures: readonly Measure[] = [];
   #places: readonly Place[] = [];
 
@@ -178,7 +181,7 @@ class ChangeTable<K extends ResourceKind> {
     const { asGet, headers = true, output } = this.#options;
     const columns = [
       ...asGet ? [] : [{ title: "AT", cell: () => at }],
-      // The header is printed before anybody knows whether a later row will fill such a column.
+      // Sparse columns are left out, because the header is printed before it is known whether a row will fill them.
       ...tableColumns(this.#kind, this.#options, nowMs, terminal).filter(({ isSparse }) => !isSparse),
     ];
     const layout = tableLayout(output, terminal);

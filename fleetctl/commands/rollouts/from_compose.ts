@@ -80,7 +80,11 @@ function collectPair(text: string, previous?: ReadonlyMap<string, string>): Map<
   return new Map(previous).set(name, value);
 }
 
-/** @throws {FleetError} `E_MANIFEST`, after printing the findings */
+/**
+ * Converts Compose files, and prints the findings and the manifest.
+ *
+ * @throws {FleetError} `E_MANIFEST`, after printing the findings
+ */
 async function fromComposeCommand(options: ConvertOptions, { terminal }: FleetctlWorld): Promise<ExitCode> {
   const { findings, manifest } = await convertCompose(options);
   findings.sort((one, other) => one.place.localeCompare(other.place, "en", { numeric: true }));

@@ -33,7 +33,7 @@ import { applyCommand, readPreview } from "../resources/apply.ts";
 import { addPushOptions } from "./artifact.ts";
 import { similarName } from "../listing.ts";
 
-/** Long enough for the failures that take minutes to show, which the soak of a bare manifest misses. */
+/** The default of `--soak`, in s. It catches failures that take minutes to show, which a manifest's default misses. */
 const SOAK_DEFAULT_S = 600;
 
 const HELP = `
@@ -63,7 +63,7 @@ interface CreateOptions extends ChangeOptions, RegistryOptions {
 interface Publication {
   readonly version: string;
   readonly artifacts: readonly ReleaseArtifact[];
-  /** None for an HTTPS address. */
+  /** What to push to the registry. Empty for an HTTPS address. */
   readonly pushes: readonly { readonly reference: OciReference; readonly plan: PushPlan }[];
 }
 
@@ -121,7 +121,10 @@ function parseSoak(text: string): number {
   throw new InvalidArgumentError(`Expected a time such as 30s, 10m or 1h, of at most ${SOAK_MAX_S / 3_600}h.`);
 }
 
-/** A tag in the address replaces the version. It names the compiled agents, if the folder has both build types. */
+/**
+ * Plans the publication of a release folder in an OCI registry. The tag is the version, unless the address has a tag.
+ * If the folder has both build types, the compiled agents get that tag, and the script gets it with `-script` added.
+ */
 function inRegistry({ builds, version }: ReleaseFolder, address: string): Publication {
   const [, repository, tag] = /^(oci:\/\/[^/]*\/[^:@]+?)\/*(?::([^/]+))?$/.exec(address) ?? [];
   if (repository === undefined) {
@@ -147,7 +150,7 @@ function onHost({ builds, path, version }: ReleaseFolder, address: string): Publ
   return { version, artifacts, pushes: [] };
 }
 
-/** The stored release with the new version, under the options that were given. */
+/** Builds the release's manifest from the new version and the given options. Other fields keep their stored values. */
 function manifestOf({ artifacts, group, name, selector, soak, version }: CreateRequest, stored?: AgentRelease) {
   const spec = {
     ...stored?.spec,
@@ -157,7 +160,7 @@ function manifestOf({ artifacts, group, name, selector, soak, version }: CreateR
     targetSelector: selector ? { matchLabels: selector } : stored?.spec.targetSelector ?? {},
     soakSeconds: soak ?? stored?.spec.soakSeconds ?? SOAK_DEFAULT_S,
   };
-  // These make it a conflict if somebody changes the release meanwhile.
+  // The uid and generation make the apply fail with a conflict if somebody changes the release meanwhile.
   const metadata = { name, ...stored && { uid: stored.metadata.uid, generation: stored.metadata.generation } };
   const document = { apiVersion: API_VERSION, kind: "AgentRelease", metadata, spec };
   const decoded = decodeManifest(document);
@@ -180,13 +183,17 @@ async function createCommand(request: CreateRequest, context: CommandContext, wo
     throw inputError(`Cannot create ${qualifiedName("AgentRelease", name)}: a new release needs --group${hint}`);
   }
   const { input } = manifestOf(request, stored);
-  // Before the push, so that a release that is refused or declined does not use up its tag.
+  // The review comes before the push, so that a release that is refused or declined does not use up its tag.
   if (!dryRun) await review(input, request, context);
   await publish(request, world);
   return await applyCommand({ inputs: [input], dryRun, output: "table" }, context);
 }
 
-/** @throws {FleetError} `E_CONFLICT` if it cannot be applied; `E_NOT_CONFIRMED` if the user declines; `E_USAGE` for a downgrade that nobody can confirm */
+/**
+ * Previews the release's effect on devices, and asks for confirmation.
+ *
+ * @throws {FleetError} `E_CONFLICT` if it cannot be applied; `E_NOT_CONFIRMED` if the user declines; `E_USAGE` for a downgrade that nobody can confirm
+ */
 async function review(
   input: ManifestInput,
   { group = [], version, yes }: CreateRequest,
