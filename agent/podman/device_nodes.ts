@@ -17,8 +17,9 @@ const PERMISSION_BITS = 0o777;
 const pathStat = object({ size: integer(0), mode: integer(0), mtime: anyString, isDir: flag });
 
 /**
- * The kernel takes all permissions from a node before it removes it. It removes a folder such as `/dev/usb` with its last
- * node, which leaves the container with a folder that has become empty during its run.
+ * Whether a path's metadata, as a container sees it, shows a removed device node. The kernel clears a node's
+ * permissions before removing the node. The kernel also removes a folder such as `/dev/usb` with its last node, so the
+ * container sees a folder that has become empty since the container started.
  */
 export function wasRemoved(stat: Decoded<typeof pathStat>, startedAtS: number, nowMs: number): boolean {
   if (!stat.isDir) return (stat.mode & PERMISSION_BITS) === 0;
@@ -26,7 +27,7 @@ export function wasRemoved(stat: Decoded<typeof pathStat>, startedAtS: number, n
   return stat.size === EMPTY_FOLDER_BYTES && startedAtS * 1_000 <= changedMs && changedMs <= nowMs;
 }
 
-/** False if Podman cannot tell. */
+/** Whether the device node at `path` in a container was removed from the device. False if Podman cannot tell. */
 export async function isNodeRemoved(
   api: PodmanApi,
   { id, startedAtS }: EngineContainer,

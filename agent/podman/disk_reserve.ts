@@ -12,7 +12,10 @@ import { appendFile, mkdir, open, readdir, rm, stat, writeFile } from "node:fs/p
 import { dirname } from "node:path";
 import { isSameDisk, readDiskSpace, type Room } from "./disk_space.ts";
 
-/** Far more than Podman needs for one step, because root may go on writing to a disk that is full for other users. */
+/**
+ * The size of the reserve. It is far more than Podman needs for one step, because root may go on writing to a disk that
+ * is full for other users.
+ */
 export const RESERVE: Room = { bytes: 16 * 1_024 * 1_024, inodes: 512 };
 const CHUNK_BYTES = 256 * 1_024;
 /** What a new reserve leaves free, so that the reserve is not itself what fills the disk. */
@@ -31,7 +34,10 @@ export class DiskReserve {
     this.#readSpace = readSpace;
   }
 
-  /** Makes or completes the reserve, if the disk has room and is that of Podman's storage. It is cheap once that is done. */
+  /**
+   * Creates or refills the reserve, if its disk has room and also holds Podman's storage. Cheap once the reserve is
+   * full.
+   */
   async keep(storageRoot: string): Promise<void> {
     if (this.#isSettled) return;
     const own = this.#readSpace(dirname(this.#file));
@@ -44,7 +50,7 @@ export class DiskReserve {
     this.#isSettled = bytes >= RESERVE.bytes && inodes >= RESERVE.inodes;
   }
 
-  /** What is free on the reserve's disk. A disk that cannot be read counts as empty. */
+  /** The free space and inodes on the reserve's disk. Both are infinite if the disk cannot be read. */
   free(): Room {
     return this.#readSpace(dirname(this.#file))?.free ?? { bytes: Infinity, inodes: Infinity };
   }
@@ -89,7 +95,7 @@ export class DiskReserve {
     const inodesLeft = Math.max(kept.inodes, inodes - (wantedFree.inodes - this.free().inodes));
     while (inodes > inodesLeft) await rm(`${this.#folder}/${--inodes}`).catch(() => {});
     let freeBytes = this.free().bytes;
-    // If root has written on beyond the limit for other users, the first cuts free nothing for Podman.
+    // If root has filled the disk beyond the limit for other users, the first truncations free nothing for Podman.
     while (bytes > kept.bytes && freeBytes < wantedFree.bytes - CHUNK_BYTES) {
       bytes = Math.max(kept.bytes, bytes - (wantedFree.bytes - freeBytes));
       await this.#truncate(bytes).catch(() => {});

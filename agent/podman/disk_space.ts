@@ -13,12 +13,18 @@ export interface Room {
 
 export interface FileSystemSpace {
   readonly totalBytes: number;
-  /** Like `df`, this leaves out the blocks that are reserved for root, which neither the agent nor a container can use. */
+  /**
+   * The free space and inodes. Like `df`, this leaves out the blocks that are reserved for root, which neither the
+   * agent nor a container can use.
+   */
   readonly free: Room;
   readonly used: Room;
 }
 
-/** Null if the path cannot be read. It is synchronous, because each asynchronous call would wake two threads of the runtime. */
+/**
+ * Reads the space of the file system at `path`, or returns null if that fails. The function is synchronous, because
+ * each asynchronous call would wake two threads of the runtime.
+ */
 export function readDiskSpace(path: string): FileSystemSpace | null {
   try {
     const { bavail, bfree, blocks, bsize, ffree, files } = statfsSync(path);

@@ -1,8 +1,8 @@
 /**
- * The folder in which unfinished pulls keep what has arrived.
+ * The folder in which unfinished pulls keep their downloaded data.
  *
- * A blob is the file `SHA256.BYTES`. Its name says how many of its bytes have surely reached the disk, so a power failure
- * costs only what follows them. A pull is the file `ID.json`, which names the blobs that it needs and what it
+ * A blob is the file `SHA256.BYTES`. Its name says how many of its bytes have surely reached the disk, so a power
+ * failure costs only what follows them. A pull is the file `ID.json`, which names the blobs that it needs and what it
  * may have left in Podman's storage.
  *
  * Failures are {@link FleetError}s with the codes `E_FS_*`.
@@ -35,25 +35,25 @@ import { anyString } from "./podman_answers.ts";
 export const BLOB_CHUNK_BYTES = 64 * 1_024;
 /** A growing blob is synced after this many bytes, so that a fast link loses little to a power failure. */
 const BLOB_SYNC_BYTES = 1_024 * 1_024;
-/** On a slow link it is synced after this time, in ms. */
+/** A growing blob is also synced after this time, in ms, which matters on a slow link. */
 const BLOB_SYNC_MS = 10_000;
 
 const pullRecord = object({
   image: anyString,
   digests: list(anyString, OCI_LAYERS_MAX + 1),
-  /** Whether Podman holds all its layers, in its carrier. */
+  /** Whether Podman has unpacked all the image's layers, as part of the carrier image. */
   isUnpacked: flag,
-  /** What the image's tag named, until it must be read again. Registries count each read of a manifest as a pull. */
+  /** The manifest that the image's tag pointed to. It is cached because registries count each read as a pull. */
   manifest: optional(storedManifest),
   /** The generation of the deployment for which the manifest was read. */
   generation: optional(integer(0)),
-  /** More digests by which Podman may know its layers and its configuration, or the beginnings of such digests. */
+  /** Additional digests, or prefixes of digests, by which Podman may know the image's layers and configuration. */
   layers: optional(list(anyString, OCI_LAYERS_MAX)),
-  /** How many of its requests to Podman the agent has not seen end. */
+  /** How many of this pull's requests to Podman may still be running, because the agent has not seen them end. */
   openRequests: optional(integer(0)),
-  /** Only where Podman pulls the real image: the ID that the reference had before. */
+  /** The image ID that the reference had before the pull. Set only when Podman pulls the real image, not a carrier. */
   formerId: optional(nullable(anyString)),
-  /** When nothing wanted it any more, in ms since the epoch. */
+  /** When the pull was discarded, in ms since the epoch. */
   discardedAtMs: optional(integer(0)),
 });
 /** An unfinished pull. If it has a carrier image, its ID is the carrier's. */
@@ -93,7 +93,7 @@ export class DownloadFolder {
     return this.#using(() => Deno.mkdir(this.path, { recursive: true, mode: 0o700 }));
   }
 
-  /** A record that cannot be read names no image and no blob. */
+  /** Reads the records of all pulls. An unreadable record is returned with no image and no blobs. */
   async records(): Promise<PullRecord[]> {
     const records: PullRecord[] = [];
     for (const name of (await this.#names()).filter((name) => /^[0-9a-f]{64}\.json$/.test(name))) {
@@ -115,7 +115,7 @@ export class DownloadFolder {
     for (const { manifest, ...record } of await this.recordsOf(image)) if (manifest) await this.save(record);
   }
 
-  /** The layers of an image's stored manifest of which something has arrived. */
+  /** The layers of an image's stored manifest that are at least partly downloaded. */
   async heldLayers(image: string): Promise<OciDescriptor[]> {
     const held: OciDescriptor[] = [];
     for (const layer of (await this.recordsOf(image)).flatMap(({ manifest }) => manifest?.layers ?? [])) {
@@ -158,12 +158,12 @@ export class DownloadFolder {
     return { path, syncedBytes: Math.min(size, Number(name.split(".")[1]) || 0) };
   }
 
-  /** How much of a blob has arrived. Nothing has verified it. */
+  /** How many bytes of a blob are safely on disk. They have not been verified. */
   async heldBytes(blob: OciDescriptor): Promise<number> {
     return (await this.#find(blob))?.syncedBytes ?? 0;
   }
 
-  /** Adds to the {@link heldBytes} of a blob. It keeps what has arrived when `chunks` throws. */
+  /** Appends to a blob after its {@link heldBytes}. If `chunks` throws, the bytes received so far are kept. */
   async append(blob: OciDescriptor, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const pathAt = (sizeBytes: number) => `${this.path}/${hexOf(blob.digest)}.${sizeBytes}`;
     let { path, syncedBytes } = await this.#find(blob) ?? { path: pathAt(0), syncedBytes: 0 };

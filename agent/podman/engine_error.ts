@@ -49,9 +49,12 @@ export class LostDownloadError extends FleetError {
   }
 }
 
-/** A pull that a registry refuses for now, because it has had too many. */
+/** A registry has refused a pull because of its rate limit. */
 export class RegistryLimitError extends FleetError {
-  /** Undefined if only Podman has reported the limit, since it does not say which registry or mirror it has asked. */
+  /**
+   * The registry with the limit. Undefined if only Podman reported the limit, since Podman does not say which registry
+   * or mirror it asked.
+   */
   readonly registry: string | undefined;
 
   constructor(message: string, registry?: string) {
@@ -77,14 +80,14 @@ export class DiskFullError extends FleetError {
   }
 }
 
-/** The last is SQLite's, in which Podman 5 keeps its containers. */
+/** Matches the messages for a full disk. The last one comes from SQLite, in which Podman 5 keeps its containers. */
 const DISK_FULL = /no space left on device|disk quota exceeded|database or disk is full/i;
 const TOO_MANY_REQUESTS = /\btoomanyrequests:|\btoo many requests\b/i;
 
 /**
  * Classifies a failed pull. Podman names a full disk at the very end of a long message, which would be cut off.
  *
- * @param wasDownloading Whether Podman had begun to download layers. It keeps none that is unfinished
+ * @param wasDownloading Whether Podman had begun to download layers. Podman discards unfinished layers
  */
 export function pullFailure(image: string, text: string, wasDownloading = false): FleetError {
   const full = DISK_FULL.exec(text)?.[0];

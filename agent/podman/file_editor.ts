@@ -19,7 +19,7 @@ const PROGRAM_FOLDERS = ["/usr", "/bin", "/lib", "/lib64"];
 export interface FileEdit {
   readonly script: string;
   readonly args?: readonly string[];
-  /** The script finds each as `/volumes/NAME`. */
+  /** The volumes to mount. The script finds each at `/volumes/NAME`. */
   readonly volumes?: readonly string[];
   /** A file or folder of the device, which the script finds as `/file`. */
   readonly file?: string;
@@ -38,7 +38,11 @@ export class FileEditor {
     this.#container = new ScratchContainer(api, EDITOR, { hasVolume: true });
   }
 
-  /** @throws `E_ENGINE_*`, also if the script fails */
+  /**
+   * Runs an edit's script in the short-lived container, and waits for it to finish.
+   *
+   * @throws `E_ENGINE_*`, also if the script fails
+   */
   run(what: string, edit: FileEdit): Promise<void> {
     const post = (path: string, status: number, body?: unknown) =>
       this.#api.expect({ what, method: "POST", path, body }, [status]);

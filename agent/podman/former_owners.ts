@@ -13,12 +13,18 @@ import { canonicalDigest } from "../../contracts/core/digest.ts";
 import type { FileEditor } from "./file_editor.ts";
 import type { VolumeEdit } from "./mount_points.ts";
 
-/** Skips an empty folder of root, which is how Podman creates a volume. A new volume thus keeps its first owner. */
+/**
+ * The script that records a folder's current owner. It skips an empty folder that root owns, which is how Podman
+ * creates a volume, so a new volume keeps the first owner that it is given.
+ */
 const NOTE_SCRIPT = `former=$(stat -c %u:%g "$folder") && [ "$former" != "$owner" ] || continue
   [ "$former" != 0:0 ] || [ -n "$(find "$folder" -maxdepth 0 ! -empty)" ] || continue
   echo "$former" >"$note" && sync "$note" . || exit`;
 
-/** Skips a folder that a program or another container has given to someone else since. */
+/**
+ * The script that gives a folder back to its recorded owner. It skips a folder whose owner a program or another
+ * container has changed since.
+ */
 const RESTORE_SCRIPT = `[ "$(stat -c %u:%g "$folder")" = "$owner" ] || continue
   chown -h "$(cat "$note")" "$folder" && sync "$folder"`;
 
@@ -41,7 +47,7 @@ export class FormerOwners {
     }
   }
 
-  /** Undoes these edits. It starts no editor unless one of them has replaced an owner. */
+  /** Restores the owners that these edits have replaced. Starts no editor container if they have replaced none. */
   async restore(what: string, edits: readonly VolumeEdit[], folders: DataFolders): Promise<void> {
     for (const [name, folder] of folders) {
       const isNoted = (edit: VolumeEdit) => existsSync(this.#machineRoot + posix.join(folder, "..", noteOf(edit)));
@@ -61,7 +67,7 @@ export class FormerOwners {
   }
 }
 
-/** The name of the file that notes whom an edit has replaced. */
+/** The name of the file that records the owner that an edit has replaced. */
 function noteOf({ owner, path }: VolumeEdit): string {
   return `fleet-former-owner-${canonicalDigest({ owner, path }).slice(-16)}`;
 }

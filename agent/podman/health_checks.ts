@@ -30,12 +30,12 @@ const inspectedChecks = object({
     StartedAt: anyString,
     Health: optional(nullable(object({
       FailingStreak: integer(0),
-      /** Newest last. It outlasts a restart. */
+      /** The results of recent checks, newest last. They survive a restart of the container. */
       Log: optional(nullable(list(object({ Start: anyString, End: anyString }), Number.MAX_SAFE_INTEGER))),
     }))),
   }),
   Config: object({
-    /** Times are in ns. */
+    /** The settings of the health check, with times in ns. */
     Healthcheck: optional(nullable(object({
       Interval: optional(integer(0)),
       Timeout: optional(integer(0)),
@@ -49,10 +49,10 @@ const inspectedChecks = object({
 interface Checks {
   readonly intervalMs: number;
   readonly timeoutMs: number;
-  /** Failures that it still takes to make the container unhealthy. */
+  /** How many more failures would make the container unhealthy. */
   readonly retriesLeft: number;
   readonly startedMs: number;
-  /** How long after the start failures do not count. */
+  /** The period after the container's start in which failures do not count, in ms. */
   readonly graceMs: number;
   /** When the last check with a result began; NaN if there is none. */
   readonly checkedMs: number;
@@ -95,7 +95,7 @@ interface Probe {
 export class HealthChecks {
   readonly #api: Pick<PodmanApi, "ask">;
   readonly #clock: Pick<Clock, "monotonicMs" | "nowMs">;
-  /** By container ID. */
+  /** The agent's own checks, keyed by container ID. */
   readonly #probes = new Map<string, Probe>();
 
   constructor(api: Pick<PodmanApi, "ask">, clock: Pick<Clock, "monotonicMs" | "nowMs">) {
@@ -146,7 +146,7 @@ export class HealthChecks {
     return hungMs > secondFailureMs + Math.max(0, retriesLeft - 2) * (intervalMs + timeoutMs);
   }
 
-  /** Podman records the result like any other, so nobody waits for the answer. */
+  /** Starts a health check without waiting for the answer, since Podman records the result like any other. */
   #check(id: string, timeoutMs: number): void {
     const what = `check ${id.slice(0, 12)}`;
     this.#api.ask({ what, method: "GET", path: `${containerPath(id)}/healthcheck`, timeoutMs }).catch(() => {});

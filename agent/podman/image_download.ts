@@ -30,14 +30,17 @@ import { LostDownloadError, RegistryLimitError } from "./engine_error.ts";
 import { type ImageSource, isOwnRegistry } from "./image_sources.ts";
 import type { RegistryLimits } from "./registry_limits.ts";
 
-/** How long a blob may get no byte, in ms. It ends the tries on a silent link, whose timeouts keep doubling. */
+/**
+ * How long a blob's download may receive nothing, in ms. This ends the retries on a dead link, whose timeouts keep
+ * doubling.
+ */
 const BLOB_IDLE_MAX_MS = 5 * 60_000;
 /** How long a blob waits for a busy registry, as a multiple of the longest pause between two tries: a minute. */
 const BUSY_PAUSES_MAX = 4;
-/** Bytes that may arrive a second time before a download counts as lost. */
+/** How many bytes may be downloaded twice before the agent concludes that the download cannot be resumed. */
 const BLOB_REPEATED_MAX_BYTES = 256 * 1_024;
 
-/** A source, and what it takes to get in. */
+/** A registry or mirror, with the login and the TLS settings for it. */
 export interface SourceAccess extends ImageSource {
   readonly login: RegistryLogin | undefined;
   readonly tls: ClientTls;
@@ -47,12 +50,12 @@ export interface DownloadContext {
   readonly image: string;
   /** The login that the agent was given for the image's own registry. */
   readonly login?: RegistryLogin | undefined;
-  /** In the order in which Podman tries them. */
+  /** The image's mirrors and registry, in the order in which Podman tries them. */
   readonly sources: readonly SourceAccess[];
-  /** As OCI names it: `amd64`. */
+  /** The device's architecture by its OCI name, such as `amd64`. */
   readonly architecture: string;
   readonly limits: RegistryLimits;
-  /** By repository and login. They outlast a try, so that a token is used for as long as it is valid. */
+  /** Cached authorizations, keyed by repository and login. Retries share them, so a token is used until it expires. */
   readonly authorizations: Map<string, KeptAuthorization>;
   readonly folder: DownloadFolder;
   readonly clock: Clock;
@@ -69,7 +72,7 @@ export interface FoundImage {
 
 type Route = Omit<FoundImage, "manifest">;
 
-/** Names a mirror, whose failures would otherwise read as those of the registry in the image's name. */
+/** Describes a pull for error messages. A mirror is named, so that its failures are not blamed on the registry. */
 function subjectOf(image: string, source: ImageSource): FetchSubject {
   return { action: "pull", shownUrl: isOwnRegistry(image, source) ? image : `${image} from ${source.registry}` };
 }
@@ -90,7 +93,11 @@ function openSession({ authorizations }: DownloadContext, run: FetchRun, route: 
   return new RegistrySession(run, { host, repository }, { authorization, insecure, login });
 }
 
-/** Begins the wait if a registry has told the agent to stay away. @returns the error to throw */
+/**
+ * Starts a wait for the registry if the error is a rate limit.
+ *
+ * @returns the error to throw
+ */
 function noteLimit(context: DownloadContext, { access }: Route, error: unknown): unknown {
   if (!(error instanceof BusyError && error.isLimit)) return error;
   return context.limits.begin(access.registry, context, error.retryAfterMs);
@@ -109,7 +116,7 @@ function failsForPodmanToo(error: unknown): error is FleetError {
   return isRetryable(error) || isAnswer(error);
 }
 
-/** Whether the link or a server has failed in a way that may pass. */
+/** Whether the error is a temporary failure of the link or of a server. */
 export function isInterruption(error: unknown): error is FleetError {
   return isFleetError(error) && error.code.startsWith("E_FETCH_") && isRetryable(error);
 }
@@ -118,17 +125,23 @@ export function isInterruption(error: unknown): error is FleetError {
 export class ImageSearch {
   readonly #context: DownloadContext;
   readonly #stored: ImageManifest | undefined;
-  /** Plain HTTP is for a registry without TLS. One that has answered over TLS must not get its login in the clear. */
+  /** The sources that have answered over TLS. They are never tried with plain HTTP, which would expose the login. */
   readonly #speaksTls = new Set<SourceAccess>();
 
-  /** @param stored The manifest that an earlier try has read. The search then reads none, and costs no pull */
+  /**
+   * Creates a search.
+   *
+   * @param stored The manifest from an earlier try. With it, the search reads no manifest, so the registry counts no
+   * pull
+   */
   constructor(context: DownloadContext, stored?: ImageManifest) {
     this.#context = context;
     this.#stored = stored;
   }
 
   /**
-   * Finds the first source that has the image. It outlasts a short outage, and leaves longer pauses to the workload loop.
+   * Finds the first source that has the image. Retries through a short outage, and leaves longer pauses to the workload
+   * loop.
    *
    * @throws {FleetError} `E_FETCH_*`, or a {@link RegistryLimitError}
    */
@@ -140,7 +153,7 @@ export class ImageSearch {
       try {
         return await this.askOnce();
       } catch (error) {
-        // Counted from the first failure, because on a dead link a single request takes as long as that.
+        // The retry period starts at the first failure, because on a dead link one request can take the whole period.
         endsAtMs = Math.min(endsAtMs, clock.monotonicMs() + maxMs);
         if (clock.monotonicMs() >= endsAtMs || !this.#mayPassBy(error, endsAtMs)) throw error;
       }
@@ -153,7 +166,7 @@ export class ImageSearch {
     return this.#context.limits.endsAtMs(error.registry ?? "", this.#context) < atMs;
   }
 
-  /** Asks each source once. If none has the image, it throws the failure that is most likely to pass. */
+  /** Asks each source once. If none has the image, throws the failure that is most likely to be temporary. */
   async askOnce(): Promise<FoundImage> {
     const failures: FleetError[] = [];
     for (const access of this.#context.sources) {
@@ -195,10 +208,10 @@ export class ImageSearch {
 }
 
 /**
- * Completes a blob in the folder, however long that takes while bytes arrive, and verifies it.
+ * Downloads the rest of a blob and verifies the blob. There is no time limit as long as bytes arrive.
  *
  * @param onKept Receives the size of each new piece
- * @returns its path
+ * @returns the path of the blob's file
  * @throws {FleetError} `E_FETCH_*`, `E_FS_*`, a {@link LostDownloadError} or a {@link RegistryLimitError}
  */
 export async function downloadBlob(
@@ -242,7 +255,7 @@ async function* remainder(
     run: {
       ...run,
       onReceived,
-      // A busy registry is retried until then. A longer wait ends the try, so that other images get their turn.
+      // A busy registry is retried until this time. A longer wait ends the try, so that other images can be pulled.
       get endsAtMs() {
         return receivedAtMs + BUSY_PAUSES_MAX * run.resumeMaxMs;
       },

@@ -21,7 +21,7 @@ export const registryRule = object({
 export type RegistryRule = Decoded<typeof registryRule>;
 
 export interface ImageSource {
-  /** As references, logins and `certs.d` name it: `docker.io`. */
+  /** The registry's name as used in references, logins and `certs.d`, such as `docker.io`. */
   readonly registry: string;
   readonly repository: string;
   /** The tag or digest. */
@@ -30,7 +30,10 @@ export interface ImageSource {
   readonly isInsecure: boolean;
 }
 
-/** Docker Hub has two names, and keeps the images without an owner under `library`. */
+/**
+ * Returns the canonical form of an image reference. Docker Hub has two names, and keeps the images without an owner
+ * under `library`.
+ */
 function normalized(reference: string): string {
   return reference.replace(/^index\.docker\.io\//, "docker.io/").replace(/^docker\.io\/(?=[^/]+$)/, "$&library/");
 }

@@ -1,6 +1,7 @@
 /**
- * Holds a container's log file to its size limit. Podman's monitor, conmon, empties the file at the limit. But before
- * 2.1.10 it counts from zero in each run, so the log of a device that is switched off every night would grow for ever.
+ * Keeps a container's log file within its size limit. Podman's monitor, conmon, empties the file at the limit. But
+ * before 2.1.10 conmon counts from zero in each run, so the log of a device that is switched off every night would grow
+ * for ever.
  *
  * @module
  */
@@ -26,7 +27,7 @@ interface LogLimitOptions {
 
 export class LogLimit {
   readonly #options: LogLimitOptions;
-  /** By container ID. Empty for a container that logs to the journal. */
+  /** The path of each log file, keyed by container ID. The path is empty for a container that logs to the journal. */
   #paths = new Map<string, string>();
   #notBeforeMs = 0;
 
@@ -34,7 +35,11 @@ export class LogLimit {
     this.#options = options;
   }
 
-  /** @throws `E_ENGINE_*` */
+  /**
+   * Empties the log files of these containers if they exceed the size limit.
+   *
+   * @throws `E_ENGINE_*`
+   */
   async enforce(ids: readonly string[]): Promise<void> {
     const { api, clock, editor, maxBytes } = this.#options;
     if (clock.monotonicMs() < this.#notBeforeMs) return;
@@ -51,7 +56,10 @@ export class LogLimit {
     }
   }
 
-  /** Every pass calls this, so it is synchronous: each asynchronous call would wake two threads of the runtime. */
+  /**
+   * The size of a file, or 0 if it is unreadable. Every pass of the workload loop calls this method, so it is
+   * synchronous: each asynchronous call would wake two threads of the runtime.
+   */
   #sizeOf(file: string): number {
     try {
       return statSync(this.#options.machineRoot + file).size;

@@ -9,7 +9,7 @@ import { isFleetError } from "../../contracts/core/errors.ts";
 import type { PodmanApi } from "./podman_api.ts";
 import { type EngineContainer, KILLED_EXIT_CODE } from "./port.ts";
 
-/** How long before a restart the end of the run before it is looked for, in s. */
+/** How far before a restart Podman's events are searched for the previous run's exit, in s. */
 const EVENTS_BEFORE_S = 60;
 const EVENTS_TIMEOUT_MS = 5_000;
 
@@ -17,11 +17,15 @@ const EVENTS_TIMEOUT_MS = 5_000;
 export interface MemoryFacts {
   readonly isMarked: boolean;
   readonly hasLimit: boolean;
-  /** Whether this Podman would have marked a kill. */
+  /** Whether this version of Podman reliably sets `OOMKilled`. */
   readonly canMark: boolean;
 }
 
-/** @param exitCode Of the last run that failed; undefined if that is unknown */
+/**
+ * Judges how likely it is that a container ran out of memory. Returns undefined if nothing suggests so.
+ *
+ * @param exitCode The exit code of the last failed run; undefined if unknown
+ */
 export function memoryVerdict(facts: MemoryFacts, exitCode: number | undefined): EngineContainer["outOfMemory"] {
   if (exitCode !== undefined && exitCode !== KILLED_EXIT_CODE) return undefined;
   if (facts.isMarked) return "likely";

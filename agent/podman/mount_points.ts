@@ -14,7 +14,10 @@ import { VOLUME_PATH_MAX_CHARS, VOLUMES_MAX } from "../../contracts/core/limits.
 import { OWN_LABEL_PREFIX } from "../../contracts/containers/podman_workload.ts";
 import type { ContainerSpec } from "./port.ts";
 
-/** An annotation, because Podman repeats labels in every list and in every event. */
+/**
+ * The annotation that records a container's mounts. It is not a label, because Podman repeats labels in every list and
+ * in every event.
+ */
 export const MOUNTS_ANNOTATION = `${OWN_LABEL_PREFIX}mounts`;
 
 const path = text({ what: "a path", maxChars: VOLUME_PATH_MAX_CHARS });
@@ -26,28 +29,35 @@ const mountRecord = object({
 type MountRecord = Decoded<typeof mountRecord>;
 
 export interface MountingContainer {
-  /** Whether it has no process and is not about to get one, so that nothing is mounted. */
+  /** Whether the container has no process and is not about to get one, so that nothing is mounted. */
   readonly isIdle: boolean;
   readonly hasRun: boolean;
-  /** The names of its volumes, by target. */
+  /** The names of the container's volumes, keyed by mount target. */
   readonly volumes: ReadonlyMap<string, string>;
-  /** Undefined if an earlier agent or a person has created it. */
+  /** The record of the container's mounts. Undefined if an older agent or a person created the container. */
   readonly record: MountRecord | undefined;
 }
 
 export interface VolumeEdit {
-  /** `remove-file` and `remove-folder` remove only what is empty. The latter also requires that it belongs to `owner`. */
+  /**
+   * What to do with the path. The removals apply only to an empty file or folder, and the folder must belong to
+   * `owner`.
+   */
   readonly action: "remove-file" | "remove-folder" | "chown";
   readonly volume: string;
-  /** Absolute, with the volume as the root. */
+  /** The absolute path, with the volume as the root. */
   readonly path: string;
-  /** `UID:GID` */
+  /** The owner, as `UID:GID`. */
   readonly owner: string;
 }
 
 const ROOT = "0:0";
 
-/** @param mounted The targets of its files and secrets */
+/**
+ * Builds the value of {@link MOUNTS_ANNOTATION} for a new container.
+ *
+ * @param mounted The mount targets of the container's files and secrets
+ */
 export function mountRecordText(spec: ContainerSpec, mounted: readonly string[]): string {
   const { devices = [], tmpfs = [], volumes } = spec;
   const others = [...volumes, ...tmpfs, ...devices].flatMap(({ target }) => target ?? []);
@@ -97,7 +107,7 @@ export function ownerEdits(container: MountingContainer): VolumeEdit[] {
   return distinct([...roots, ...folders]).map((place) => ({ action: "chown", ...place }));
 }
 
-/** The {@link ownerEdits} of a container that leaves, without those that a container that stays has made too. */
+/** The {@link ownerEdits} of `leaving` that none of the `staying` containers needs. */
 export function ownerEditsToUndo(leaving: MountingContainer, staying: readonly MountingContainer[]): VolumeEdit[] {
   const identify = (edit: VolumeEdit) => `${edit.owner} ${keyOf(edit)}`;
   const needed = new Set(staying.flatMap(ownerEdits).map(identify));
@@ -107,7 +117,10 @@ export function ownerEditsToUndo(leaving: MountingContainer, staying: readonly M
 /** A path in a volume, with the volume's owner. */
 type Place = Omit<VolumeEdit, "action">;
 
-/** Skips the mount points of running containers, because removing a mount point would take the mount away from them. */
+/**
+ * Returns the edits that remove these mount points and their parent folders. Skips the mount points of running
+ * containers, because removing a mount point would take the mount away from them.
+ */
 function removals(points: readonly Place[], others: readonly MountingContainer[]): VolumeEdit[] {
   const active = others.filter(({ isIdle }) => !isIdle);
   const unknown = new Set(active.filter(({ record }) => !record).flatMap(({ volumes }) => [...volumes.values()]));
@@ -136,7 +149,7 @@ function foldersOf(place: Place): Place[] {
   return parentsOf(place.path).map((path) => ({ ...place, path }));
 }
 
-/** The nearest comes first, and the root is left out. */
+/** The parent folders of a path, nearest first, without the root. */
 function parentsOf(path: string): string[] {
   const parents: string[] = [];
   for (let end = path.lastIndexOf("/"); end > 0; end = path.lastIndexOf("/", end - 1)) parents.push(path.slice(0, end));

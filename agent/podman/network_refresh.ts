@@ -20,15 +20,21 @@ import {
   textBehindPasta,
 } from "./resolv_conf.ts";
 
-/** From a container's own `resolv.conf` to the one that all bridge networks of rootless Podman 5 share. */
+/**
+ * The relative path from a container's `resolv.conf` to the one that the bridge networks of rootless Podman 5 share.
+ */
 export const SHARED_RESOLV_CONF = "../../../../networks/rootless-netns/resolv.conf";
 
-/** Podman writes the editor's own file as it would for a restarted container, so `containers.conf` still applies. */
+/**
+ * The script that copies the editor container's `resolv.conf` over the outdated one. Podman writes the editor's file as
+ * it would for a restarted container, so `containers.conf` still applies.
+ */
 const COPY_SCRIPT = `text=$(cat /etc/resolv.conf) && printf '%s%s\\n' "$1" "$text" >/file`;
 
 /**
- * pasta gives a namespace the device's own address, so a name server on the device is reached as 169.254.1.2. The name
- * server of the bridge networks, aardvark-dns, reads the shared file again when it gets SIGHUP.
+ * The script that rewrites the `resolv.conf` of a network that pasta serves. pasta gives a namespace the device's own
+ * address, so a name server on the device is reached as 169.254.1.2. The name server of the bridge networks,
+ * aardvark-dns, reads the shared file again when it gets SIGHUP.
  */
 const PASTA_SCRIPT = `text=$1
 for own in $(hostname -I); do text=$(echo "$text" | sed "s/^nameserver $own$/nameserver 169.254.1.2/"); done
@@ -37,8 +43,9 @@ pid=$(cat /file/aardvark-dns/aardvark.pid) && grep -qx aardvark-dns "/proc/$pid/
 kill -HUP "$pid"`;
 
 /**
- * pasta answers for any gateway, and sends the traffic on by the device's current routes. So a default route can be
- * added before the uplink is there, which matters because the agent's sandbox hides the device's routes.
+ * The script that adds a missing default route to a network that pasta serves. pasta answers for any gateway, and sends
+ * the traffic on by the device's current routes. So a default route can be added before the uplink is there, which
+ * matters because the agent's sandbox hides the device's routes.
  */
 const ROUTE_SCRIPT = `if ! cut -f 2,8 /proc/net/route | grep -qx '00000000.00000000'; then
   ip route add default via 169.254.2.2 onlink dev $(ip -o link show type tun | cut -d : -f 2 | head -n 1) || exit
@@ -52,7 +59,7 @@ export const inspectedNetwork = object({
   HostConfig: object({ NetworkMode: optional(anyString), CapAdd: optional(nullable(list(anyString, 256))) }),
   NetworkSettings: optional(nullable(object({
     SandboxKey: optional(anyString),
-    /** `podman` is the default bridge, which has no name server of its own. */
+    /** The container's networks. `podman` is the default bridge, which has no name server of its own. */
     Networks: optional(nullable(object({ podman: optional(object({})) }))),
   }))),
 });
@@ -73,7 +80,7 @@ function pastaNetworkOf(container: Inspected, machineRoot: string): PastaNetwork
   return { namespace: join(shared, "../rootless-netns"), resolvConf: shared };
 }
 
-/** The edits that give a running container the device's current name servers. There are none if it has those. */
+/** The edits that give a running container the device's current name servers. Empty if they are up to date. */
 export function nameServerEdits(container: Inspected, machineRoot: string): FileEdit[] {
   const { HostConfig: { NetworkMode: nsmode }, NetworkSettings, ResolvConfPath: own, State } = container;
   const device = readDeviceResolvConf(machineRoot);

@@ -29,7 +29,10 @@ export interface Ending {
 
 export class PastRuns {
   readonly #api: Pick<PodmanApi, "ask">;
-  /** By container ID: what is known, and the container's state when that was read. Null once it is out of date. */
+  /**
+   * Cached results, keyed by container ID, with the container's state when they were read. A null state marks a result
+   * as outdated.
+   */
   readonly #known = new Map<string, { readonly state: string | null; readonly runs: Runs }>();
   /** Containers that the agent has stopped, and not started since. */
   readonly #stopped = new Set<string>();
@@ -39,10 +42,14 @@ export class PastRuns {
     this.#api = api;
   }
 
-  /** @param found The container as Podman has listed it */
+  /**
+   * Returns a container's restart count, and whether the container ran out of memory.
+   *
+   * @param found The container as Podman has listed it
+   */
   async of(container: EngineContainer, found: Listed, signal?: AbortSignal): Promise<Runs> {
     const { exitedAtS, id, phase, startedAtS } = container;
-    // Podman's own code is used, because `container` has a made-up one if it was stopped between two runs.
+    // The listed exit code is used, because `container` has a made-up code if it was stopped between two runs.
     if (found.ExitCode > 0 && !this.#stopped.has(id)) this.#failedWith.set(id, found.ExitCode);
     const hasExited = exitedAtS !== 0;
     if (!hasExited) return { restarts: found.Restarts ?? 0, outOfMemory: undefined };
@@ -72,7 +79,7 @@ export class PastRuns {
     const facts = {
       isMarked: inspected?.State.OOMKilled ?? false,
       hasLimit: Boolean(inspected?.HostConfig.Memory),
-      // The versions that list no count of restarts are those that lose the mark.
+      // The Podman versions that list no restart count are those that lose the `OOMKilled` flag.
       canMark: found.Restarts !== undefined,
     };
     // A restart has reset the exit code. Podman's events still have it, but are read only if memory may be the cause.
@@ -85,7 +92,7 @@ export class PastRuns {
     return { failedWith: this.#failedWith.get(id), wasStopped: this.#stopped.has(id) };
   }
 
-  /** Runs `start`, which starts the container. */
+  /** Runs `start`, which starts the container, and updates what is remembered about the container's runs. */
   async duringStart(id: string, start: () => Promise<void>): Promise<void> {
     const wasStopped = this.#stopped.delete(id);
     // A start resets Podman's count, so the next listing must inspect the container again.

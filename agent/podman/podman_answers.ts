@@ -29,7 +29,7 @@ export const listed = object({
   Names: list(anyString, 16, 1),
   Labels: optional(nullable(map(anyString, anyString, 4_096))),
   State: anyString,
-  /** Its first process, as far as Podman knows; 0 if it has none. */
+  /** The ID of the container's main process, as far as Podman knows; 0 if there is none. */
   Pid: optional(integer(0)),
   /** The health check's result; empty if there is no check. */
   Status: optional(anyString),
@@ -38,7 +38,7 @@ export const listed = object({
   /** Whether Podman has seen the last run end. */
   Exited: optional(flag),
   ExitCode: seconds,
-  /** Podman 4.3 lists no count. */
+  /** The number of restarts. Podman 4.3 does not list it. */
   Restarts: optional(integer(0)),
   /** The paths in the container that have a volume. */
   Mounts: optional(nullable(list(anyString, 4_096))),
@@ -65,12 +65,15 @@ export const cgroupInfo = object({
   host: object({
     cgroupManager: optional(anyString),
     cgroupVersion: optional(anyString),
-    /** Those that Podman's user may use. Podman 3.0 lists none. */
+    /** The cgroup controllers that Podman's user may use. Podman 3.0 lists none. */
     cgroupControllers: optional(nullable(list(anyString, 64))),
   }),
 });
 
-/** With version 1, or without systemd to delegate a cgroup, a rootless container may well start, without its limit. */
+/**
+ * Whether a container with a memory limit would fail to start for lack of the memory controller. False with cgroups v1
+ * or without systemd, where a rootless container may start without its limit.
+ */
 export function lacksMemoryController({ host }: Decoded<typeof cgroupInfo>): boolean {
   if (host.cgroupVersion === "v1" || host.cgroupManager !== "systemd") return false;
   return host.cgroupControllers?.includes("memory") === false;
@@ -122,7 +125,10 @@ function endOfRun({ Exited, ExitedAt, StartedAt }: Decoded<typeof listed>): numb
   return Exited ? Math.max(ExitedAt, StartedAt) : 0;
 }
 
-/** Whether a container runs, or Podman is about to restart it: it is `stopped` until Podman has decided, then `exited`. */
+/**
+ * Whether a container is running, or Podman is about to restart it. After an exit, the state is `stopped` until Podman
+ * has decided whether to restart the container, and `exited` if there is no restart.
+ */
 export function keepsRunning({ HostConfig, State: { ExitCode, Status } }: Decoded<typeof inspectedRuns>): boolean {
   if (Status !== "stopped") return Status === "running";
   const policy = HostConfig.RestartPolicy.Name;
@@ -142,7 +148,7 @@ export function refusalText(body: string): string {
 /** What one line of a pull's stream says. */
 export interface PullLine {
   readonly error?: string | undefined;
-  /** Of the image that was pulled, or in Docker's format of a layer. */
+  /** The ID of the pulled image or, in Docker's format, of a layer. */
   readonly id?: string | undefined;
   /** Podman's own output. */
   readonly stream?: string | undefined;

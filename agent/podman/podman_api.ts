@@ -10,7 +10,11 @@ import { type PodmanVersions, refusalText, versions } from "./podman_answers.ts"
 import { type PodmanAnswer, PodmanHttp, type PodmanRequest } from "./podman_http.ts";
 
 export class PodmanApi extends PodmanHttp {
-  /** @throws {FleetError} the refusal, if the status is not one of `wanted` */
+  /**
+   * Sends a request, and returns the answer if it has an expected status.
+   *
+   * @throws {FleetError} the refusal, if the status is not one of `wanted`
+   */
   async expect(request: PodmanRequest, wanted: readonly number[], signal?: AbortSignal): Promise<PodmanAnswer> {
     const answer = await this.ask({ ...request, signal });
     if (wanted.includes(answer.status)) return answer;
@@ -41,7 +45,7 @@ export function inspection(id: string): Omit<PodmanRequest, "method"> {
   return { what: `inspect ${id.slice(0, 12)}`, path: `${containerPath(id)}/json` };
 }
 
-/** Null if the container is gone or damaged. */
+/** Inspects a container and decodes the result. Returns null if the container is gone or damaged. */
 export async function inspectContainer<T>(
   api: Pick<PodmanApi, "ask">,
   id: string,

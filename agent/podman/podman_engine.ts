@@ -84,8 +84,8 @@ const CONTAINER_SYNC_MS = 5_000;
 const STOP_TRIES_MAX = 10;
 
 /**
- * How long a start waits for a port, in ms. pasta looks only once a second whether its container has ended, and holds the
- * container's ports until then.
+ * How long a start waits for a port, in ms. pasta checks only once a second whether its container has ended, and holds
+ * the container's ports until then.
  */
 const PORT_RELEASE_MS = 3_000;
 const PORT_RETRY_MS = 300;
@@ -98,13 +98,13 @@ interface PodmanEngineOptions {
   readonly logMaxBytes?: number;
   /** Registry logins, as written by `podman login --authfile`. */
   readonly registryAuthFile?: string | undefined;
-  /** Without them Podman downloads every image itself, within a fixed time. */
+  /** The settings for resumable downloads. Without them, Podman downloads every image itself, within a fixed time. */
   readonly downloads?: DownloadSettings | undefined;
   /** Makes room on a full disk. Without it, no space is reserved. */
   readonly loans?: ReserveLoans | undefined;
   /**
-   * Told of a container before its removal. If set, new containers log to a file, which a system user can read. The log
-   * driver is not part of a container's digest, so no container is recreated for it.
+   * Saves a container's last log lines before its removal. If set, new containers log to a file, which a system user
+   * can read. The log driver is not part of a container's digest, so no container is recreated to change the driver.
    */
   readonly lastWords?: { save(id: string, ending: Ending): Promise<void> } | undefined;
   /** Where this process sees the root of Podman's machine, for tests. */
@@ -131,7 +131,7 @@ export class PodmanEngine implements ContainerEngine {
   readonly #registryAuthFile: string | undefined;
   readonly #machineRoot: string;
   readonly #lastWords: PodmanEngineOptions["lastWords"];
-  /** Containers that were created here and have yet to be started. */
+  /** The IDs of the containers that this engine has created and not yet started. */
   readonly #unstarted = new Set<string>();
   #storage: StorageLocation | undefined;
   /** Whether Podman has answered the last request for its version or its containers. */
@@ -160,7 +160,7 @@ export class PodmanEngine implements ContainerEngine {
       machineRoot: this.#machineRoot,
       maxBytes: size,
     });
-    // One sync follows the whole creation.
+    // These temporary secrets are not synced to disk, because one sync follows the container's creation.
     this.#files = new ContainerFiles(new PodmanSecrets(this.#api, () => Promise.resolve()));
     this.#resuming = options.downloads && new ResumingPull(options.downloads, {
       api: this.#api,
@@ -181,7 +181,7 @@ export class PodmanEngine implements ContainerEngine {
   /** Sends a request that starts Podman's service. The first start after a boot needs room on the disk. */
   async #reach<T>(request: () => Promise<T>): Promise<T> {
     try {
-      // After a failure the room stays free, so that Podman finds it at the next boot.
+      // After a failure, the space freed from the reserve stays free, so that Podman can start at the next boot.
       const answer = await (this.#isAnswering ? request() : this.withRoom(request, { leavesRoom: "on-failure" }));
       this.#isAnswering = true;
       return answer;
@@ -258,7 +258,10 @@ export class PodmanEngine implements ContainerEngine {
     return volumes.filter(({ Anonymous }) => Anonymous).map(({ Name }) => Name);
   }
 
-  /** Podman cannot inspect a damaged container, but still tells whether it has a given volume at a given path. */
+  /**
+   * Finds the anonymous volumes of a damaged container by binary search. Podman cannot inspect such a container, but
+   * still tells whether the container has a given volume at a given path.
+   */
   async #searchVolumes(id: string, signal?: AbortSignal): Promise<AnonymousVolume[]> {
     const targets = (await this.#listed({ id: [id] }, signal))[0]?.Mounts ?? [];
     const anonymous = targets.length === 0 ? [] : await this.#anonymousVolumes(signal);
@@ -305,7 +308,7 @@ export class PodmanEngine implements ContainerEngine {
     return storage !== undefined && await hasTruncatedFile(storage, id, limit);
   }
 
-  /** Null if Podman does not have the image or cannot read it. */
+  /** Inspects an image. Returns null if Podman does not have the image or cannot read it. */
   async #image(image: string, signal?: AbortSignal): Promise<Decoded<typeof inspectedImage> | null> {
     const what = `look for ${image}`;
     const path = `/libpod/images/${encodeURIComponent(engineReference(image))}/json`;
@@ -320,7 +323,10 @@ export class PodmanEngine implements ContainerEngine {
     }
   }
 
-  /** Undefined if Podman does not say: the request also probes the host, and can fail for unrelated reasons. */
+  /**
+   * Finds Podman's storage folder and driver. Undefined if Podman does not say: the request also probes the host, and
+   * can fail for unrelated reasons.
+   */
   async #locateStorage(signal?: AbortSignal): Promise<StorageLocation | undefined> {
     if (this.#storage !== undefined) return this.#storage;
     try {
@@ -337,7 +343,10 @@ export class PodmanEngine implements ContainerEngine {
     await withDeadline(timeoutMs, "sync", (limit) => syncStorage(root, limit), defined({ signal }));
   }
 
-  /** A failed sync is ignored: the container works without it, and is created again if a power failure damages it. */
+  /**
+   * Syncs Podman's storage to disk and ignores a failure. A container works without the sync, and is recreated if a
+   * power failure damages it.
+   */
   async #trySync(): Promise<void> {
     await this.#sync(CONTAINER_SYNC_MS).catch(() => {});
   }
@@ -363,7 +372,7 @@ export class PodmanEngine implements ContainerEngine {
     await this.#resuming?.leftovers.discardLayers(image);
   }
 
-  /** Null also for an image that is too damaged for Podman to describe. */
+  /** Returns the ID of an image. Null if the image is missing, or too damaged for Podman to describe. */
   async #lookUp(image: string): Promise<string | null> {
     try {
       return (await this.#image(image))?.Id ?? null;
@@ -383,9 +392,9 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   /**
-   * A power failure during a pull leaves damaged layers that belong to no image, and only Podman's own check removes
-   * those. It also removes damaged images that are unused, but no container or volume. Podman 4 lacks it and does not need
-   * it: its pull succeeds, and the layers go with the image.
+   * Removes the damaged layers that a power failure during a pull has left without an image. Only Podman's
+   * `system check` can do that. The check also removes unused damaged images, but no container or volume. Podman 4
+   * lacks the check and does not need it: its pull succeeds, and the layers are removed with the image.
    */
   async #removeStrayLayers(signal: AbortSignal): Promise<void> {
     const storage = await this.#locateStorage(signal);
@@ -452,7 +461,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async start(id: string): Promise<void> {
-    // A new container may be the cure for a full disk, and may have to write before it can delete anything.
+    // A new container may be the fix for a full disk, and may have to write before it can delete anything.
     const terms: LoanTerms = this.#unstarted.has(id) ? { leavesRoom: "always" } : { isRoutine: true };
     await this.withRoom(() => this.#start(id), terms);
   }

@@ -12,8 +12,8 @@ import { engineError } from "./engine_error.ts";
 /** Timeout for a short Podman request, in ms: it may wait on a lock held by another client. */
 export const PODMAN_REQUEST_TIMEOUT_MS = 30_000;
 /**
- * Maximum size of one answer of Podman, in bytes: a list of {@link DEVICE_CONTAINERS_MAX} containers with the labels of
- * their images.
+ * Maximum size of one response from Podman, in bytes: a list of {@link DEVICE_CONTAINERS_MAX} containers with the
+ * labels of their images.
  */
 export const PODMAN_ANSWER_MAX_BYTES = 8 * 1_024 * 1_024;
 
@@ -21,10 +21,10 @@ export interface PodmanRequest {
   /** The operation, for error messages: "list containers". */
   readonly what: string;
   readonly method: "GET" | "HEAD" | "POST" | "DELETE";
-  /** Without the version prefix: `/libpod/containers/json`. */
+  /** The path without the version prefix, such as `/libpod/containers/json`. */
   readonly path: string;
   readonly query?: Readonly<Record<string, string>>;
-  /** Bytes are sent as they are, anything else as JSON. */
+  /** The request body. Bytes are sent as they are, anything else as JSON. */
   readonly body?: unknown;
   readonly headers?: Readonly<Record<string, string>>;
   /** Default {@link PODMAN_REQUEST_TIMEOUT_MS}. */
@@ -38,14 +38,21 @@ export interface PodmanAnswer {
   readonly headers?: IncomingHttpHeaders;
 }
 
-/** Every Podman since 4.0 serves this version, with the same meaning in 5 (tested with 4.3.1 and 5.4.2). */
+/**
+ * The version of the libpod API. Every Podman since 4.0 serves this version, with the same meaning in 5 (tested with
+ * 4.3.1 and 5.4.2).
+ */
 const API_VERSION = "v4.0.0";
 
 export class PodmanHttp {
   readonly #socketPath: string;
   readonly #timeoutMs: number;
 
-  /** @param timeoutMs Default timeout of a request */
+  /**
+   * Creates a client for Podman's socket.
+   *
+   * @param timeoutMs Default timeout of a request
+   */
   constructor(socketPath: string, timeoutMs = PODMAN_REQUEST_TIMEOUT_MS) {
     this.#socketPath = socketPath;
     this.#timeoutMs = timeoutMs;

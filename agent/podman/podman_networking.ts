@@ -20,9 +20,9 @@ import { engineReference } from "./spec_generator.ts";
 const PROBE = "fleet-gateway-probe";
 
 /**
- * Before netavark 1.9, a bridge may change its MAC address whenever a container starts or stops. The other containers
- * then lose their gateway, which is also their name server, until they look up its address again. With these settings
- * they do so within three seconds.
+ * The sysctls that make a container refresh its ARP cache quickly. Before netavark 1.9, a bridge may change its MAC
+ * address whenever a container starts or stops. The other containers then lose their gateway, which is also their name
+ * server, until they look up its address again. With these settings they do so within three seconds.
  */
 const QUICK_ARP = {
   "net.ipv4.neigh.eth0.base_reachable_time_ms": "1000",
@@ -31,16 +31,19 @@ const QUICK_ARP = {
   "net.ipv4.neigh.eth0.mcast_resolicit": "3",
 };
 
-/** Docker's default. Images count on it to serve port 80 as a user other than root. */
+/**
+ * The sysctl that lets users other than root listen on low ports. Docker sets it to 0 by default, and images rely on
+ * that to serve port 80.
+ */
 const LOW_PORTS_SETTING = "ip_unprivileged_port_start";
 const LOW_PORTS = { [`net.ipv4.${LOW_PORTS_SETTING}`]: "0" };
 
 const DNS_PORT = 53;
 /**
- * All addresses, as the wildcard of IPv4 written in IPv6. Rootless Podman listens on it as on `0.0.0.0`. But netavark
- * adds no forwarding rule for it, and its rule for port 53 would catch the queries of every container to Podman's name
- * server. Unlike `::`, it also works if the kernel has no IPv6. Refusing port 53 instead would force users to give a
- * `hostIp`, which differs by device.
+ * The IPv4 wildcard address in IPv6 notation, used to publish port 53. Rootless Podman listens on it as on `0.0.0.0`.
+ * But netavark adds no forwarding rule for this address, whereas a rule for port 53 would catch the queries of every
+ * container to Podman's name server. Unlike `::`, this address also works if the kernel has no IPv6. Refusing port 53
+ * instead would force users to give a `hostIp`, which differs by device.
  */
 const UNFORWARDED_WILDCARD = "::ffff:0.0.0.0";
 
@@ -65,7 +68,11 @@ export class PodmanNetworking implements Networking {
     this.#probeContainer = new ScratchContainer(api, PROBE);
   }
 
-  /** @returns whether it had to be created */
+  /**
+   * Creates a network unless it exists.
+   *
+   * @returns whether the network was created
+   */
   async ensure({ labels, name }: ContainerNetwork): Promise<boolean> {
     const what = `create the network ${name}`;
     const exists = await this.#api.expect({ what, method: "GET", path: `/libpod/networks/${name}/exists` }, [204, 404]);
@@ -83,7 +90,7 @@ export class PodmanNetworking implements Networking {
     await this.#api.expect(request, [200, 404, 405]);
   }
 
-  /** Works around the faults of Podman. */
+  /** Adapts a container's spec to work around Podman's networking bugs. */
   async adapted(spec: ContainerSpec, versions: PodmanVersions): Promise<ContainerSpec> {
     return await this.#forOlderPodman(await this.#sparingNames(spec), versions);
   }
@@ -101,8 +108,8 @@ export class PodmanNetworking implements Networking {
   }
 
   /**
-   * On a device whose `/proc/sys` is read-only, as in some system containers, a container with the setting would never
-   * start. Undefined if the probe has failed for another reason.
+   * Probes whether a container can start with the sysctl for low ports. It cannot if the device's `/proc/sys` is
+   * read-only, as in some system containers. Returns undefined if the probe fails for another reason.
    */
   async #tryLowPorts(image: string): Promise<boolean | undefined> {
     try {
@@ -114,14 +121,14 @@ export class PodmanNetworking implements Networking {
     }
   }
 
-  /** Publishes port 53 so that containers still find each other by name. */
+  /** Changes the address on which port 53 is published, so that containers can still resolve each other's names. */
   async #sparingNames(spec: ContainerSpec): Promise<ContainerSpec> {
     const taking = spec.ports.filter(({ hostIp, hostPort }) =>
       hostPort === DNS_PORT && ["", "0.0.0.0"].includes(hostIp)
     );
     if (taking.length === 0 || spec.network === undefined && spec.networkMode !== "bridge") return spec;
     const { host } = await this.#api.get({ what: "reach Podman", path: "/libpod/info" }, security);
-    // A Podman that runs as root needs the rule, since it forwards ports by nothing else.
+    // A Podman that runs as root needs netavark's forwarding rule, which is its only way to forward ports.
     if (!host.security.rootless) return spec;
     const ports = spec.ports.map((port) => taking.includes(port) ? { ...port, hostIp: UNFORWARDED_WILDCARD } : port);
     return { ...spec, ports };
@@ -146,7 +153,7 @@ export class PodmanNetworking implements Networking {
     return spec;
   }
 
-  /** The agent's sandbox hides the interfaces, so it reads a probe's hosts file. */
+  /** Finds the device's address in a probe container's hosts file, because the agent's sandbox hides the interfaces. */
   #deviceAddress(image: string): Promise<string> {
     const what = `find the address of ${HOST_GATEWAY}`;
     return this.#probe(what, image, { netns: { nsmode: "host" } }, async (path) => {
@@ -174,15 +181,16 @@ export class PodmanNetworking implements Networking {
     });
   }
 
-  /** The address that Podman has given the device in a container's hosts file, which it writes at each start. */
+  /** The device's address in a container's hosts file. Podman writes that file at each start of the container. */
   async #deviceAddressIn(hostsPath: string): Promise<string | undefined> {
     const hosts = await readFile(this.#machineRoot + hostsPath, "utf8").catch(() => "");
     return /^(\S+)\s.*\bhost\.containers\.internal\b/m.exec(hosts)?.[1];
   }
 
   /**
-   * A container from before Podman 4.7 has the device's own address in place of `host-gateway`. Podman 5 connects bridge
-   * networks through pasta, which takes that address for itself. Other containers keep the kind of network that they had.
+   * Whether a container's entry for `host-gateway` no longer leads to the device. A container from before Podman 4.7
+   * has the device's own address in place of `host-gateway`. Podman 5 connects bridge networks through pasta, which
+   * takes that address for itself. Other containers keep the kind of network that they had.
    */
   async hasStaleGateway(id: string, name: string): Promise<boolean> {
     const { HostConfig, HostsPath = "" } = await this.#api.get(inspection(id), inspectedFiles);

@@ -1,6 +1,6 @@
 /**
- * The two requests by which Podman pulls an image. It answers both with 200 right away, and reports the result at the
- * end of a stream.
+ * The two requests by which Podman pulls an image. Podman answers both with 200 right away, and reports the result at
+ * the end of a stream.
  *
  * @module
  */
@@ -21,8 +21,8 @@ const PODMAN_PULL_LINE_MAX_BYTES = 64 * 1_024;
  */
 export const PODMAN_METADATA_IDLE_MAX_MS = 3 * 60_000;
 /**
- * How long Podman may report nothing once it downloads layers, in ms. It is also silent while it unpacks one, and giving
- * up loses the download.
+ * How long Podman may report nothing once it downloads layers, in ms. Podman is also silent while it unpacks a layer,
+ * and giving up loses the download.
  */
 export const PODMAN_LAYERS_IDLE_MAX_MS = 30 * 60_000;
 
@@ -48,7 +48,7 @@ interface PullImageOptions {
 }
 
 /**
- * Pulls an image whose layers are present or on this device. This request shows its steps, but no bytes.
+ * Pulls an image whose layers are present or on this device. Podman reports the steps, but no byte counts.
  *
  * @returns the image's ID
  */
@@ -111,7 +111,10 @@ function silentRegistry(image: string): Error {
   return new SilentPullError(`Cannot pull ${image}: ${problem}`);
 }
 
-/** Lets Podman download an image, for as long as bytes arrive. Only its imitation of Docker's API reports them. */
+/**
+ * Lets Podman download an image for as long as bytes arrive. Uses the Docker-compatible API, because only that API
+ * reports byte counts.
+ */
 export async function downloadWithPodman(
   api: PodmanApi,
   { image, login, onEnd, onLayer, signal }: PodmanPull,

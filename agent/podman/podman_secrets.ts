@@ -16,7 +16,11 @@ export class PodmanSecrets implements SecretStore {
   readonly #sync: () => Promise<void>;
   readonly #withRoom: WithRoom;
 
-  /** @param sync Writes Podman's storage to the disk. All secrets share one file, which a power failure could empty */
+  /**
+   * Creates a store for Podman's secrets.
+   *
+   * @param sync Writes Podman's storage to the disk. All secrets share one file, which a power failure could empty
+   */
   constructor(api: PodmanApi, sync: () => Promise<void>, withRoom: WithRoom = (step) => step()) {
     this.#api = api;
     this.#sync = sync;

@@ -17,7 +17,7 @@ const usage = object({
   Volumes: optional(nullable(list(object({ Size: size }), Number.MAX_SAFE_INTEGER))),
 });
 
-/** Sizes are in bytes. */
+/** The disk space that Podman uses, in bytes. */
 export interface PodmanSpace {
   /** Podman's storage folder. */
   readonly root: string;
@@ -28,7 +28,11 @@ export interface PodmanSpace {
   readonly logFolders: readonly string[];
 }
 
-/** @throws {FleetError} `E_ENGINE_*` */
+/**
+ * Measures the disk space that Podman uses.
+ *
+ * @throws {FleetError} `E_ENGINE_*`
+ */
 export async function podmanSpace(socket: string): Promise<PodmanSpace> {
   const api = new PodmanApi(socket);
   const { store } = await api.get({ what: "find Podman's storage", path: "/libpod/info" }, info);

@@ -9,15 +9,15 @@
 import { dirname, join } from "node:path";
 
 /**
- * The runtime has no call for `syncfs`, and syncing file by file would miss those of a container's other users. Asking
- * the updater to sync would need a new updater on every device.
+ * The program that syncs a file system. The runtime has no call for `syncfs`, and syncing file by file would miss those
+ * of a container's other users. Asking the updater to sync would need a new updater on every device.
  */
 const SYNC = "/bin/sync";
 
 export interface StorageLocation {
   /** Podman's `graphRoot`. */
   readonly root: string;
-  /** `overlay` or `vfs`; the layers of any other driver are not checked. */
+  /** The storage driver, normally `overlay` or `vfs`; the layers of any other driver are not checked. */
   readonly driver: string;
 }
 
@@ -50,7 +50,7 @@ export async function hasTruncatedFile(
   signal: AbortSignal,
 ): Promise<boolean> {
   const parents = await links(`${root}/${driver}-layers/layers.json`, "parent");
-  // From the top: that layer was written last.
+  // The check starts at the top layer, which was written last.
   let layer = (await links(`${root}/${driver}-images/images.json`, "layer")).get(imageId);
   for (; layer !== undefined && !signal.aborted; layer = parents.get(layer)) {
     if (await isDamaged({ driver, root }, layer, signal)) return true;
@@ -58,7 +58,7 @@ export async function hasTruncatedFile(
   return false;
 }
 
-/** The IDs of the images that have a damaged layer of this one, each before those that it is built on. */
+/** The IDs of the images that share a damaged layer with this image. Each image comes before those it is built on. */
 export async function imagesSharingDamage(
   storage: StorageLocation,
   imageId: string,
@@ -70,7 +70,8 @@ export async function imagesSharingDamage(
     for (let layer = top; layer !== undefined; layer = parents.get(layer)) layers.unshift(layer);
     return { id, layers };
   }).sort((a, b) => b.layers.length - a.layers.length);
-  // From the bottom: an image that has a layer also has all below it. One that there is no time for may be damaged.
+  // The search starts at the bottom, because an image that has a layer also has all layers below it. A layer that
+  // cannot be checked in time counts as damaged.
   for (const layer of images.find(({ id }) => id === imageId)?.layers ?? []) {
     if (!await isDamaged(storage, layer, signal) && !signal.aborted) continue;
     return images.filter(({ layers }) => layers.includes(layer)).map(({ id }) => id);
@@ -94,26 +95,26 @@ export async function hasStrayDamagedLayer({ driver, root }: StorageLocation): P
   return [...unused].some((layer) => hasEmptyLink(root, layer));
 }
 
-/** The overlay driver keeps a layer's short name in this file. */
+/** Whether a layer's `link` file, in which the overlay driver keeps the layer's short name, is empty. */
 function hasEmptyLink(root: string, layer: string): boolean {
   return sizeOf(`${root}/overlay/${layer}/link`) === 0;
 }
 
 export interface StoredLayer {
   readonly id: string;
-  /** The digest of its archive; empty while Podman unpacks it. */
+  /** The digest of the layer's archive; empty while Podman unpacks the layer. */
   readonly diffId: string;
-  /** The digest of the blob that it came from, which may be compressed. */
+  /** The digest of the blob that the layer came from, which may be compressed. */
   readonly blobDigest: string;
-  /** The size of its archive. */
+  /** The size of the layer's archive. */
   readonly sizeBytes: number;
 }
 
 /** A layer that no image, container or other layer uses, and all below it. */
 interface StrayStack {
-  /** From the bottom. */
+  /** All layers of the stack, lowest first. */
   readonly layers: readonly StoredLayer[];
-  /** The upper ones, which nothing but this stack uses. */
+  /** The upper layers, which only this stack uses. */
   readonly unshared: readonly StoredLayer[];
 }
 
@@ -142,7 +143,7 @@ export async function unnamedImages({ driver, root }: StorageLocation): Promise<
   return images.filter((image) => !image.names?.length && !image["names-history"]?.length).map(({ id }) => id);
 }
 
-/** From the bottom. Empty if Podman does not have the image. */
+/** The layers of an image, lowest first. Empty if Podman does not have the image. */
 export async function layersOfImage({ driver, root }: StorageLocation, imageId: string): Promise<StoredLayer[]> {
   const top = (await links(`${root}/${driver}-images/images.json`, "layer")).get(imageId);
   return top === undefined ? [] : stackBelow(await entries(`${root}/${driver}-layers/layers.json`), top);
@@ -179,7 +180,7 @@ interface Entry {
   readonly "diff-size"?: number;
 }
 
-/** A list of Podman's, by ID. */
+/** Reads one of Podman's JSON lists into a map keyed by ID. Empty if the file is unreadable. */
 async function entries(path: string): Promise<Map<string, Entry>> {
   try {
     return new Map((JSON.parse(await Deno.readTextFile(path)) as Entry[]).map((entry) => [entry.id, entry]));
@@ -188,12 +189,16 @@ async function entries(path: string): Promise<Map<string, Entry>> {
   }
 }
 
-/** One field of each entry of a list of Podman's, by ID. */
+/** Reads one field of each entry in one of Podman's JSON lists, keyed by the entry's ID. */
 async function links(path: string, field: "parent" | "layer"): Promise<Map<string, string | undefined>> {
   return new Map([...await entries(path)].map(([id, entry]) => [id, entry[field]]));
 }
 
-/** @param index Podman's record of the layer's archive: a line of JSON for each header and each file */
+/**
+ * Whether a file in a layer's folder is shorter than the layer's index says.
+ *
+ * @param index Podman's record of the layer's archive: a line of JSON for each header and each file
+ */
 async function isTruncated(folder: string, index: string, signal: AbortSignal): Promise<boolean> {
   try {
     for await (const line of gzippedLines(index)) {
@@ -209,7 +214,7 @@ async function isTruncated(folder: string, index: string, signal: AbortSignal): 
   return false;
 }
 
-/** Reads in chunks: each one is unpacked at once, and the index of 50,000 files is larger than the agent's heap. */
+/** Streams the lines of a gzipped file, because the unpacked index of 50,000 files is larger than the agent's heap. */
 async function* gzippedLines(path: string): AsyncGenerator<string> {
   using file = await Deno.open(path);
   const unpacked = file.readable.pipeThrough(new DecompressionStream("gzip"));
@@ -221,7 +226,7 @@ async function* gzippedLines(path: string): AsyncGenerator<string> {
   }
 }
 
-/** Undefined for anything but a regular file that the agent can see. */
+/** The size of a file. Undefined for anything but a regular file that the agent can see. */
 function sizeOf(path: string): number | undefined {
   try {
     const { isFile, size } = Deno.lstatSync(path);
@@ -231,7 +236,10 @@ function sizeOf(path: string): number | undefined {
   }
 }
 
-/** An image's symbolic links lead to other files on the device than they do in a container. */
+/**
+ * Whether `path` lies in `folder` with no symbolic link in between. An image's symbolic links lead to different files
+ * on the device than in a container.
+ */
 function isReallyIn(folder: string, path: string): boolean {
   const parent = dirname(path);
   if (parent === folder) return true;

@@ -10,15 +10,19 @@ import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
 import { loginOf, type RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { type ImageSource, isRejected, namespacesOf, signaturePolicy } from "./image_sources.ts";
 
-/** Each list is in the order in which Podman looks. */
+/** The paths of the files that affect a pull. Each list is in the order in which Podman searches. */
 export interface PodmanUserFiles {
   readonly authFiles: readonly string[];
-  /** Each holds a folder for each registry. */
+  /** The `certs.d` folders, which have a subfolder for each registry. */
   readonly certificateFolders: readonly string[];
   readonly policyFiles: readonly string[];
 }
 
-/** @param root Prefix of the paths outside the home folder; empty for none */
+/**
+ * Lists the places where Podman looks for its user's files.
+ *
+ * @param root Prefix of the paths outside the home folder; empty for none
+ */
 export function podmanUserFiles(root: string, home: string | undefined, uid: number | null): PodmanUserFiles {
   const atHome = (...paths: string[]) => home === undefined ? [] : paths.map((path) => `${home}/${path}`);
   return {
@@ -36,7 +40,7 @@ export function podmanUserFiles(root: string, home: string | undefined, uid: num
   };
 }
 
-/** Undefined for a path that is missing or closed to this user, which Podman skips too. */
+/** Reads a path with `read`. Returns undefined if the path is missing or forbidden, since Podman skips it too. */
 async function ifPresent<T>(path: string, read: (path: string) => Promise<T>): Promise<T | undefined> {
   try {
     return await read(path);
@@ -95,7 +99,11 @@ export async function registryTls(files: PodmanUserFiles, { registry }: ImageSou
   return { caCerts: [] };
 }
 
-/** Whether the signature policy refuses an image outright. @throws {FleetError} `E_USAGE` if it is malformed */
+/**
+ * Whether the signature policy refuses an image outright.
+ *
+ * @throws {FleetError} `E_USAGE` if the policy is malformed
+ */
 export async function isRejectedByPolicy(files: PodmanUserFiles, image: string): Promise<boolean> {
   const read = async (path: string) => signaturePolicy(JSON.parse(await Deno.readTextFile(path)), "");
   for (const path of files.policyFiles) {

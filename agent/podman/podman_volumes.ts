@@ -24,7 +24,9 @@ import {
 import { anyString } from "./podman_answers.ts";
 import { containerPath, inspectContainer, type PodmanApi } from "./podman_api.ts";
 
-/** Takes an action, an owner and a path for each edit. Only a failed `chown` fails it. */
+/**
+ * The script that applies volume edits, each given as an action, an owner and a path. It fails only if a `chown` fails.
+ */
 const EDITOR_SCRIPT = `while [ $# -gt 0 ]; do
   case $1 in
     remove-file) [ ! -f "$3" ] || [ -s "$3" ] || rm -f "$3" ;;
@@ -71,7 +73,7 @@ export class PodmanVolumes {
     if (edits.length === 0) return;
     const setting = `set the owner of the volumes of ${id.slice(0, 12)}`;
     if (!container.hasRun && container.isIdle) await this.#formerOwners.note(setting, edits, container.folders);
-    // This creates the mount points, and gives a new volume the owner that it has in the image.
+    // `init` creates the mount points, and gives a new volume the owner that it has in the image.
     if (container.isIdle) {
       await this.#api.expect({ what, method: "POST", path: `${containerPath(id)}/init` }, [204, 304]);
     }
@@ -95,7 +97,10 @@ export class PodmanVolumes {
     if (container !== undefined) await this.#restoreOwners(container, ({ isIdle }) => !isIdle);
   }
 
-  /** Ignores a refusal, so that a container can leave a disk that is too full for the editor. */
+  /**
+   * Undoes a stopped container's changes of owner. Ignores a refusal, so that the container can still be removed when
+   * the disk is too full for the editor container.
+   */
   async #restoreOwners(container: Inspected, isStaying: (other: Inspected) => boolean): Promise<void> {
     if (container.isRunning || ownerEdits(container).length === 0) return;
     const what = `restore the owner of the volumes of ${container.id.slice(0, 12)}`;
@@ -107,7 +112,10 @@ export class PodmanVolumes {
     }
   }
 
-  /** An empty file that stays behind is no reason to keep a container from starting or leaving. */
+  /**
+   * Removes the leftover mount points that `decide` selects. Ignores a refusal, because a leftover empty file must not
+   * prevent a container's start or removal.
+   */
   async #tidy(what: string, container: Inspected, decide: typeof editsBeforeRemoval): Promise<void> {
     if (container.volumes.size === 0) return;
     try {
@@ -117,7 +125,7 @@ export class PodmanVolumes {
     }
   }
 
-  /** The other containers that have one of its volumes. */
+  /** The other containers that share a volume with this container. */
   async #sharing(what: string, { id, volumes }: Inspected): Promise<Inspected[]> {
     const query = { all: "true", filters: JSON.stringify({ volume: [...volumes.values()] }) };
     const others: Inspected[] = [];
@@ -128,7 +136,7 @@ export class PodmanVolumes {
     return others;
   }
 
-  /** Undefined if the container is gone or damaged. */
+  /** Inspects a container's state and mounts. Undefined if the container is gone or damaged. */
   async #inspect(id: string): Promise<Inspected | undefined> {
     const found = await inspectContainer(this.#api, id, inspected);
     if (found === null) return undefined;

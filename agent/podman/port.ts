@@ -29,7 +29,7 @@ import type { ContainerContent } from "../../contracts/containers/container_cont
 import type { DeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import type { RegistryLogin } from "../../lib/oci/registry_auth.ts";
 
-/** Any other engine state, such as paused or stopping, is `other`. */
+/** The phase of a container's life cycle. Any other engine state, such as paused or stopping, is `other`. */
 export type ContainerPhase = "created" | "running" | "exited" | "other";
 
 export type ContainerHealth = "starting" | "healthy" | "unhealthy";
@@ -42,9 +42,9 @@ export const STOPPED_EXIT_CODES: readonly number[] = [0, KILLED_EXIT_CODE, 143];
 export interface EngineContainer {
   readonly id: string;
   readonly imageId: string;
-  /** Without a leading slash. */
+  /** The container's name, without a leading slash. */
   readonly name: string;
-  /** Its own labels and those of its image. */
+  /** The labels of the container and of its image. */
   readonly labels: Readonly<Record<string, string>>;
   readonly phase: ContainerPhase;
   /** The engine's own name for the phase. */
@@ -54,20 +54,32 @@ export interface EngineContainer {
   /** Last exit, in s since the epoch; 0 or older than the start while running and after a power failure. */
   readonly exitedAtS: number;
   readonly exitCode: number;
-  /** Null without a health check. A check that hangs has failed, and none fails during the first interval. */
+  /**
+   * The result of the health check, or null without a check. A hung check counts as failed. Failures during the first
+   * interval do not count.
+   */
   readonly health: ContainerHealth | null;
-  /** Restarts by its policy since the last `start`, which a `stop` may also reset. Absent if none is known. */
+  /**
+   * How often the restart policy has restarted the container since the last `start`. A `stop` may also reset the count.
+   * Absent if no restart is known.
+   */
   readonly restarts?: number;
-  /** Whether its last failure was a kill for lack of memory. `possible` if it has a limit, and the engine cannot tell. */
+  /**
+   * Whether the container's last failure was an out-of-memory kill. `possible` if the container has a memory limit and
+   * the engine cannot tell.
+   */
   readonly outOfMemory?: "likely" | "possible";
-  /** Set if its process has ended, but the engine can neither record that nor start it again. It can still be removed. */
+  /**
+   * Set if the container's process has ended, but the engine can neither record that nor restart the container. The
+   * container can still be removed.
+   */
   readonly isStuck?: true;
 }
 
 /** A volume that the engine created for a `VOLUME` of an image. */
 export interface AnonymousVolume {
   readonly name: string;
-  /** Its path in the container. */
+  /** The volume's path in the container. */
   readonly target: string;
 }
 
@@ -75,38 +87,38 @@ export interface AnonymousVolume {
 export interface ContainerNetwork {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** The container's names on it. Containers that do not run may have the same ones. */
+  /** The container's names on the network. Stopped containers may have the same names. */
   readonly names: readonly string[];
 }
 
 export interface ContainerSpec extends ContainerContent {
   readonly name: string;
-  /** Set for a container with `sharedNetwork`. The network is created if it is missing. */
+  /** The network to join, set for a container with `sharedNetwork`. It is created if it is missing. */
   readonly network?: ContainerNetwork;
-  /** Used instead of new volumes, at the paths that the image declares and `volumes` leaves free. */
+  /** Existing volumes to use instead of new ones, at the paths that the image declares and `volumes` leaves free. */
   readonly inheritedVolumes?: readonly AnonymousVolume[];
 }
 
 export interface ContainerDetails {
   readonly volumes: readonly AnonymousVolume[];
-  /** Whether a power failure has broken its file system, so that it can never start again. */
+  /** Whether a power failure has broken the container's file system, so that the container can never start again. */
   readonly isDamaged: boolean;
 }
 
 /** The secrets that containers can name. */
 export interface SecretStore {
-  /** Unordered. */
+  /** Lists the names of all secrets, in no particular order. */
   names(): Promise<string[]>;
-  /** Fails if the name is taken. */
+  /** Creates a secret. Fails if the name is taken. */
   create(name: string, value: Uint8Array): Promise<void>;
-  /** Removes it even if a container needs it. Does nothing if it is missing. */
+  /** Removes a secret, even if a container needs it. Does nothing if the secret is missing. */
   remove(name: string): Promise<void>;
 }
 
 export interface Networking {
   /** Removes the networks that have all the labels and no container, whether running or not. */
   prune(labels: Readonly<Record<string, string>>): Promise<void>;
-  /** The device's name servers, as far as every container can use them. */
+  /** Those of the device's name servers that every container can use. */
   nameServers(): Promise<string[]>;
   /** Whether a running container started before the device had name servers, and would get them by a restart. */
   lacksNameServers(id: string): Promise<boolean>;
@@ -123,19 +135,19 @@ export interface Networking {
 export type PullProgress = NonNullable<DeploymentStatus["containers"][number]["pull"]>;
 
 /**
- * Told of each image that a pull has added, even if the pull was aborted or has failed afterwards, and perhaps more than
- * once. The engine forgets the image when this resolves.
+ * Called for each image that a pull has added, even if the pull was aborted or has failed afterwards, and perhaps more
+ * than once. Once the promise resolves, the engine stops tracking the image.
  */
 export type OnPulled = (id: string, image: string) => Promise<void>;
 
 export interface PullOptions {
-  /** Used instead of the device's own login to the image's registry. */
+  /** A login for the image's registry, used instead of the device's own login. */
   readonly login?: RegistryLogin | undefined;
-  /** That of the deployment. An unfinished pull reads the image's tag again when it changes. */
+  /** The deployment's generation. When it changes, an unfinished pull reads the image's tag again. */
   readonly generation?: number | undefined;
-  /** Called whenever more has arrived. */
+  /** Called whenever more data has been downloaded. */
   readonly onProgress?: (progress: PullProgress) => void;
-  /** Whether to keep what has arrived of another image. Default true. */
+  /** Whether to keep the partial download of another image. Default true. */
   readonly isWanted?: (image: string) => boolean;
   /** Removes images that nothing needs. Called when Podman has run out of space. */
   readonly makeRoom?: () => Promise<unknown>;
@@ -145,15 +157,19 @@ export interface PullOptions {
 export interface ContainerEngine {
   readonly networking: Networking;
   readonly secretStore: SecretStore;
-  /** Where the engine keeps its files. Undefined until the engine has told. */
+  /** Where the engine keeps its files. Undefined until the engine has reported the folder. */
   readonly storageFolder: string | undefined;
-  /** Also serves as a reachability check. */
+  /** Returns the engine's version. Also serves as a reachability check. */
   version(signal?: AbortSignal): Promise<string>;
   /** Whether a container with a memory limit would fail to start. False if Podman does not say. It can take seconds. */
   lacksMemoryController(): Promise<boolean>;
   /** Containers in any phase that have all the labels, unordered. A null value matches any value. */
   list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]>;
-  /** @throws {FleetError} `E_ENGINE_NO_CONTAINER` */
+  /**
+   * Returns a container's anonymous volumes, and whether the container is damaged.
+   *
+   * @throws {FleetError} `E_ENGINE_NO_CONTAINER`
+   */
   inspect(id: string, signal?: AbortSignal): Promise<ContainerDetails>;
   /** The size of the files that a container has written outside its volumes, in bytes. It can take seconds. */
   layerBytes(id: string): Promise<number>;
@@ -161,9 +177,11 @@ export interface ContainerEngine {
   hasLostHardware(container: EngineContainer, paths: readonly string[]): Promise<boolean>;
   /** Whether another version of the engine has created a container. True if an older agent has not noted the version. */
   isFromOtherVersion(container: EngineContainer): Promise<boolean>;
-  /** Empties those of these containers' logs that have outgrown the size limit. It is cheap while none has. */
+  /** Empties each log of these containers that exceeds the size limit. Cheap if no log does. */
   limitLogs(ids: readonly string[]): Promise<void>;
-  /** Takes a reference or an ID. Null if the image is not on the device, or a power failure has damaged it. */
+  /**
+   * Resolves a reference or an ID to the image's ID. Null if the image is missing, or a power failure has damaged it.
+   */
   imageId(image: string, signal?: AbortSignal): Promise<string | null>;
   /** The digest of an image's manifest, by the image's ID. Null if the image is missing or has none. */
   imageDigest(id: string, signal?: AbortSignal): Promise<string | null>;
@@ -199,22 +217,26 @@ export interface ContainerEngine {
   create(spec: ContainerSpec): Promise<string>;
   /** Does nothing if the container is running. */
   start(id: string): Promise<void>;
-  /** Lets a paused container run on. Podman refuses to stop one that is paused. */
+  /** Resumes a paused container. Podman refuses to stop a container while it is paused. */
   unpause(id: string): Promise<void>;
-  /** @throws {FleetError} `E_ENGINE_NAME_TAKEN` */
+  /**
+   * Renames a container.
+   *
+   * @throws {FleetError} `E_ENGINE_NAME_TAKEN`
+   */
   rename(id: string, name: string): Promise<void>;
   /**
    * Stops a container within its own stop timeout and waits for it. Its restart policy does not bring it back, even if
    * it was between two runs. Does nothing if it is stopped or missing.
    *
-   * @param kill Gives it no time, so that it cannot exit with 0 and look like a finished job
+   * @param kill Kills the container at once, so that it cannot exit with 0 and look like a finished job
    */
   stop(id: string, kill?: boolean): Promise<void>;
   /** Removes a stopped container, but none of its volumes, even if the power fails. Does nothing if it is missing. */
   remove(id: string): Promise<void>;
   /**
-   * Holds some disk space back, if there is room. It is cheap once that is done. On a full disk, the engine uses that space for
-   * every operation but a pull.
+   * Reserves some disk space, if there is room. Cheap once the space is reserved. On a full disk, the engine uses the
+   * reserve for every operation except a pull.
    */
   reserveSpace(): Promise<void>;
   /** Whether the engine's disk has too little space or too few inodes left to start a container. It is cheap. */
@@ -222,8 +244,8 @@ export interface ContainerEngine {
   /** Runs a small write of the agent's own, with the reserved space if the disk is full. */
   withRoom<T>(step: () => Promise<T>): Promise<T>;
   /**
-   * Gives the volumes that a stopped container has taken for its user back to their former owners, as its removal does.
-   * Its next start takes them again.
+   * Restores the former owners of the volumes that were given to a stopped container's user, as removing the container
+   * would. The container's next start changes the owners again.
    */
   restoreOwners(id: string): Promise<void>;
   /** Deletes a volume with its data, unless it is missing or a container has it. @returns whether it was deleted */

@@ -38,7 +38,10 @@ export interface LeftoverStorage {
   removeImage(id: string): Promise<boolean>;
 }
 
-/** Podman's progress gives the first 12 digits of a digest. Anything shorter could match someone else's layer. */
+/**
+ * Matches a digest, or a prefix of at least 12 digits. Podman's progress gives the first 12 digits of a digest.
+ * Anything shorter could match someone else's layer.
+ */
 const DIGEST_PREFIX = /^sha256:[0-9a-f]{12,64}$/;
 
 function hasAskedFor({ digests, layers = [] }: PullRecord, digest: string): boolean {
@@ -69,7 +72,9 @@ export class PullLeftovers {
     this.#log = log;
   }
 
-  /** A pull or a removal must go ahead even if the folder is full or read-only. */
+  /**
+   * Saves a record and ignores a failure, because a pull or a removal must go ahead even on a full or read-only disk.
+   */
   async #trySave(record: PullRecord): Promise<void> {
     try {
       await this.#folder.create();
@@ -127,7 +132,7 @@ export class PullLeftovers {
       ...blankRecord(id, image),
       layers: [...known].slice(-OCI_LAYERS_MAX),
       openRequests: openRequests + 1,
-      // An image that has appeared during an open request is ours.
+      // While an earlier request is open, the earlier ID is kept: an image that has appeared since is the agent's own.
       formerId: openRequests > 0 ? formerId : await this.#storage.lookUp(image),
     };
     await this.#trySave(record);
@@ -144,7 +149,10 @@ export class PullLeftovers {
     if (id !== null && id !== formerId) await onPulled?.(id, image);
   }
 
-  /** Podman removes an image before its layers, so a power failure in between leaves layers that no image has. */
+  /**
+   * Runs the removal of an image, with a record of its layers for later cleanup. Podman removes an image before its
+   * layers, so a power failure in between leaves layers that no image has.
+   */
   async whileRemoving(imageId: string, remove: () => Promise<boolean>): Promise<boolean> {
     const storage = await this.#storage.locate();
     const layers = storage === undefined ? [] : await layersOfImage(storage, imageId);
@@ -189,7 +197,10 @@ export class PullLeftovers {
     await this.#removeStrayLayers(records.filter((record) => record.image === image), others);
   }
 
-  /** Podman may go on with a request that the agent has given up, so its record stays for as long as that can take. */
+  /**
+   * Deletes the record of a discarded pull, or marks it as discarded if more cleanup may be needed. Podman may continue
+   * a request that the agent has abandoned, so the record stays for as long as that can take.
+   */
   async #retire(record: PullRecord, isClean: boolean): Promise<void> {
     const nowMs = this.#clock.nowMs();
     const { discardedAtMs = nowMs, id, openRequests } = record;
@@ -203,14 +214,21 @@ export class PullLeftovers {
     return storage === undefined || (await layersOfImage(storage, id)).length > 0;
   }
 
-  /** Each offer that was given up leaves the carrier another name, and Podman keeps an image that has several. */
+  /**
+   * Removes a carrier, untagging it if necessary. Each abandoned pull gives the carrier another name, and Podman does
+   * not remove an image with several names.
+   */
   async #removeCarrier(id: string): Promise<boolean> {
     if (await this.#storage.removeImage(id)) return true;
     await this.#storage.api.ask({ what: "remove a carrier", method: "POST", path: `/libpod/images/${id}/untag` });
     return await this.#storage.removeImage(id);
   }
 
-  /** @returns whether all are gone that belong to `ended`, except those that `kept` can use */
+  /**
+   * Removes the unused layers of the `ended` pulls, except those that the `kept` pulls can use.
+   *
+   * @returns whether all those layers are gone
+   */
   async #removeStrayLayers(ended: readonly PullRecord[], kept: readonly PullRecord[]): Promise<boolean> {
     const storage = await this.#storage.locate();
     if (storage === undefined) return false;
@@ -222,7 +240,10 @@ export class PullLeftovers {
     return isClean;
   }
 
-  /** Podman removes layers only with an image, and then only those that nothing else uses. So they get a carrier. */
+  /**
+   * Removes a stack of layers by creating a carrier for them and removing the carrier. Podman removes layers only
+   * together with an image, and spares those that something else uses.
+   */
   async #removeStack(layers: readonly StoredLayer[]): Promise<boolean> {
     const carrier = carrierOfStored(layers);
     await this.#trySave({ ...blankRecord(carrier.id, ""), openRequests: 1, discardedAtMs: this.#clock.nowMs() });

@@ -1,12 +1,12 @@
 /**
- * Decides what becomes of a pull that gets nowhere: when its tag is read again, and when Podman gets a try. Podman may
- * have a route to the registry that the agent lacks, but it starts every layer from its first byte.
+ * Decides what to do about a stalled pull: when its tag is read again, and when Podman gets a try. Podman may have a
+ * route to the registry that the agent lacks, but it starts every layer from its first byte.
  *
  * @module
  */
 import type { PullRecord } from "./download_folder.ts";
 
-/** How long a pull may get nowhere before the agent doubts its stored manifest and its own route, in ms. */
+/** How long a pull may make no progress before the agent rereads the manifest and lets Podman try, in ms. */
 export const PULL_DOUBT_MS = 60 * 60_000;
 /** The pause after Podman's first try at a registry that sends no blobs, in ms. It grows fourfold with each try. */
 const PODMAN_RETRY_MIN_MS = 60_000;
@@ -21,7 +21,8 @@ export function isManifestStale(
   generation: number | undefined,
   idleMs: number,
 ): boolean {
-  // Only Podman's pull is left, which reads the tag itself. Under a limit, it must get the next pull that comes free.
+  // Only Podman's own pull remains, and Podman reads the tag itself. Under a rate limit, the agent must not use up the
+  // next allowed pull.
   if (record.isUnpacked) return false;
   return record.generation !== generation || idleMs >= PULL_DOUBT_MS;
 }
@@ -34,7 +35,7 @@ interface Interruption {
   readonly hasLayerBytes: boolean;
   /** How often in a row the registry has just answered, and has then failed to send a blob. */
   readonly answeredTries: number;
-  /** Since the first interruption without progress, or since Podman's last try. */
+  /** Time since the first interruption without progress, or since Podman's last try, in ms. */
   readonly outageMs: number;
   /** Podman's tries since the last progress. */
   readonly podmanTries: number;

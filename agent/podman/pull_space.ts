@@ -37,8 +37,8 @@ export async function measureSpace(storage: string, downloads: string): Promise<
 }
 
 /**
- * How much more space Podman's storage surely needs; 0 if the layers may fit. Their unpacked size is not known before
- * they have arrived, so it is taken to be the compressed one.
+ * How much more space Podman's storage needs at least; 0 if the layers may fit. Their unpacked size is not known before
+ * they have arrived, so it is taken to be the compressed size.
  *
  * @param heldBytes The part of `layerBytes` that is already downloaded
  */

@@ -12,16 +12,19 @@ import { RegistryLimitError } from "./engine_error.ts";
 
 /** The longest `Retry-After` that is obeyed, in ms. It is the period of Docker Hub's limit. */
 export const RETRY_AFTER_MAX_MS = 6 * 60 * 60_000;
-/** The first wait if a registry names no time, in ms. Some limits are per second. It doubles with each refusal. */
+/**
+ * The first wait if a registry sends no `Retry-After`, in ms. It is short because some limits are per second, and
+ * doubles with each refusal.
+ */
 const LIMIT_WAIT_MIN_MS = 5_000;
-/** The longest such wait, in ms. */
+/** The longest wait if a registry sends no `Retry-After`, in ms. */
 export const LIMIT_WAIT_MAX_MS = 30 * 60_000;
 
 interface Wait {
   readonly endsAtMs: number;
   /** How many refusals have come before this one without a long break. */
   readonly earlier: number;
-  /** From `Retry-After`. */
+  /** The wait that the registry asked for in `Retry-After`, in ms. */
   readonly askedMs: number | undefined;
 }
 
@@ -32,7 +35,7 @@ function nextWait(last: Wait | undefined, askedMs: number | undefined, nowMs: nu
   return { endsAtMs: nowMs + Math.min(RETRY_AFTER_MAX_MS, askedMs ?? ownMs), earlier, askedMs };
 }
 
-/** The pull that meets a limit. */
+/** The pull that has hit a rate limit. */
 interface Asker {
   readonly image: string;
   readonly login?: RegistryLogin | undefined;
@@ -42,7 +45,10 @@ function keyOf(registry: string, { login }: Asker): string {
   return `${registry} ${login?.user ?? ""}`;
 }
 
-/** The message stays the same during a wait, because each new one would be published. */
+/**
+ * Builds the error for a rate limit. Its message is constant during a wait, because each new message would be
+ * published.
+ */
 function limitError(registry: string, { image }: Asker, { askedMs }: Wait): RegistryLimitError {
   const asks = askedMs === undefined ? "" : ` and asks to wait ${Math.ceil(askedMs / 1_000)} s`;
   return new RegistryLimitError(`Cannot pull ${image}: ${registry} limits pulls${asks}`, registry);
@@ -56,7 +62,11 @@ export class RegistryLimits {
     this.#clock = clock;
   }
 
-  /** Notes a refusal. @returns the error to report */
+  /**
+   * Records a refusal and starts the wait.
+   *
+   * @returns the error to report
+   */
   begin(registry: string, asker: Asker, askedMs: number | undefined): RegistryLimitError {
     const key = keyOf(registry, asker);
     const wait = nextWait(this.#waits.get(key), askedMs, this.#clock.monotonicMs());

@@ -1,9 +1,9 @@
 /**
- * Lends the reserve to Podman for one step at a time, while the disk is full.
+ * Lends the reserved disk space to Podman for one step at a time, while the disk is full.
  *
- * An application that keeps writing would take whatever the reserve frees, and the first thing that an administrator tries may
- * not be the cure. So a loan freezes the containers, frees only what one step needs, and takes back what the step has left
- * before the containers run on.
+ * An application that keeps writing would take whatever the reserve frees, and the first thing that an administrator
+ * tries may not fix the problem. So a loan freezes the containers, frees only what one step needs, and takes back what
+ * the step has left before the containers resume.
  *
  * @module
  */
@@ -27,9 +27,12 @@ export const THAW_TRIES_MAX = 10;
 const HALF_RESERVE: Room = { bytes: RESERVE.bytes / 2, inodes: RESERVE.inodes / 2 };
 
 export interface LoanTerms {
-  /** Set for a step that may repeat without end, such as a start in a crash loop. Such a step leaves half of the reserve for the cure. */
+  /**
+   * Set for a step that may repeat without end, such as a start in a crash loop. Such a step leaves half of the reserve
+   * for the change that frees the disk.
+   */
   readonly isRoutine?: boolean;
-  /** When the room stays free after the step. By default the reserve takes it back. */
+  /** In which cases the lent space stays free after the step. By default, the reserve takes the space back. */
   readonly leavesRoom?: "always" | "on-failure";
 }
 
@@ -50,7 +53,10 @@ export class ReserveLoans implements AsyncDisposable {
   #borrowers = 0;
   /** What stays free when the last borrower has finished. */
   #leftFree = NO_ROOM;
-  /** Above 0 while containers may be frozen. That holds at first, because the previous agent may have died during a loan. */
+  /**
+   * How many more times to try thawing; above 0 while containers may be frozen. It starts at 1, because the previous
+   * agent may have died during a loan.
+   */
   #thawTriesLeft = 1;
   #hasLent = false;
   #isDisposed = false;
@@ -68,7 +74,7 @@ export class ReserveLoans implements AsyncDisposable {
     return this.isDiskFull && (await this.#options.reserve.held()).bytes > kept.bytes;
   }
 
-  /** Makes or completes the reserve, if there is room. */
+  /** Creates or refills the reserve, if there is room. */
   keep(storageRoot: string): Promise<void> {
     return this.#mutex.hold(() => this.#options.reserve.keep(storageRoot));
   }
@@ -118,7 +124,11 @@ export class ReserveLoans implements AsyncDisposable {
     }
   }
 
-  /** @returns whether the step has got a loan */
+  /**
+   * Freezes the containers and frees part of the reserve, if the disk is full and there is something to lend.
+   *
+   * @returns whether a loan was made
+   */
   async #lend({ isRoutine, leavesRoom }: LoanTerms): Promise<boolean> {
     const { freezer, log, reserve } = this.#options;
     if (this.#borrowers === 0) await this.#thaw();

@@ -6,11 +6,11 @@
 import { readFileSync, statSync } from "node:fs";
 import { isIPv4 } from "node:net";
 
-/** What Podman gives a container if the device has no name server, unless it shares the device's network. */
+/** The name server that Podman gives a container if the device has none, except on the host network. */
 const FALLBACK_NAME_SERVER = "8.8.8.8";
 /** pasta forwards the queries for this address to the first name server that the device had when pasta started. */
 const PASTA_FORWARDER = "169.254.1.1";
-/** Begins a file that the agent has rewritten. */
+/** The start of the first line of a file that the agent has rewritten. */
 const HEADING = "# Written by fleet-agent for the name servers";
 
 export interface ResolvConf {
@@ -77,7 +77,11 @@ export function isStaleCopy(file: ResolvConf, startedMs: number, device: DeviceR
   return isStale(file, Math.floor(file.writtenMs) <= startedMs ? file.servers : undefined, device);
 }
 
-/** @param copied The servers that Podman has copied from the device, if the file is such a copy */
+/**
+ * Whether the name servers in a container's file are out of date.
+ *
+ * @param copied The servers that Podman has copied from the device, if the file is such a copy
+ */
 function isStale({ text }: ResolvConf, copied: readonly string[] | undefined, device: DeviceResolvConf): boolean {
   if (text.startsWith(HEADING)) return !text.startsWith(headingFor(device));
   return copied !== undefined && !device.hasLocalResolver && copied.join() !== device.servers.join();

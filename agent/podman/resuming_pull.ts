@@ -52,7 +52,7 @@ import { engineReference } from "./spec_generator.ts";
 const PODMAN_SETTINGS_TIMEOUT_MS = 5 * 60_000;
 
 export interface DownloadSettings {
-  /** Keeps what has arrived. Nothing else may be in it. */
+  /** The folder for partial downloads. Nothing else may be stored in it. */
   readonly folder: string;
   readonly userFiles: PodmanUserFiles;
   readonly clock: Clock;
@@ -66,7 +66,7 @@ export interface DownloadSettings {
 interface Request extends PullOptions {
   readonly image: string;
   readonly signal: AbortSignal;
-  /** Empty if the agent does not know where Podman gets the image. */
+  /** The image's mirrors and registry. Empty if the agent does not know where Podman gets the image. */
   readonly sources: readonly SourceAccess[];
 }
 
@@ -90,7 +90,7 @@ export class ResumingPull {
   readonly #storage: LayerStorage;
   readonly #folder: DownloadFolder;
   readonly #limits: RegistryLimits;
-  /** By image. */
+  /** The state that the tries of a pull share, keyed by image. */
   readonly #memories = new Map<string, Memory>();
 
   constructor(settings: DownloadSettings, storage: LayerStorage) {
@@ -101,7 +101,11 @@ export class ResumingPull {
     this.leftovers = new PullLeftovers(this.#folder, storage, settings);
   }
 
-  /** @returns the image's ID */
+  /**
+   * Pulls an image, resuming an earlier download if there is one.
+   *
+   * @returns the image's ID
+   */
   async pull(image: string, signal: AbortSignal, options: PullOptions): Promise<string> {
     const { isWanted = () => true, onPulled } = options;
     const request = { ...options, image, signal, sources: [] };
@@ -109,7 +113,7 @@ export class ResumingPull {
     try {
       return await this.#pull(request);
     } catch (error) {
-      // Unwanted pulls were kept for the layers that they may share with this one, but now they are in the way.
+      // Unwanted pulls were kept for the layers that they may share with this one, but now their disk space is needed.
       const isInTheWay = (other: PullRecord) => other.image !== image && !isWanted(other.image);
       if (!(error instanceof DiskFullError) || !await this.discard(isInTheWay, onPulled)) throw error;
       return await this.#pull(request);
@@ -118,14 +122,21 @@ export class ResumingPull {
     }
   }
 
-  /** Removes what the pulls that match have left. @returns whether any has matched */
+  /**
+   * Removes the leftovers of the matching pulls.
+   *
+   * @returns whether any pull matched
+   */
   async discard(matches: (record: PullRecord) => boolean, onPulled: OnPulled | undefined): Promise<boolean> {
     const discarded = await this.leftovers.discard(matches, onPulled);
     for (const { image } of discarded) this.#memories.delete(image);
     return discarded.length > 0;
   }
 
-  /** Podman downloads the layers itself if the agent cannot do so by Podman's rules. */
+  /**
+   * Downloads the layers, and then has Podman pull the image. Podman downloads the layers itself if the agent cannot do
+   * so by Podman's rules.
+   */
   async #pull(request: Request): Promise<string> {
     let pull: Pull | undefined;
     try {
@@ -134,7 +145,8 @@ export class ResumingPull {
         await this.#fetchLayers(pull);
       } catch (error) {
         request.signal.throwIfAborted();
-        // Podman may succeed where the agent fails by itself, as when it cannot open a port or write to its folder.
+        // Podman may succeed where the fault is the agent's own, as when the agent cannot open a port or write to its
+        // folder.
         if (isFleetError(error) && error.code.startsWith("E_ENGINE_")) throw error;
         await this.#leaveToPodman(pull ?? request, errorText(error));
       }
@@ -146,7 +158,10 @@ export class ResumingPull {
     }
   }
 
-  /** Podman does not pass `Retry-After` on, so the agent asks for it. A request that is refused costs no pull. */
+  /**
+   * Asks the image's sources directly, and throws if they report a rate limit. Podman does not pass `Retry-After` on,
+   * and a refused request does not count as a pull.
+   */
   async #throwIfLimited(pull: Pull): Promise<void> {
     try {
       await new ImageSearch(pull).askOnce();
@@ -218,7 +233,7 @@ export class ResumingPull {
     try {
       await download();
     } catch (error) {
-      // The agent's own files may be all that is in Podman's way.
+      // Deleting the agent's own downloads may free enough disk space for Podman.
       const held = error instanceof DiskFullError ? await this.#folder.heldLayers(image).catch(() => []) : [];
       if (held.length === 0) throw error;
       for (const layer of held) await this.#folder.discard(layer);

@@ -15,7 +15,11 @@ export class ScratchContainer {
   readonly #hasVolume: boolean;
   readonly #uses = new Mutex();
 
-  /** @param options `hasVolume` if a volume of the same name comes and goes with the container */
+  /**
+   * Sets up the container's name without creating the container.
+   *
+   * @param options `hasVolume` if a volume of the same name comes and goes with the container
+   */
   constructor(api: Pick<PodmanApi, "ask">, name: string, { hasVolume = false } = {}) {
     this.#api = api;
     this.#name = name;

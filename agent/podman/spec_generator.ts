@@ -14,7 +14,7 @@ function mountOptions({ readOnly }: ContentVolume): string[] {
   return [readOnly ? "ro" : "rw"];
 }
 
-/** What Podman gives the volume of an image. */
+/** The mount options that Podman gives an image's volume. */
 const IMAGE_VOLUME_OPTIONS = ["rprivate", "rw", "nodev", "exec"];
 
 /** The inherited volumes that a container mounts. Any other would hide files of its image, or collide with a mount. */
@@ -28,11 +28,11 @@ export function mountedVolumes(spec: ContainerSpec, declared: readonly string[])
 export interface LogSettings {
   /** Limit of the log file, in bytes; journald has its own limits. */
   readonly size: number;
-  /** Default: Podman's, which is journald under systemd. */
+  /** The log driver. The default is Podman's own, which is journald under systemd. */
   readonly driver?: "k8s-file";
 }
 
-/** A secret as a file, in Podman's words. */
+/** A secret that is mounted as a file, in the format of Podman's API. */
 export interface MountedSecret {
   readonly Source: string;
   readonly Target: string;
@@ -42,6 +42,8 @@ export interface MountedSecret {
 }
 
 /**
+ * Builds the body of Podman's request to create a container.
+ *
  * @param declared The paths of the image's `VOLUME`s
  * @param files The secrets that hold the container's files
  */
@@ -103,7 +105,10 @@ const MIB = 1_048_576;
 
 const SECRETS_FOLDER = { target: "/run/secrets", sizeMiB: 1, mode: "0755" };
 
-/** Podman's own folder for secrets is read-only if the root is, and runc then cannot mount a file in it. */
+/**
+ * Adds a tmpfs at `/run/secrets` if a container with a read-only root needs one. Podman's own folder for secrets is
+ * read-only if the root is, and runc then cannot mount a file in it.
+ */
 function withSecretsFolder(spec: ContainerSpec, files: readonly MountedSecret[]): ContainerSpec {
   const { readOnlyRoot, secrets = [], tmpfs = [], volumes } = spec;
   const isTaken = [...volumes, ...tmpfs].some(({ target }) => join(target, ".") === SECRETS_FOLDER.target);

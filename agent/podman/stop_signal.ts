@@ -28,7 +28,8 @@ export async function signalAndWait(
   const found = await inspectContainer(api, id, inspectedStop);
   if (found === null || found.State.Pid === 0) return;
   const { Config, State } = found;
-  // Podman needs room to note that the exit is wanted, or it would restart the container. It sends the signal in any case.
+  // Podman needs disk space to record that the exit is intended, or it would restart the container. Podman sends the
+  // signal even without that space.
   const query = { signal: Config.StopSignal };
   await withRoom(() =>
     api.ask({ what: `stop ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/kill`, query })

@@ -11,7 +11,9 @@ import type { Rereads } from "./rereads.ts";
 
 /** Step of a device's clock after which it asks for the server's time again, in ms: well above any drift. */
 export const CLOCK_JUMP_MS = 1_000;
-/** From this skew on, in ms, someone may be correcting one of the clocks and waiting to see the result. */
+/**
+ * The skew from which the server's time is reread sooner, in ms: someone may be fixing a clock and awaiting the result.
+ */
 const NOTABLE_SKEW_MS = 60_000;
 /** For how many reread intervals a smaller skew is reused: 4 hours, or 2 days on a metered link. */
 const SMALL_SKEW_INTERVALS = 8;
@@ -52,7 +54,7 @@ export class ClockSkew {
       if (ageMs < holdsMs && Math.abs(nowMs - this.#last.nowMs - ageMs) < CLOCK_JUMP_MS) return skewMs;
     }
     const skewMs = await bus.clockSkewMs();
-    // Without an answer, the last one still tells the server's time better than the device's clock does.
+    // If the server does not answer, the last measurement is kept: it is still better than the device's clock alone.
     if (skewMs !== null) this.#last = { skewMs, nowMs, monotonicMs };
     return skewMs;
   }

@@ -26,7 +26,7 @@ export interface DeviceFacts {
   readonly form: DeviceInfo["form"];
   readonly arch: Architecture;
   readonly os: DeviceInfo["os"];
-  /** The kernel's, when the agent started. */
+  /** The kernel's host name when the agent started. */
   readonly hostName?: string;
   /** The output of `uname -v`. */
   readonly kernelBuild?: string;
@@ -41,7 +41,10 @@ export function parseOsRelease(text: string): { readonly name: string; readonly 
   return { name: shortLine(value("ID") ?? value("NAME") ?? "linux"), version: shortLine(value("VERSION_ID") ?? "") };
 }
 
-/** The host name, release and build. The runtime reads the release from `/proc/sys`, which the unit hides. */
+/**
+ * Reads the host name, kernel release and kernel build from `uname`. The runtime's own call would read the release from
+ * `/proc/sys`, which the systemd unit hides.
+ */
 async function kernelNames(): Promise<string[]> {
   try {
     const { stdout } = await new Deno.Command("/bin/uname", { args: ["-nrv"], clearEnv: true, stderr: "null" })
@@ -65,6 +68,8 @@ export function normalBootId(text: string): string {
 }
 
 /**
+ * Reads the facts that do not change while the agent runs.
+ *
  * @param bootId Passed by whoever started the agent. Without it `/proc` is read, which Deno allows only with all
  * permissions
  * @throws {FleetError} `E_DECODE` on an unsupported architecture
@@ -88,9 +93,9 @@ interface DeviceInfoState {
   readonly blocked?: string | undefined;
   readonly updater?: DeviceInfo["updater"];
   readonly workloads?: DeviceInfo["workloads"];
-  /** What the agent has read itself. */
+  /** The part of the inventory that the agent has read itself. */
   readonly inventory?: Inventory;
-  /** What the updater has read. */
+  /** The part of the inventory that the updater has read. */
   readonly machine?: Inventory | undefined;
   readonly hold?: DeviceInfo["hold"];
   readonly serverMove?: number | undefined;
@@ -106,7 +111,7 @@ interface DeviceInfoOptions {
   readonly metering?: Metering;
   readonly clock: Clock;
   readonly rereads: Rereads;
-  /** Called when the server turns out to have lost the info, or to hold an earlier one. */
+  /** Called when the server turns out to have lost the device info, or to have an older version of it. */
   readonly onLost?: () => void;
 }
 
@@ -145,7 +150,7 @@ export class DeviceInfoPublisher {
     // A restarted agent that has not heard from its updater yet keeps the hold that the previous agent process
     // reported.
     const hold = state.hold ?? (state.updater === undefined ? present?.hold : undefined);
-    // It also keeps the machine's inventory. Otherwise each start would rewrite the Device's status twice.
+    // Such an agent also keeps the machine's inventory. Otherwise each start would rewrite the Device's status twice.
     const { hostName: _hostName, timeZone: _timeZone, ...earlier } = present?.inventory ?? {};
     const inventory = { ...state.updater === undefined && earlier, ...machine, ...state.inventory };
     const info = this.#info({ ...state, hold, inventory }, present?.updatedAt ?? "");

@@ -12,15 +12,18 @@ import { isSameDisk, readDiskSpace } from "../podman/disk_space.ts";
 import type { PodmanSpace } from "../podman/podman_space.ts";
 
 const MIB = 1_024 * 1_024;
-/** How many entries of one folder tree are visited at most. The rest counts as other. */
+/** Maximum number of entries visited in one folder tree. The rest is reported as `other`. */
 const VISITED_MAX = 20_000;
 
 export interface Disk {
   readonly mount: DiskUse["mount"];
-  /** Set if this is Podman's own file system. Its `mount` is then `/var`, because older readers accept no other value. */
+  /**
+   * Podman's storage folder, if this is Podman's separate file system. `mount` is then `/var`, because older readers
+   * reject new values.
+   */
   readonly podmanFolder?: string;
   readonly usedBytes: number;
-  /** The share in use of its space or of its inodes, whichever is greater. */
+  /** The percentage of the disk's space or inodes that is in use, whichever is greater. */
   readonly percent: number;
   readonly inodesPercent?: number;
 }
@@ -82,12 +85,12 @@ interface DiskSources {
   /** Prefix of all managed paths. */
   readonly root: string;
   readonly binariesDirectory: string;
-  /** Absent if the agent manages no workloads. */
+  /** Measures Podman's files. Absent if the agent manages no workloads. */
   readonly podman?: (() => Promise<PodmanSpace>) | undefined;
   readonly log: Logger;
 }
 
-/** Counts only what lies on that disk. Whatever cannot be measured counts as other. */
+/** Measures what takes up the space on one disk. Whatever cannot be measured is reported as `other`. */
 export async function measureDiskUse(disk: Disk, sources: DiskSources): Promise<DiskUse> {
   const { inodesPercent = 0, mount, podmanFolder, usedBytes } = disk;
   const { binariesDirectory, log, root } = sources;
@@ -117,7 +120,10 @@ export async function measureDiskUse(disk: Disk, sources: DiskSources): Promise<
   };
 }
 
-/** The blocks of the files that the agent can see. It may not read the journal's files, but it may list them. */
+/**
+ * The disk space of the files under a folder, in bytes. This includes the journal's files, which the agent may list but
+ * not read.
+ */
 async function folderBytes(top: string): Promise<number> {
   let [bytes, visited] = [0, 0];
   const folders = [top];
@@ -129,7 +135,7 @@ async function folderBytes(top: string): Promise<number> {
         if (isFile) bytes += 512 * ((await Deno.lstat(`${folder}/${name}`).catch(() => null))?.blocks ?? 0);
       }
     } catch {
-      // The folder is closed to the agent, or has just been removed.
+      // The agent may not read the folder, or the folder has just been removed.
     }
   }
   return bytes;

@@ -1,6 +1,6 @@
 /**
- * Reports how full the device's disk is, and what takes the space of one that is nearly full. Heartbeats drive it, so it
- * has no timer, and they never wait for a measurement.
+ * Reports how full the device's disk is, and what takes up the space when the disk is nearly full. Heartbeats trigger
+ * the measurements, so no timer is needed, but a heartbeat never waits for a measurement.
  *
  * @module
  */
@@ -18,13 +18,18 @@ import type { Disk } from "./disk_use.ts";
 
 /** The least time between two measurements, in ms: each one visits every file of the volumes and containers. */
 export const MEASURE_GAP_MS = 60 * 60_000;
-/** One heartbeat in this many says what takes the space, and the Device's status keeps it. That costs 3 bytes each. */
+/**
+ * One heartbeat in this many carries `diskUse`, which the Device's status retains. That averages 3 bytes per heartbeat.
+ */
 export const DISK_USE_ONE_IN = 40;
 
 interface DiskWatchOptions {
   readonly read: () => Disk | null;
   readonly measure: (disk: Disk) => Promise<DiskUse>;
-  /** How long a new agent waits before it measures, in ms. Otherwise one in a crash loop would measure at each start. */
+  /**
+   * How long a new agent waits before it measures, in ms. Otherwise an agent in a crash loop would measure at each
+   * start.
+   */
   readonly settleMs: number;
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly log: Logger;
@@ -43,11 +48,11 @@ export class DiskWatch {
     this.#notBeforeMs = options.clock.monotonicMs() + options.settleMs;
   }
 
-  /** Call it once for each heartbeat. */
+  /** Returns the disk's vitals for the next heartbeat. Call it once per heartbeat. */
   next(): Pick<Heartbeat["vitals"], "diskPct" | "diskUse"> {
     const disk = this.#options.read();
     if (disk === null) return {};
-    // The status forgets what took the space, so it must hear that again as soon as the disk fills up again.
+    // The operator drops `diskUse` when the disk recovers, so it is resent as soon as the disk refills.
     if (disk.percent <= DISK_RECOVERED_PERCENT) this.#skipsLeft = 0;
     const diskUse = disk.percent > DISK_NEARLY_FULL_PERCENT ? this.#useIfDue(disk) : undefined;
     return defined({ diskPct: disk.percent, diskUse });

@@ -19,9 +19,11 @@ interface BinaryPackage {
   readonly sourceVersion: string;
 }
 
-/** A kernel image, whose release is the first group. */
+/** Matches the package name of a kernel image, and captures the kernel's release. */
 const KERNEL_IMAGE = /^linux-image-(?:unsigned-)?(\d.*?)(?:-unsigned)?$/;
-/** Sources such as `linux-signed-amd64` and `linux-meta-raspi` only wrap the kernel that an advisory names. */
+/**
+ * Matches sources such as `linux-signed-amd64` and `linux-meta-raspi`, which only wrap the kernel that advisories name.
+ */
 const KERNEL_WRAPPER = /^linux-(?:signed(?:-amd64|-arm64|-i386)?|meta)(?=-|$)/;
 
 /**
@@ -49,7 +51,7 @@ function kernelPairs(images: readonly BinaryPackage[], { release, build }: Runni
   return ["linux", ...sources].map((source) => `${source}=${version}`);
 }
 
-/** Undefined for a package of which at most the configuration files are left. */
+/** Parses one package's entry. Returns undefined for a removed package, even if its configuration files remain. */
 function parseStanza(stanza: string): BinaryPackage | undefined {
   const name = /^Package: (\S+)/m.exec(stanza)?.[1];
   const version = /^Version: (\S+)/m.exec(stanza)?.[1];

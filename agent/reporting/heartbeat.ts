@@ -25,7 +25,7 @@ import type { Vitals } from "./vitals.ts";
 
 /** Minimum interval between heartbeats triggered by a change, in ms. */
 export const HEARTBEAT_MIN_GAP_MS = 1_000;
-/** The interval of a metered device at rest, in usual intervals: 15 minutes. */
+/** The heartbeat interval of an idle metered device, as a multiple of the usual interval: 15 minutes. */
 const METERED_INTERVALS = 30;
 /** How long a metered device keeps the usual pace after its start or a change, in usual intervals: 15 minutes. */
 const SETTLE_INTERVALS = 30;
@@ -34,7 +34,10 @@ const SETTLE_INTERVALS = 30;
  * agent may therefore need 10 minutes to notice that its heartbeats are refused.
  */
 const ACKNOWLEDGED_ONE_IN = 20;
-/** From the acknowledgements of its first heartbeats the bus learns the fleet's size, and so how to spread a reconnect. */
+/**
+ * How many initial heartbeats ask for an acknowledgement. From these the bus learns the fleet's size, and so how far to
+ * spread out reconnects.
+ */
 const ACKNOWLEDGED_FIRST = 10;
 /** Longest pause after a first failure, in ms. It doubles up to the usual interval. */
 const RETRY_FIRST_MS = 2_000;
@@ -43,7 +46,10 @@ interface HeartbeatOptions {
   readonly deviceId: string;
   readonly facts: DeviceFacts;
   readonly bus: Pick<Bus, "connected" | "sendHeartbeat">;
-  /** Bound lazily: a broker restart loses this in-memory bucket until an operator recreates it. */
+  /**
+   * Opens the heartbeat bucket. Called lazily: a broker restart loses this in-memory bucket until an operator recreates
+   * it.
+   */
   readonly bind: () => Promise<KvBucket>;
   readonly clock: Clock;
   readonly log: Logger;
@@ -94,13 +100,13 @@ export class HeartbeatLoop {
     this.#wakeUp.wake();
   }
 
-  /** A change has reached the device, so whoever sent it expects the usual pace. */
+  /** Returns to the usual heartbeat interval, because whoever sent the device a change expects prompt reports. */
   onChange(): void {
     this.#changedAtMs = this.#options.clock.monotonicMs();
     if (this.#quietUntilMs !== null) this.wake();
   }
 
-  /** Nothing is queued during an outage: an old heartbeat is worthless. */
+  /** Sends heartbeats until the signal aborts. Nothing is queued during an outage: an old heartbeat is worthless. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, intervalMs, random, onProgress } = this.#options;
     const gapMs = Math.min(HEARTBEAT_MIN_GAP_MS, intervalMs);
@@ -120,8 +126,9 @@ export class HeartbeatLoop {
   }
 
   /**
-   * A report waits for answers, which on a slow link can be queued behind a large download. The upstream direction is
-   * free meanwhile, so heartbeats that need no answer keep the device from turning `Stale`.
+   * Waits for `report`, and sends unacknowledged heartbeats in the meantime. A report waits for answers, which on a
+   * slow link can be queued behind a large download. The upstream direction is free meanwhile, so heartbeats that need
+   * no answer keep the device from turning `Stale`.
    */
   async #beatWhile<T>(report: Promise<T>, signal: AbortSignal): Promise<T> {
     const { bus, clock, deviceId, intervalMs } = this.#options;
@@ -139,7 +146,10 @@ export class HeartbeatLoop {
     }
   }
 
-  /** A wake-up shortens the pause to `gapMs`. Without a wake-up, the pause needs only one timer. */
+  /**
+   * Waits `ms` until the next heartbeat. A wake-up shortens the pause to `gapMs`. Without a wake-up, the pause needs
+   * only one timer.
+   */
   async #pause(ms: number, gapMs: number, signal: AbortSignal): Promise<void> {
     const { clock } = this.#options;
     const gapEndMs = clock.monotonicMs() + gapMs;
@@ -150,7 +160,11 @@ export class HeartbeatLoop {
     await this.#wakeUp.pause(0, signal);
   }
 
-  /** @returns false if it should be tried again soon. The end of an outage wakes the loop anyway */
+  /**
+   * Publishes the device info and sends a heartbeat, unless the heartbeat may be skipped.
+   *
+   * @returns false if the report should be retried soon. True during an outage, whose end wakes the loop anyway
+   */
   async #report(): Promise<boolean> {
     const { bus, clock, isChanging, log, publishInfo } = this.#options;
     if (isChanging()) this.#changedAtMs = clock.monotonicMs();
@@ -194,7 +208,11 @@ export class HeartbeatLoop {
     this.#acknowledged = { beat: { sequence, bootId, at }, sentMs };
   }
 
-  /** @param announcedMs The time until the next heartbeat, if it is longer than usual */
+  /**
+   * Builds the next heartbeat.
+   *
+   * @param announcedMs The time until the next heartbeat, if it is longer than usual
+   */
   #next(vitals: Vitals, announcedMs?: number): Heartbeat {
     const { blocked, clock, deferred, deviceId, facts } = this.#options;
     return {
@@ -220,7 +238,11 @@ export class Blockers {
   readonly #causes = new Map<BlockedCause, string>();
   readonly #onChange: () => void;
 
-  /** @param onChange Called when the text changes */
+  /**
+   * Creates an empty set of blockers.
+   *
+   * @param onChange Called when the text changes
+   */
   constructor(onChange: () => void = () => {}) {
     this.#onChange = onChange;
   }

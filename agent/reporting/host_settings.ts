@@ -9,9 +9,10 @@ import { type Inventory, timeZoneName } from "../../contracts/devices/inventory.
 import { shortLine, systemFile } from "../../lib/system_files.ts";
 
 /**
- * Cheap enough for every heartbeat, so a change needs no restart.
+ * Reads the host name and the time zone. This is cheap enough for every heartbeat, so a change needs no restart.
  *
- * @param kernelHostName As it was when the agent started. The unit's `ProtectHostname=` hides later changes of it
+ * @param kernelHostName The kernel's host name when the agent started. The unit's `ProtectHostname=` hides later
+ * changes
  */
 export function readHostSettings(root: string, kernelHostName = ""): Pick<Inventory, "hostName" | "timeZone"> {
   const configured = firstSetting(`${root}/etc/hostname`);

@@ -1,5 +1,5 @@
 /**
- * Whether the device's link is metered. Whatever uses the link at rest asks here how often it may.
+ * Tracks whether the device's link is metered, which determines how often an idle agent may use the link.
  *
  * @module
  */
@@ -28,7 +28,7 @@ export class Metering {
     if (this.#isOn === undefined) this.#set(reported ?? false);
   }
 
-  /** Follows an order of the operator. */
+  /** Applies the metering setting that the operator has sent. An invalid document is logged and ignored. */
   follow(order: Uint8Array): void {
     try {
       this.#set(decodeBytes(meteringOrder, order, DEVICE_DOCUMENT_MAX_BYTES).metered);

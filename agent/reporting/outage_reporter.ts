@@ -16,7 +16,11 @@ export class OutageReporter {
   #reported: Set<string> | null = null;
   #suppressed = 0;
 
-  /** @param setStatus Receives a one-line status for the service manager */
+  /**
+   * Creates a reporter that assumes NATS is connected.
+   *
+   * @param setStatus Receives a one-line status for the service manager
+   */
   constructor(log: Logger, setStatus: (text: string) => void) {
     this.#log = log;
     this.#setStatus = setStatus;

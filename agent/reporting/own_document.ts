@@ -15,11 +15,14 @@ interface OwnDocumentOptions<T> {
   readonly bucket: KvBucket;
   readonly key: string;
   readonly decoder: Decoder<T>;
-  /** Most bytes that are read. */
+  /** Maximum size of the document, in bytes. */
   readonly maxBytes: number;
   readonly rereads: Pick<Rereads, "isDue">;
   readonly clock: Clock;
-  /** Set for the document that stands in for the others. Called when the stored one is no longer the one last seen. */
+  /**
+   * Called when the stored document is no longer the one last seen. Set only for the device info, whose loss signals
+   * that the device's other documents may be lost too.
+   */
   readonly onLost?: (() => void) | undefined;
 }
 
@@ -43,7 +46,11 @@ export class OwnDocument<T> {
     this.#options = options;
   }
 
-  /** Null if the document is missing or unreadable. @throws {FleetError} `E_BUS_*` */
+  /**
+   * Returns the document, from the cache unless a reread is due. Null if the document is missing or unreadable.
+   *
+   * @throws {FleetError} `E_BUS_*`
+   */
   async read(): Promise<T | null> {
     return (await this.#load()).value;
   }
@@ -88,7 +95,7 @@ export class OwnDocument<T> {
       value: entry === null ? null : this.#decode(decoder, entry.value, maxBytes),
       revision,
       checkedAtMs: nowMs,
-      // A server cannot lose a document that is missing.
+      // A missing document never counts as recently changed, because the server cannot lose it.
       changedAtMs: entry === null ? -Infinity : isSame ? before.changedAtMs : nowMs,
     };
     const isOwnWrite = known.value !== null && canonicalJson(known.value) === this.#unconfirmed;

@@ -116,7 +116,10 @@ export class PackagePublisher {
   }
 }
 
-/** A text that changes with a file, or undefined if it is missing. An asynchronous call would wake another thread. */
+/**
+ * Returns a text that changes whenever the file does, or undefined if the file is missing. The function is synchronous,
+ * because an asynchronous call would wake another thread.
+ */
 function stampOf(path: string): string | undefined {
   try {
     const { ino, mtime, size } = Deno.statSync(path);

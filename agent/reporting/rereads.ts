@@ -9,25 +9,33 @@ import type { Clock } from "../../lib/deadline.ts";
 
 /** How many times longer a metered link waits between rereads: 6 hours. */
 const METERED_FACTOR = 12;
-/** A server that loses power may lose this many ms of writes: it syncs every 2 minutes, and is missed after up to 3. */
+/**
+ * How far back a server that loses power may lose writes, in ms. The server syncs every 2 minutes, and the agent may
+ * take 3 more to notice the outage.
+ */
 const UNSYNCED_MS = 5 * 60_000;
-/** Intervals between the rereads of a status: 2 hours. The device info stands in for it, and shows a loss sooner. */
+/**
+ * Intervals between the rereads of a status: 2 hours. The device info is reread more often, and reveals a loss sooner.
+ */
 const STOOD_IN_FOR_INTERVALS = 4;
-/** When a fleet rereads after an outage, in intervals: from 1 minute, when all of it is back, to 10 minutes. */
+/**
+ * The period over which a fleet's rereads are spread after an outage, in intervals: from 1 minute, when all devices
+ * have reconnected, to 10 minutes.
+ */
 const SPREAD = { from: 1 / 30, to: 1 / 3 };
 
 /** The history of a document's cached copy, by the monotonic clock. */
 export interface CopyTimes {
-  /** When it was last read or written. */
+  /** When the document was last read or written. */
   readonly checkedAtMs: number;
-  /** When it was written, or first seen. */
+  /** When this revision of the document was written, or first seen. */
   readonly changedAtMs: number;
 }
 
 interface RereadsOptions {
   readonly intervalMs: number;
   readonly clock: Clock;
-  /** Default: never. */
+  /** Whether the link is metered. By default it is not. */
   readonly isMetered?: () => boolean;
 }
 
@@ -45,7 +53,10 @@ export class Rereads {
     return isMetered?.() === true ? intervalMs * METERED_FACTOR : intervalMs;
   }
 
-  /** Waits in usual intervals, so that a link that is no longer metered does not sit out a long one. */
+  /**
+   * Waits for a number of intervals. It sleeps in unmetered intervals, so that the wait ends early if metering is
+   * turned off.
+   */
   async pause(intervals: number, signal: AbortSignal): Promise<void> {
     const { clock, intervalMs: stepMs } = this.#options;
     for (let waitedMs = 0; waitedMs < intervals * this.intervalMs && !signal.aborted; waitedMs += stepMs) {
@@ -57,7 +68,11 @@ export class Rereads {
     this.#outageAtMs = this.#options.clock.monotonicMs();
   }
 
-  /** How long a request that an outage has made necessary can wait. @param place Random, in [0, 1) */
+  /**
+   * How long to delay a request that an outage has made necessary, in ms.
+   *
+   * @param place A random number in [0, 1)
+   */
   putOffMs(place: number): number {
     return (SPREAD.from + place * (SPREAD.to - SPREAD.from)) * this.intervalMs;
   }
@@ -69,15 +84,15 @@ export class Rereads {
   }
 
   /**
-   * What the device is told has changed, so its statuses matter now. A restore from a backup shows in this way, even if
-   * it leaves the device info as it is.
+   * Ends the delay of rereads after an outage. Called when the desired state or an intent changes, because the statuses
+   * then matter. A restore from a backup also shows as such a change, even if the device info stays the same.
    */
   onChange(): void {
     this.#recheckAtMs = -Infinity;
   }
 
   /**
-   * After an outage, only a document that had just changed is due at once.
+   * Whether a cached document must be reread. After an outage, only a document that had just changed is due at once.
    *
    * @param standsIn Whether the loss of this document makes the agent reread the others
    */
