@@ -45,7 +45,7 @@ import {
 import { canTakeBack, type DeploymentStanding, isUntaken, ranWell, standingOf } from "./standing.ts";
 import { namesHeldSecret, valuesFor, valuesWith } from "./values.ts";
 
-/** `undecided` means that the rollout has yet to take the step that would tell. The entry then stays as it is. */
+/** Whether a rollout lets a device start. While that is `undecided`, the device's entry stays as it is. */
 type Turn = "open" | "closed" | "undecided";
 
 /** What becomes of a device's entry. Without `put` or `withdraw` it stays as it is, or stays absent. */
@@ -54,11 +54,11 @@ export interface Assignment {
   readonly withdraw?: true;
   /** Set if the device may run the deployment without an entry, so that it must not be told to remove anything. */
   readonly mayRun?: true;
-  /** What a record must still say for this to be right. The operator checks that before it writes. */
+  /** The turn that a rollout's record must still give the device. The operator checks this before it writes. */
   readonly reliesOn?: readonly [Part, Turn];
 }
 
-/** A device, where it stands, and whether it is its turn. */
+/** A device's documents, with its state and its turn in each of the two rollouts. */
 interface Assignee extends WorkloadView {
   readonly standing: DeploymentStanding;
   readonly turns: Readonly<Record<Part, Turn>>;
@@ -82,8 +82,8 @@ export function assignEntry(
   };
   const turns = { version: turnOf("version"), values: turnOf("values") };
   const assignee = { ...view, standing, turns, isOnline: status?.liveness === "Online" };
-  // A device keeps what a restore has made unknown until its wave. An edit waits until its round has begun, because the
-  // entry names that round.
+  // If a restore has lost the record of what a device runs, the device stays as it is until its wave. Edited values
+  // wait until their round has begun, because the entry names that round.
   const moves = unknown !== undefined || standing.edit !== undefined
     ? [takeBack, presentWorkload, latestValues]
     : [takeBack, presentWorkload, stableWorkload, latestValues, stableValues, presentSettings];
@@ -94,14 +94,14 @@ export function assignEntry(
   // Until the device reports, nobody knows whether its agent supports secrets.
   const isSet = (name: string) => source !== undefined && source.catalog.candidates("secret", name, source).length > 0;
   if (status?.agentVersion === undefined && namedBy(put.podmanV0).secrets.some(isSet)) return {};
-  // A new device needs no turn to get a stable workload, so it would carry a held secret past the hold.
+  // A new device gets a stable workload without waiting for a wave, so it would get a secret whose rollout is held.
   if (entry === undefined && view.report === undefined && namesHeldSecret(deployment, put.values)) return {};
   const schema = schemaNeededBy(put);
   const logins = source && latestLogins(put.podmanV0, source, entry?.document);
   return { ...assignment, put: defined({ ...put, schema, logins }) };
 }
 
-/** A device that has lost its place must not start when it comes back. */
+/** Withdraws a change from an offline device that has lost its turn, so that it does not start when it returns. */
 function takeBack(deployment: StagedDeployment, view: Assignee): Move {
   const { entry, report, standing, turns } = view;
   if (entry === undefined || !isUntaken(view) || !canTakeBack(deployment, view)) return undefined;
@@ -112,7 +112,7 @@ function takeBack(deployment: StagedDeployment, view: Assignee): Move {
   if (!(isBeingRolledOut || isUnstableWorkload) || turns[part] !== "closed") return undefined;
   const reliesOn = [part, "closed"] as const;
   const running = report && reportedEntry(deployment, view, report);
-  // A failing device has passed its suspect on to the entry that it never got.
+  // The entry that a failing device never received has inherited the suspect of the failure, so that suspect is kept.
   const suspect = isFailing(deployment, view) ? suspectOf(deployment, entry) : "version";
   if (running) return { put: withPast(deployment, view, running, suspect), reliesOn };
   const stable = stableEntry(deployment);
@@ -150,7 +150,10 @@ function stableWorkload(deployment: StagedDeployment, view: Assignee): Move {
   return isBehind ? { put: withWorkload(deployment, view, stable), reliesOn: ["version", "closed"] } : undefined;
 }
 
-/** Only an online device gets the latest values, because nothing would withdraw a bad value from an offline device. */
+/**
+ * Sends edited secrets and labels, but only to an online device: nothing would withdraw a bad value from an offline
+ * one.
+ */
 function latestValues(deployment: StagedDeployment, view: Assignee): Move {
   const { entry, isOnline, report, source, standing: { values: target }, turns } = view;
   if (entry === undefined || !isOnline || target?.stage !== "due" || target.toldAtMs !== undefined) return undefined;
@@ -176,23 +179,26 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
   if (entry === undefined || deployment.resource.spec.paused) return undefined;
   const { stable: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   if (sameJson(values, entry.document.values)) return undefined;
-  // A device that is away keeps an unstable change in its entry, so that its silence still counts against that.
+  // An offline device keeps an unstable change in its entry, so that its silence still counts against that change.
   if (!isOnline && isSuspectUnstable(deployment, view)) return undefined;
   const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
   // This needs no turn. `reliesOn` only makes the operator check that the record which calls the values stable is current.
   return { put: withPast(deployment, view, withValues(entry, values), suspect), reliesOn: ["values", "open"] };
 }
 
-/** `rollBack` and registry logins restart nothing, so they do not wait for a wave. */
+/** Updates `rollBack` and the registry logins. They restart nothing, so they do not wait for a wave. */
 function presentSettings({ resource }: StagedDeployment, { entry, isOnline, report }: Assignee): Move {
-  // A rewritten entry would look as if the device had gone before it could take it.
+  // If an offline device's unanswered entry were rewritten, the device would seem to have left before it was sent.
   if (entry === undefined || !(isOnline || hasAnswered(entry, report))) return undefined;
   const { metadata: { name }, spec: { rollBack } } = resource;
   const isPresent = entry.version === deploymentChange(resource).content;
   return { put: isPresent ? defined({ ...entry.stored, name, rollBack }) : entry.stored };
 }
 
-/** The workload of the devices that wait. There is none while the spec itself is stable, or new devices would skip the waves. */
+/**
+ * The entry with the newest stable workload, for devices that wait for their wave. Undefined while the spec itself is
+ * stable, because new devices would then skip the waves.
+ */
 function stableEntry(deployment: StagedDeployment): DesiredDeployment | undefined {
   const [stable] = deployment.stable;
   if (stable?.podmanV0 === undefined || isStableVersion(deployment)) return undefined;
@@ -206,7 +212,8 @@ function withValues(entry: EntryContent, values: DeviceValues | undefined): Stag
 /** The entry with another workload. The device keeps its values. */
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
   const { entry, report } = view;
-  // After a restore a generation can come twice, and an older agent's report on one would pass for that on the other.
+  // After a restore, two workloads can have the same generation. An older agent reports only the generation, so its
+  // report on one workload would be mistaken for a report on the other.
   const lastGeneration = entry?.generation ?? report?.generation;
   const isNumberUsed = document.generation === lastGeneration;
   const generation = isNumberUsed ? document.generation + 1 : document.generation;
@@ -227,7 +234,10 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   return withPast(deployment, view, next, isCleared ? "device" : suspect);
 }
 
-/** Leaves out what is the default, so that the devices of a fleet without secrets get the same bytes. */
+/**
+ * Adds the device's history to an entry: what it has run well, the suspect, and whether it is unhealthy. Defaults are
+ * left out, so that the devices of a fleet without secrets get the same bytes.
+ */
 function withPast(deployment: StagedDeployment, view: WorkloadView, entry: StagedEntry, suspect: Suspect): StagedEntry {
   const past = ranWell(deployment, view).slice(0, RAN_WELL_MAX);
   const isDefault = suspect === "version" && entry.round === undefined;

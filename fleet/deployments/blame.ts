@@ -18,20 +18,23 @@ export function suspectOf(deployment: StagedDeployment, entry: DeviceEntry): Sus
   return entry.suspect ?? (isInRound(deployment, entry) ? "values" : "version");
 }
 
-/** A device that was failing before counts as such until it has been ready, or has lost its entry and so its containers. */
+/**
+ * Whether the device's containers are failing. A device that was failing on something stable counts as failing until it
+ * reports `ready`, or loses its entry and so its containers.
+ */
 export function isFailing(deployment: StagedDeployment, { entry, report, unknown }: WorkloadView): boolean {
   if (entry === undefined) return unknown !== undefined && isBroken(report);
   return isBroken(report) || (suspectOf(deployment, entry) === "device" && report?.phase !== "ready");
 }
 
-/** Whether the part of the device's entry is not stable. */
+/** Whether the part of the device's entry that `suspect` names has yet to become stable. */
 export function isUnstable(deployment: StagedDeployment, { entry, unknown }: WorkloadView, suspect: Suspect): boolean {
   if (entry === undefined || suspect === "device") return false;
   if (suspect === "version") return !isStableVersion(deployment, entry.version);
   return unknown === "values" || (isInRound(deployment, entry) && !isStable(deployment.records.values));
 }
 
-/** Whether a failure on the device would be that of a change which is not stable. */
+/** Whether a failure on the device would be blamed on a change that is not stable. */
 export function isSuspectUnstable(deployment: StagedDeployment, view: WorkloadView): boolean {
   return view.entry !== undefined && isUnstable(deployment, view, suspectOf(deployment, view.entry));
 }
@@ -41,13 +44,19 @@ export function isBrokenByChange(deployment: StagedDeployment, view: WorkloadVie
   return isFailing(deployment, view) && isSuspectUnstable(deployment, view);
 }
 
-/** A device that is well gets the changed part as its suspect. A failing device keeps a suspect that is not stable. */
+/**
+ * The suspect for a device's next entry. For a healthy device, that is the changed part. A failing device keeps its
+ * suspect if that part is not stable, and is otherwise the suspect itself.
+ */
 export function nextSuspect(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Suspect {
   if (view.entry === undefined || !isFailing(deployment, view)) return changed;
   return isSuspectUnstable(deployment, view) ? suspectOf(deployment, view.entry) : "device";
 }
 
-/** A failure to start belongs to the suspect. A crash can come long after its cause, so it counts against both parts. */
+/**
+ * What a device's failure is blamed on, in the rollout of one part. A failure to start counts only against the suspect.
+ * A crash can come long after its cause, so it counts against both parts.
+ */
 export function faultOf(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part): Target["fault"] {
   if (entry === undefined || !isBroken(report)) return "device";
   const suspect = suspectOf(deployment, entry);

@@ -1,5 +1,5 @@
 /**
- * A container's network, start order, files, devices and kernel settings, for people. Files show only by name and size.
+ * Describes a container's network, start order, files, devices and kernel settings. Files show only by name and size.
  *
  * @module
  */
@@ -62,7 +62,7 @@ function filesText(container: WorkloadContainer): string | undefined {
     const named = files.slice(0, FILES_NAMED_MAX).map((file) => `${file.target} (${byteSize(bytesOf(file).length)})`);
     return files.length === 0 ? undefined : partialList(named, files.length);
   } catch (error) {
-    // Kubernetes stores them unchecked.
+    // The files may be invalid, because Kubernetes stores them unchecked.
     if (!isFleetError(error)) throw error;
     return errorText(error);
   }

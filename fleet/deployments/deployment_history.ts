@@ -1,5 +1,5 @@
 /**
- * A deployment in the terms of the history of rollouts.
+ * Converts a deployment, and the rollouts of its values, into the forms that the history needs.
  *
  * @module
  */
@@ -14,7 +14,10 @@ export function versionedDeployment({ metadata, spec: { podmanV0, revision = 1 }
   return { metadata, spec: { version: workloadVersion(podmanV0), revision, podmanV0 } };
 }
 
-/** A round's line in the history. It has keys of its own, because an earlier client would take it for a deletion. */
+/**
+ * The key and the history record for one rollout of edited values. These records have keys of their own, because an
+ * earlier client would mistake them for deletions.
+ */
 export function roundRecord(
   { metadata: { generation, name, uid } }: FleetDeployment,
   { change: valueChange, id }: ValueRound,

@@ -19,18 +19,21 @@ export interface PlacedDeployment {
   readonly uid: string;
   readonly name: string;
   readonly spec: Pick<FleetDeploymentSpec, "allowedGroups" | "targetSelector">;
-  /** RFC 3339. On a device with too many deployments the oldest win. */
+  /** When the deployment was created, in RFC 3339. On a device with too many deployments, the oldest win. */
   readonly creationTimestamp: string;
 }
 
 /** All known deployments. */
 export interface DeploymentFacts<D extends PlacedDeployment = PlacedDeployment> {
   readonly deployments: Iterable<D>;
-  /** Undefined if it is missing or unreadable. */
+  /** Finds a deployment by name. Undefined if it is missing or unreadable. */
   named(name: string): { readonly uid: string } | undefined;
-  /** Whether its deletion was seen. */
+  /** Whether the operator has seen the deployment with this name being deleted. */
   isDeleted(name: string): boolean;
-  /** Whether a device that is no target keeps it; see `fleet/deployments/removal.ts`. Undefined if it is missing. */
+  /**
+   * Whether a device that is no longer a target keeps the named deployment; see `fleet/deployments/removal.ts`.
+   * Undefined if the deployment is missing.
+   */
   retains?(name: string, subject: PlacementSubject): boolean | undefined;
 }
 
@@ -57,7 +60,7 @@ export interface HeldDesired {
 /** The deployments that a device reports on, by UID. */
 type ReportedNames = ReadonlyMap<string, { readonly name?: string }>;
 
-/** `revision` is null for a new entry. */
+/** A write of one entry. `revision` is that of the stored entry, or null for a new one. */
 interface EntryPut<D> {
   readonly deployment: D;
   readonly entry: StagedEntry;
@@ -70,7 +73,7 @@ export interface DesiredPlan<D extends PlacedDeployment = PlacedDeployment> {
   readonly deletes: readonly (EntryFacts & { readonly token: string })[];
   /** The deployments that the device is to run or may retain, and for which it has no entry yet. */
   readonly withheld: readonly PlacedDeployment[];
-  /** Whether the device may run one of those, even if it reports only on others. */
+  /** Whether the device may already run one of the `withheld` deployments, even if it reports only on others. */
   readonly mayRunWithheld: boolean;
   /** Number of deployments beyond the device's limit. */
   readonly refused: number;
@@ -116,7 +119,7 @@ export function planEntries<D extends PlacedDeployment>(
     if (mayRun && put === undefined) mayRunWithheld = true;
     if (withdraw) stays.delete(deployment.uid);
   }
-  // A deployment that was lost and applied again has a new UID. Its containers stay until their turn comes.
+  // A deployment that was lost and applied again has a new UID. The old entry stays until the device gets the new one.
   const awaited = new Set<string | null>(withheld.map(({ name }) => name));
   for (const [token, { name }] of held.entries) if (!known.has(token) && awaited.has(name)) stays.add(token);
   const deletes = [...held.entries].flatMap(([token, { name, revision }]) =>
@@ -136,8 +139,9 @@ function byAge(a: PlacedDeployment, b: PlacedDeployment): number {
 }
 
 /**
- * Whether a device's generation must go before its entries are written. One that loses its place without ever having
- * reported may run that deployment from before a data loss, and a generation would make it remove the containers.
+ * Whether a device's generation must be deleted before its entries are written. If an entry is withdrawn from a device
+ * that has never reported, the device may still run that deployment from before a data loss, and a generation would
+ * make it remove the containers.
  */
 export function losesGeneration({ deletes, withheld }: DesiredPlan, reports: ReportedNames): boolean {
   return reports.size === 0 && withheld.some(({ uid }) => deletes.some(({ token }) => token === uid));

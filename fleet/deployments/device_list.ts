@@ -15,11 +15,13 @@ import { deploymentPhaseCell, deploymentStatusColumns } from "./kind.ts";
 import { DEPLOYMENT_TARGET_STATES, type DeploymentTargetState, foundReport } from "./reports.ts";
 import { standingOf, workloadStanding } from "./standing.ts";
 
-/** An unhealthy target is also in one of the states. */
+/** The phases by which a deployment's devices can be listed. An unhealthy target is also in one of the states. */
 export const DEPLOYMENT_PHASE_NAMES = ["targets", ...DEPLOYMENT_TARGET_STATES, "unhealthy"];
 const ABSENT = { kind: "absent" } as const;
 
 /**
+ * Lists a deployment's targets by id, each with the state in which it is counted.
+ *
  * @param devices All devices, because one that waits for its first workload has no entry
  * @param catalog Without it, a device that waits for a secret is taken to have it
  */
@@ -52,7 +54,11 @@ export function targetsOfDeployment(
 
 type Target = ReturnType<typeof targetsOfDeployment>[number];
 
-/** @param phase One of {@link DEPLOYMENT_PHASE_NAMES} */
+/**
+ * Whether a target belongs to the count of a phase.
+ *
+ * @param phase One of {@link DEPLOYMENT_PHASE_NAMES}
+ */
 export function isCountedAs({ state, unhealthy }: Target, phase: string): boolean {
   return phase === "targets" || phase === state || (phase === "unhealthy" && unhealthy);
 }

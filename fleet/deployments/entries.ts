@@ -29,7 +29,7 @@ import { type Report, reportedVersion } from "./reports.ts";
 import { isStableVersion, presentVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 import { valuesFor } from "./values.ts";
 
-/** The entry that gives a device this workload, without what belongs to the device. */
+/** Builds the entry for a workload, without the fields that differ between devices, such as their values. */
 export function workloadEntry(
   { metadata, metadata: { name } }: FleetDeployment,
   { podmanV0, revision, rollBack }: Pick<FleetDeploymentSpec, "podmanV0" | "revision" | "rollBack">,
@@ -50,9 +50,9 @@ export function entryContent(stored: StagedEntry): EntryContent {
 }
 
 /**
- * Undefined if the bytes hold no workload that this version can read.
+ * Decodes a stored entry. Returns undefined if the bytes hold no workload that this version can read.
  *
- * @param share Returns one copy of each workload, which may be large: entries with a device's own values all differ
+ * @param share Deduplicates workloads, which may be large. Whole entries cannot be shared if their values differ
  */
 export function readEntryContent(
   bytes: Uint8Array,
@@ -67,7 +67,10 @@ export function readEntryContent(
   }
 }
 
-/** The entry that a report is about, if it is the present or a stable version. It has values if those are still known. */
+/**
+ * Rebuilds the entry that a report is about, with its values if those are still known. Undefined unless the report is
+ * about the present version or a stable one.
+ */
 export function reportedEntry(
   deployment: StagedDeployment,
   view: WorkloadView,
@@ -82,7 +85,7 @@ export function reportedEntry(
   if (found?.podmanV0 === undefined) return undefined;
   const revision = report.version === undefined ? found.revision : specRevision;
   const document = workloadEntry(resource, defined({ ...found, podmanV0: found.podmanV0, revision }), generation);
-  // The report may have been published again, so only the entry or the device's clock tells when it took this.
+  // The report may have been published again, so only the entry or the device's clock tells when the device changed.
   const changedAtMs = held?.changedAtMs ?? Math.min(report.receivedAtMs, report.spell ?? Infinity);
   const entry = { ...document, changedAtMs };
 
@@ -97,8 +100,8 @@ export function reportedEntry(
 }
 
 /**
- * Whether an older agent that names a generation of the present workload may be believed. After a restore, a new change
- * can reuse the number of one that the devices run, so the record must have given it the change.
+ * Whether the generation in an older agent's report can be taken to mean the present workload. After a restore, a new
+ * change can reuse a generation that devices already run, so the rollout's record must have admitted the device.
  */
 function mayHavePresent(deployment: StagedDeployment, { device, entry }: WorkloadView, generation: number): boolean {
   const { records: { version: record }, resource, workloadGeneration } = deployment;
@@ -106,7 +109,7 @@ function mayHavePresent(deployment: StagedDeployment, { device, entry }: Workloa
   if (isStableVersion(deployment) || generation === entry?.generation) return true;
   if (record === undefined) return false;
   const { admitted, taken } = listedIn(record);
-  // A device that falls silent before it is sent the change again may have it already, so it keeps its place.
+  // A device that falls silent before it is sent the change again may have it already, so it stays in its wave.
   const listed = device.status?.liveness === "Online" ? taken : admitted;
   return listed.has(device.metadata.name) || isPastWaves(record, cohortName(device.status?.arch));
 }

@@ -68,13 +68,16 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
   });
 }
 
-/** Whether the status shows the rollout of values instead of the workload's: if it is in worse trouble, or the only one at work. */
+/**
+ * Whether the status shows the rollout of values instead of the workload's. It does if the rollout of values is in
+ * worse trouble, or is the only one in progress.
+ */
 export function showsValues({ records }: StagedDeployment, standings: readonly DeploymentStanding[]): boolean {
   const { values, version } = records;
   if (values === undefined || standings.every((standing) => standing.values === undefined)) return false;
   if (troubleOf(values) !== troubleOf(version)) return troubleOf(values) > troubleOf(version);
   if (troubleOf(values) > 0) {
-    // One failure can hold both rollouts. Failures that are only one part's fault decide, and else the later change does.
+    // One failure can hold both rollouts. The part that is blamed for more failures is shown, or else the later change.
     const failed = (part: Part) => standings.filter(({ [part]: target }) => target && hasFailedByChange(target)).length;
     const lead = failed("values") - failed("version");
     return lead === 0 ? values.startedAt >= (version?.startedAt ?? "") : lead > 0;

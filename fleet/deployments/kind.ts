@@ -177,7 +177,10 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
   };
 }
 
-/** Empty unless devices have rolled a change back. A reader then wants to know first whether anything is down. */
+/**
+ * The field that says that the application is still up. It is empty unless devices have rolled a change back, when a
+ * reader first wants to know whether anything is down.
+ */
 export function applicationField({ status }: FleetDeployment): Field {
   return ["Application", toned(upText(status), "good")];
 }
@@ -216,7 +219,10 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
   return [...healthAdvice(deployment), ...progressAdvice(deployment, canUndo)];
 }
 
-/** Only for what the advice about failed devices would hide: devices that are down while they wait for a change. */
+/**
+ * Advice about unhealthy devices. It is given only if they outnumber the failed ones, which have their own advice, as
+ * when devices are down while they wait for a change.
+ */
 function healthAdvice({ metadata: { name }, status }: FleetDeployment): Advice[] {
   const { failed = 0, unhealthy = 0 } = status ?? {};
   return unhealthy <= failed ? [] : [{
@@ -273,7 +279,7 @@ function progressAdvice(deployment: FleetDeployment, canUndo: boolean): Advice[]
       return [...troubles, pausedAdvice("deployment", name)];
     case "Pending":
       if (deployment.status?.window?.waiting === pending) return troubles;
-      // Devices that only wait for the wave before theirs need nobody.
+      // Devices that only wait for an earlier wave need no attention.
       if (waiting === pending && rollout?.waves?.some(({ soaking }) => soaking)) return [];
       if (isAwaited(deployment, "NextWave")) return [];
       return [{
@@ -300,15 +306,19 @@ export function deploymentPhaseCell(phase: DeploymentPhase | undefined): CellVal
   return phase && toned(phase, PHASE_TONES[phase]);
 }
 
-/** @param inPipe The state that the failure has */
+/**
+ * The table cell for a device that is up again after a rollback.
+ *
+ * @param inPipe The failure's own state, which is printed instead if the output is piped
+ */
 export function upAfterRollbackCell(inPipe: string): Cell {
   return { text: "Up, rolled back", tone: "busy", inPipe };
 }
 
 /**
- * What a device reports about one deployment.
+ * The table columns for what a device reports about one deployment.
  *
- * @param isPending Whether it has yet to report a result for the spec in question
+ * @param isPending Whether the device has yet to report a result for the spec in question
  */
 export function deploymentStatusColumns<T extends DeploymentOnDevice>(
   nowMs: number,
@@ -347,7 +357,7 @@ export function deploymentStatusColumns<T extends DeploymentOnDevice>(
   ];
 }
 
-/** With how much has arrived of the images that are being pulled: `Pulling (12.0 MiB of 100.0 MiB)`. */
+/** A report's reason, with the progress of any image pulls: `Pulling (12.0 MiB of 100.0 MiB)`. */
 function reasonText({ containers, reason }: DeploymentStatus): string | undefined {
   const pulls = containers.flatMap(({ pull }) => pull ?? [])
     .map(({ receivedBytes, totalBytes }) =>

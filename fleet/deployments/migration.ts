@@ -7,7 +7,7 @@ import type { FleetDeployment } from "../../contracts/deployments/fleet_deployme
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { StagedDeployment } from "./staged_deployment.ts";
 
-/** The generation whose entries hold the last stable workload, for a deployment without a list of those. */
+/** The generation of the last stable workload, for a deployment that has no list of stable versions yet. */
 export function rememberedGeneration({ metadata, status }: FleetDeployment): number | undefined {
   if (status?.rollout !== undefined || status?.observedGeneration === undefined) return status?.lastGoodGeneration;
   // An operator without rollouts gave its last spec to every device.
@@ -16,8 +16,8 @@ export function rememberedGeneration({ metadata, status }: FleetDeployment): num
 }
 
 /**
- * Such an operator held a workload and the values that changed with it as one. Those values wait until that hold ends or
- * somebody edits them, or the upgrade would send them to further devices.
+ * Whether values must wait for a hold that an earlier operator raised on a workload and its values together. They wait
+ * until that hold ends or somebody edits them. Otherwise upgrading the operator would send them to more devices.
  */
 export function areValuesHeld({ records: { values, version } }: StagedDeployment): boolean {
   if (values?.inheritedHold === undefined || version?.hold === undefined) return false;

@@ -16,7 +16,9 @@ import { latestValues, type ValueSource } from "../secrets/device_values.ts";
 import { entryContent, reportedEntry } from "./entries.ts";
 import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 
-/** A rollout that begins within this many ms of a resume may only repeat a change that the backup lacks. */
+/**
+ * For this long after operators resume from a restore, a new rollout may repeat a change that the backup lacks, in ms.
+ */
 const REPEATED_WITHIN_MS = 24 * 3_600_000;
 
 export function recover(deployment: StagedDeployment, view: WorkloadView): WorkloadView {
@@ -38,7 +40,7 @@ export function recover(deployment: StagedDeployment, view: WorkloadView): Workl
   return { ...view, entry: rebuilt, unknown: isKnown ? undefined : "values" };
 }
 
-/** Whether the digest in a device's report stands for the secrets and labels that its wave would bring. */
+/** Whether the digest in a device's report matches the device's latest secrets and labels. */
 export function areLatestValues(digest: string | undefined, workload: PodmanV0, source: ValueSource): boolean {
   return digest === valuesDigest(latestValues(workload, source));
 }

@@ -18,11 +18,14 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import { conditionOf, isRefusal } from "../resources/conditions.ts";
 import { isSamePlacement, placementDigest } from "../resources/placement.ts";
 
-/** Long enough for a page to reach somebody, and for a revert to pass through a pipeline. In ms. */
+/** How long a suspicious removal waits, in ms: enough to alert somebody, and for a revert to pass a pipeline. */
 export const REMOVAL_DELAY_MS = 3_600_000;
 
 export interface RemovalVerdict {
-  /** Undefined if none is on record, as when the spec was edited before this release's operator first saw it. */
+  /**
+   * The placement in force. Undefined if none is on record, as when the spec was edited before this release's operator
+   * first saw it.
+   */
   readonly placement: AppliedPlacement | undefined;
   readonly retained?: RetainedDevices | undefined;
   /** Why the spec's own placement is not in force. `undecided` means that some devices' groups are yet to be looked up. */
@@ -32,11 +35,14 @@ export interface RemovalVerdict {
 export interface RemovalFacts {
   /** The placement that was in force before. See {@link recordedPlacement}. */
   readonly earlier: AppliedPlacement | undefined;
-  /** The wait that this operator has begun, if the status does not show it yet. */
+  /** The delayed removal that this operator has begun, if the status does not show it yet. */
   readonly unwritten?: RetainedDevices | undefined;
   readonly nowMs: number;
   readonly hasSeenAllDevices: boolean;
-  /** These two scan the fleet, and are called only while the spec differs from the earlier placement. */
+  /**
+   * Whether any device matches a rule. This and `countRunning` scan the fleet, and are called only while the spec
+   * differs from the earlier placement.
+   */
   readonly hasTarget: (rule: PlacementRule) => boolean;
   readonly countRunning: (isCounted: (subject: PlacementSubject) => boolean) => number;
 }
@@ -71,7 +77,10 @@ export function decideRemoval(deployment: FleetDeployment, facts: RemovalFacts):
   return { placement, reason: "unconfirmed", retained: { devices, generation, removeAt, placementDigest: digest } };
 }
 
-/** A target needs every label, so a misspelled label leaves no target. It needs only one group, so others may remain. */
+/**
+ * Whether the spec has no targets, or adds a group without devices. A misspelled label leaves no target, because a
+ * target needs every label. A misspelled group may leave some, because a target needs only one group.
+ */
 function looksLikeTypo(spec: PlacementRule, { earlier, hasTarget }: RemovalFacts): boolean {
   if (!hasTarget(spec)) return true;
   return addedGroups(spec, earlier).some((group) => !hasTarget({ allowedGroups: [group], targetSelector: {} }));
@@ -125,8 +134,8 @@ export function removalId(generation: number): string {
 }
 
 /**
- * A confirmation stays in the spec after its edit. It counts only for an edit since the earlier placement, so it cannot
- * confirm the next edit.
+ * Whether `spec.acknowledgedHold` confirms the removal. A confirmation stays in the spec, so it counts only if it names
+ * an edit since the earlier placement. Otherwise it would confirm the next edit too.
  */
 export function isConfirmed({ metadata, spec }: FleetDeployment, earlier: AppliedPlacement | undefined): boolean {
   const confirmed = Number(/^removal-(\d+)$/.exec(spec.acknowledgedHold ?? "")?.[1]);

@@ -11,13 +11,17 @@ import { counted, someNames } from "../display/format.ts";
 import { commandStep, rolloutAction } from "../display/suggestions.ts";
 import { addedGroups, pendingRemoval, removalId } from "./removal.ts";
 
-/** @param targets The number of targets that the deployment has now */
+/**
+ * Says in one sentence how many devices will remove the containers, and when.
+ *
+ * @param targets The number of targets that the deployment has now
+ */
 export function removalProblem({ devices, removeAt }: RetainedDevices, targets: number | undefined): string {
   const edit = targets ? "An edit changed its targets" : "An edit left it without targets";
   return `${edit}, so ${counted(devices, "device")} will remove its containers at ${removeAt}`;
 }
 
-/** Why the edit looked like a typo. It speaks of the past, because devices may have begun to match since. */
+/** Explains why the edit looked like a typo. The text is in the past tense, because devices may match by now. */
 export function removalCause({ spec, status }: FleetDeployment): string {
   const labels = Object.entries(spec.targetSelector.matchLabels ?? {})
     .filter(([key, value]) => status?.placement?.matchLabels?.[key] !== value)
@@ -30,7 +34,9 @@ export function removalCause({ spec, status }: FleetDeployment): string {
   return `${cause}; check the spelling of ${names}`;
 }
 
-/** `Stalled` makes Helm and Flux fail, and roll the edit back if they are set to. */
+/**
+ * The `Stalled` condition for a pending removal. It makes Helm and Flux fail, and roll the edit back if so configured.
+ */
 export function removalConditions(retained: RetainedDevices | undefined, targets: number): ConditionInput[] {
   if (retained?.removeAt === undefined) return [];
   const choice = `revert the edit, or set spec.acknowledgedHold to ${

@@ -18,9 +18,9 @@ export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
 
 /** A device's report on a deployment. */
 export interface Report extends Pick<DeploymentStatus, "download" | "healthy" | "missed" | "serving"> {
-  /** Absent if the device cannot read its entry. */
+  /** The generation of the entry that the report is about. Absent if the device cannot read its entry. */
   readonly generation?: number;
-  /** Absent if the agent or its entry is older than these fields. */
+  /** The workload's digest. Absent, like `specRevision`, if the agent or its entry is older than these fields. */
   readonly version?: string;
   readonly specRevision?: number;
   /** The digest of the entry's values. */
@@ -34,7 +34,7 @@ export interface Report extends Pick<DeploymentStatus, "download" | "healthy" | 
   readonly spell?: number;
   /** How long a failure had lasted when the device wrote this report. Each restart of a container brings a new report. */
   readonly failedForMs?: number;
-  /** When the broker received it. */
+  /** When the broker received the report. */
   readonly receivedAtMs: number;
 }
 
@@ -55,12 +55,12 @@ function isStarting({ containers, missed, phase }: DeploymentStatus): boolean {
   );
 }
 
-/** The same, from what `fleetctl` reads. */
+/** Converts a status that `fleetctl` has read into a report. Undefined if the status is absent or unreadable. */
 export function foundReport({ status }: Pick<DeploymentOnDevice, "status">): Report | undefined {
   return status.kind === "value" ? reportOf(status.value, status.receivedAtMs) : undefined;
 }
 
-/** The version that a report is about, if it says so or one of these entries has its generation. */
+/** The version that a report is about: the one that it names, or that of the `known` entry with its generation. */
 export function reportedVersion(
   { generation, version }: Report,
   known: readonly (Pick<EntryContent, "generation" | "retried" | "version"> | undefined)[],
@@ -71,25 +71,31 @@ export function reportedVersion(
 
 type Sent = Pick<EntryContent, "generation" | "values"> & { readonly version?: string };
 
-/** Whether a report is about an entry's workload. A device that cannot read its entry fails without naming any. */
+/**
+ * Whether a report is about an entry's workload. A failure that names no generation counts too, because it comes from a
+ * device that cannot read its entry.
+ */
 export function hasWorkload({ generation, version }: Sent, report: Report | undefined): report is Report {
   if (report?.generation === undefined) return report?.phase === "failed";
   return report.generation === generation && (report.version ?? version) === (version ?? report.version);
 }
 
-/** Whether it is about the entry's values too. An agent that is too old for them refuses the entry without naming any. */
+/**
+ * Whether a report is about both an entry's workload and its values. A refusal by an agent that is too old for values
+ * counts too, although it names none.
+ */
 export function hasAnswered(entry: Sent, report: Report | undefined): report is Report {
   if (!hasWorkload(entry, report)) return false;
   return report.values === entry.values || report.generation === undefined || report.reason === "UnknownWorkload";
 }
 
-/** How the content of a device's entry went there. */
+/** Whether a device has reported its current entry as ready or failed, or is still pending. */
 export function entryState(entry: Sent | undefined, report: Report | undefined): DeploymentTargetState {
   if (entry === undefined || !hasAnswered(entry, report)) return "pending";
   return report.phase === "ready" || report.phase === "failed" ? report.phase : "pending";
 }
 
-/** Undefined while it is pending. */
+/** The result of a device's entry, for a tally. Undefined while the entry is pending. */
 export function deploymentOutcome(entry: Sent | undefined, report: Report | undefined): Outcome | undefined {
   const state = entryState(entry, report);
   if (report === undefined || state === "pending") return undefined;
@@ -123,13 +129,16 @@ export function valuesMayFix(report: Report | undefined): boolean {
   return isBroken(report) || ["SecretMissing", "LabelMissing"].includes(report?.reason ?? "");
 }
 
-/** Whether they have started, and are down or unhealthy now. A device that has rolled back serves again. */
+/** Whether the containers have started, and are down or unhealthy now. A device that has rolled back serves again. */
 export function hasCrashed(report: Report | undefined): boolean {
   return report?.phase === "failed" && !isRolledBack(report) &&
     ["ContainerRestarts", "ContainerUnhealthy", "ContainerFailed"].includes(report.reason ?? "");
 }
 
-/** A device that fails again soon after a retry has been failing for longer than its report shows. */
+/**
+ * When a device's failure began. Zero if the device was failing before its entry and fails again soon after, as after a
+ * retry: it has then been failing for longer than its report shows.
+ */
 export function failingSinceMs(entry: DeviceEntry | undefined, { failedForMs = 0, receivedAtMs }: Report): number {
   const sinceMs = receivedAtMs - failedForMs;
   return entry?.suspect === "device" && sinceMs - entry.receivedAtMs < SOON_AFTER_MS ? 0 : sinceMs;
@@ -147,6 +156,6 @@ export function changedAtMs(entry: DeviceEntry | undefined, report: Report): num
   if (missed !== undefined || (phase === "failed" && !isBroken(report))) return undefined;
   // A container can take the network down before the device has reported that its download is over.
   if (reason === "Pulling") return receivedAtMs;
-  // A device publishes its report again after a retry, so its entry remembers when it took what it reports.
+  // A device publishes its report again after a retry, so the entry records when the containers really changed.
   return Math.min(receivedAtMs, entry?.changedAtMs ?? entry?.receivedAtMs ?? Infinity);
 }

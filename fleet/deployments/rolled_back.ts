@@ -46,7 +46,7 @@ export function lastFailureOf(
   return status?.lastFailure ?? { device: status?.lastError?.split(":")[0], error: status?.lastError };
 }
 
-/** What to say first if a change has failed, and the devices on which it did are up again. */
+/** Says that the application is up, if a change has failed and the affected devices have recovered by rolling back. */
 export function upText(status: FleetDeploymentStatus | undefined): string | undefined {
   if (!status?.failed || status.unhealthy || !isUpAfterRollback(lastFailureOf(status))) return undefined;
   return status.ready === 0 ? "up on the previous version" : "up, on the previous version where the change failed";

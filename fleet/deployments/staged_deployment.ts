@@ -18,22 +18,23 @@ import type { Report } from "./reports.ts";
 import { workloadTitle } from "../display/images.ts";
 
 /**
- * An agent looks at its containers 5 s after a change, and then once a minute. A release's soak could end before the
- * second look, which is the first to show a crash after 20 s.
+ * A deployment's default soak is this many times a release's. An agent checks its containers 5 s after a change, and
+ * then once a minute. A release's soak could end before the second check, which is the first to show a crash after 20
+ * s.
  */
 const DEFAULT_SOAK_FACTOR = 2;
 
-/** What a device's entry has, each with a rollout of its own. */
+/** The two parts of a device's entry: the workload's version, and its secrets and labels. Each has its own rollout. */
 export type Part = "version" | "values";
 
-/** A deployment with what operators keep about it. */
+/** A deployment, together with its stable versions and the records of its rollouts. */
 export interface StagedDeployment {
   readonly resource: FleetDeployment;
   /** The generation that brought the present workload and revision. A pause or a new selector rewrites no entry. */
   readonly workloadGeneration: number;
   readonly stable: readonly StableVersion[];
   readonly records: Readonly<Partial<Record<Part, RolloutRecord | undefined>>>;
-  /** Whether any device's entry for it names this version of a secret. By default, every version counts as in use. */
+  /** Whether any entry of this deployment names this version of a secret. By default, every version is in use. */
   readonly isSecretInUse?: (version: string) => boolean;
   /** When the operators last resumed after a restore, if that is on record. */
   readonly resumedAtMs?: number | undefined;
@@ -43,21 +44,30 @@ export interface StagedDeployment {
 export interface WorkloadView {
   readonly device: Device;
   readonly isOnHold: boolean;
-  /** Undefined if it has none that can be read. */
+  /** The device's entry. Undefined if it is missing or unreadable. */
   readonly entry: DeviceEntry | undefined;
-  /** What the device runs, or may run, without any record saying what it is. Only `recovery.ts` sets it. */
+  /**
+   * The part that the device runs, or may run, although no record says what it contains. Only `recovery.ts` sets it.
+   */
   readonly unknown?: Part | undefined;
   readonly report: (Report & { readonly revision?: number }) | undefined;
   /** Whether the device has no generation: it is new, or its desired state was lost or restored. */
   readonly isUncounted: boolean;
-  /** Undefined for a reader that may not know secrets. The values in the entry then pass for the latest. */
+  /**
+   * Where the device's secrets and labels come from. Undefined for a reader without access to secrets, for whom the
+   * values in the entry count as the latest.
+   */
   readonly source: ValueSource | undefined;
   readonly heartbeatAtMs: number | undefined;
   /** Identifies the device's present boot, which began before `receivedAtMs`. */
   readonly info?: { readonly boot?: number | undefined; readonly receivedAtMs: number } | null | undefined;
 }
 
-/** @param before The deployment as it was last seen, which tells more than a status that is yet to be written */
+/**
+ * The generation that introduced a deployment's present workload and revision.
+ *
+ * @param before The deployment as it was last seen, which tells more than a status that is yet to be written
+ */
 export function workloadGenerationOf(
   { metadata, spec, status }: FleetDeployment,
   before?: Pick<StagedDeployment, "resource" | "workloadGeneration">,
@@ -72,12 +82,12 @@ export function workloadGenerationOf(
   return status?.rollout?.identity === identity ? status.workloadGeneration ?? generation : generation;
 }
 
-/** See `TakenChange`. */
+/** Names one part of a deployment, as the `subject` of a `TakenChange`. */
 export function subjectOf(uid: string, part: Part): string {
   return `${part} of ${uid}`;
 }
 
-/** Every device's plan asks for the change, and its digests are costly. */
+/** Describes a deployment to the rollout rules. It is cached, because every device's plan needs its costly digests. */
 export const deploymentChange = memoized(({ metadata, spec, status }: FleetDeployment): Change => ({
   noun: "deployment",
   attemptNoun: "change",
@@ -100,7 +110,7 @@ export function isStableVersion(
   return stable.some(({ digest }) => digest === version);
 }
 
-/** A spec or an entry, as the list of stable versions would hold it. */
+/** Converts a spec or an entry into an item for the list of stable versions. */
 export function stableVersionOf(workload: Omit<DesiredDeployment, "deploymentId" | "name" | "schema">): StableVersion {
   const { generation, podmanV0, revision, rollBack } = workload;
   return defined({ digest: workloadVersion(podmanV0), generation, revision, podmanV0, rollBack });

@@ -54,36 +54,36 @@ import {
 import { isInRound, unstagedEdit, valuesFor, valuesWith } from "./values.ts";
 
 export interface DeploymentStanding {
-  /** Whether it has yet to be sent the present workload, or its latest values. */
+  /** Whether the device has yet to be sent the present workload, or its latest values. */
   readonly isWaiting: boolean;
-  /** How the present workload went there. */
+  /** The result of the present workload on the device. Undefined while it is pending. */
   readonly outcome: Outcome | undefined;
   /** Whether the deployment is down on the device, whichever workload the device has. */
   readonly isUnhealthy?: boolean;
-  /** Where it stands in the rollout of the workload. Undefined for a device that is no target, but still has its entry. */
+  /** The device's state in the workload's rollout. Undefined if the device is no target, but still has its entry. */
   readonly version?: Target | undefined;
-  /** Set if such a device is about to lose its entry. */
+  /** Set if the device is no longer a target, and is about to lose its entry. */
   readonly isLeaving?: boolean;
-  /** Where it stands in the rollout of values. Undefined if that rollout does not change its values. */
+  /** The device's state in the rollout of values. Undefined if that rollout does not change the device's values. */
   readonly values?: Target | undefined;
-  /** See `unstagedEdit`. */
+  /** An edit of the device's values that needs a new rollout. See `unstagedEdit`. */
   readonly edit?: ValueChange | undefined;
-  /** See `secretProblemsOf`. */
+  /** What is wrong with the device's secrets. See `secretProblemsOf`. */
   readonly problems?: readonly string[] | undefined;
 }
 
 /** How far a device is with one part of its entry. */
 interface Progress {
   readonly part: Part;
-  /** Whether its entry has the change that is being rolled out, in the present revision. */
+  /** Whether the device's entry has the change that is being rolled out, in the present revision. */
   readonly isSent: boolean;
-  /** Whether its report is about that entry. */
+  /** Whether the change has been sent, and the device's report is about the entry that carries it. */
   readonly isAnswered: boolean;
-  /** Whether its report is about the change, perhaps from before a retry. */
+  /** Whether the device's report is about the change, perhaps from before a retry. */
   readonly isRunning: boolean;
-  /** Whether it cannot be sent now. */
+  /** Whether the change cannot be sent now, as during a pause. */
   readonly mustWait: boolean;
-  /** What it would run, as `ranWell` names it. */
+  /** The workload and values that the device would run, as named by {@link contentName}. */
   readonly content: string;
   readonly cohort: string;
 }
@@ -104,7 +104,7 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
 
   const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const hasLatest = !unknown && sameJson(latest, entry.document.values);
-  // Values that are stable already go out without a turn in a wave.
+  // Values that are already stable are sent without waiting for a wave.
   const needsTurn = !hasLatest && (unknown !== undefined || !sameJson(latest, stable));
   const edit = version.isOnline && !isOnHold ? unstagedEdit(deployment, source, entry, latest, needsTurn) : undefined;
   const isSent = hasLatest && isInRound(deployment, entry);
@@ -164,7 +164,10 @@ function valuesProgress(
   };
 }
 
-/** How a device counts. That is all there is to one that is no target any more, for as long as it has its entry. */
+/**
+ * The fields of a device's standing that the deployment's counts need. A former target that still has its entry has
+ * only these.
+ */
 export function workloadStanding(
   deployment: FleetDeployment,
   entry: EntryContent | undefined,
@@ -216,12 +219,12 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
 /** The containers that have to survive the soak. */
 function processOf({ device: { status }, entry, info, report }: WorkloadView): Process | undefined {
   return report && {
-    // Every agent reports a restarted container as failed, so the time since which it has been ready changes with a restart.
+    // The start of the `ready` phase identifies the containers: agents report a restart as a failure, which resets it.
     id: report.spell ?? 0,
     // A boot starts the containers anew too, but may leave the report as it is.
     boot: info?.boot,
     sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0),
-    // These restart the containers on purpose: a retry, other values, and a reboot task.
+    // A retry, new values and a reboot task restart the containers on purpose, so each of them changes `order`.
     order: joined([`${entry?.generation}`, entry?.values, entry?.round?.toString(36), status?.rebootOrderedAt], "."),
   };
 }
@@ -238,8 +241,9 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
 }
 
 /**
- * When the device took this part. A change of the other part restarts the containers too, and renews that time. It does
- * not once this part has succeeded, or a bad secret would count against a workload that has run for months.
+ * When the device installed this part. A change of the other part restarts the containers too, and so resets the time,
+ * but only until this part has succeeded. Otherwise a bad secret would count against a workload that has run for
+ * months.
  */
 function tookAt(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part, silentSinceMs = Infinity) {
   if (entry === undefined || report === undefined) return undefined;
@@ -252,8 +256,8 @@ function tookAt(deployment: StagedDeployment, { entry, report }: WorkloadView, p
 /** How the device was before this rollout reached it. */
 function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, isSent, part }: Progress): PriorState {
   const { device: { status }, entry, unknown } = view;
-  // If this rollout wrote the entry, only the entry remembers the time before. A device may also have the workload from an
-  // earlier rollout, because the spec went away and came back. Its entry then has an older generation.
+  // If this rollout wrote the entry, only the entry records the device's earlier state. A device may also have the
+  // workload from an earlier rollout, if the spec was changed and changed back. Its entry then has an older generation.
   const isReached = isSent && (part === "values" || (entry?.generation ?? 0) >= deployment.workloadGeneration);
   const past = (isReached ? entry?.ranWell : ranWell(deployment, view)) ?? [];
   // Unstable values have waves of their own, and must not delay the rollback of a workload.
@@ -261,7 +265,7 @@ function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, is
   const { content: version } = deploymentChange(deployment.resource);
   if (past.some((name) => takesAnyValues ? name.startsWith(version) : name === content)) return "ranWell";
   if (part === "version" && whyUnfit(status?.workloads, deployment.resource.spec.podmanV0)) return "unfit";
-  // What is unknown may be this very change, so the device goes first, like one that a change has broken.
+  // After a restore, the unknown workload may be this very change, so the device goes first, like a broken one.
   if (entry === undefined) return unknown && !reportsKnownVersion(deployment, view) ? "broken" : "healthy";
   const suspect = suspectOf(deployment, entry);
   if (isReached) return suspect === "device" ? "failing" : "healthy";
@@ -281,7 +285,7 @@ export function contentName(version: string, values: string | undefined): string
   return values === undefined ? version : `${version}.${values}`;
 }
 
-/** What the device has run well, with its present entry, newest first. */
+/** The workloads and values that the device has run successfully, including its present entry, newest first. */
 export function ranWell(deployment: StagedDeployment, view: WorkloadView): readonly string[] {
   const { entry, report } = view;
   if (entry === undefined) return [];
@@ -294,7 +298,7 @@ export function ranWell(deployment: StagedDeployment, view: WorkloadView): reado
   return state === "ready" && isProven ? [name, ...others] : entry.ranWell;
 }
 
-/** Whether a device has been gone since before it got its entry, which can then be taken back unnoticed. */
+/** Whether a device has been offline since before its entry was written, so that the entry can be safely withdrawn. */
 export function isUntaken({ device: { status }, entry, heartbeatAtMs, report }: WorkloadView): boolean {
   if (entry === undefined || hasAnswered(entry, report) || status?.liveness === "Online") return false;
   const goneSinceMs = status === undefined ? 0 : Date.parse(status.livenessSince);

@@ -1,5 +1,5 @@
 /**
- * The changes that a device has taken, among which the analysis looks for another cause of its trouble.
+ * Lists the changes that a device has installed, among which the analysis looks for another cause of its trouble.
  *
  * @module
  */
@@ -8,13 +8,16 @@ import type { TakenChange } from "../rollout/change.ts";
 import { changedAtMs, type Report, reportedVersion } from "./reports.ts";
 import { subjectOf } from "./staged_deployment.ts";
 
-/** The report names the workload, because a silent device may never have got the entry that replaces it. */
+/**
+ * The changes of one deployment that a device has installed. The workload comes from the report, because a silent
+ * device may never have received its newest entry.
+ */
 export function takenChanges(uid: string, entry: DeviceEntry | undefined, report: Report): TakenChange[] {
   const atMs = changedAtMs(entry, report);
   if (atMs === undefined) return [];
   const content = reportedVersion(report, [entry]) ?? `${report.generation}`;
   const subject = subjectOf(uid, "version");
-  // A device that has moved on from a workload has had it too, and must not pass for a device that lacks it.
+  // Earlier workloads are listed too, so that the device is not mistaken for one that never had them.
   const earlier = entry?.ranWell.map((name) => ({ subject, content: name.split(".")[0] ?? name, atMs: 0 })) ?? [];
   const workloads = [{ subject, content, atMs }, ...earlier];
   if (entry?.round === undefined) return workloads;

@@ -1,6 +1,6 @@
 /**
- * The rollout of a deployment's secrets and labels. An edit begins a round: a new record, which the rules of every
- * rollout advance. A further edit of one device's value joins that round, unless the device has had its turn in it.
+ * The rollout of a deployment's secrets and labels. An edit begins a *round*: a new record, which the usual rollout
+ * rules advance. A later edit of one device's value joins that round, unless the round has already reached the device.
  *
  * @module
  */
@@ -25,10 +25,10 @@ import {
   type WorkloadView,
 } from "./staged_deployment.ts";
 
-/** Every device asks, and a secret may be set for thousands of groups. */
+/** Caches a list of versions as a set: every device searches it, and a secret may be set for thousands of groups. */
 const setOf = memoized((versions: readonly string[]) => new Set(versions));
 
-/** What a device gets with a workload when its turn comes, and what it gets until then. */
+/** A device's values for a workload: the `latest`, which it gets in its wave, and the `stable` ones until then. */
 export function valuesFor(
   { records }: StagedDeployment,
   source: ValueSource | undefined,
@@ -78,9 +78,9 @@ export function isInRound({ records }: StagedDeployment, { round = 0 }: Pick<Dev
 }
 
 /**
- * The edit for which a device needs a new round.
+ * Finds an edit of a device's values that no round covers yet, so that a new round must begin.
  *
- * @param isDue Whether it needs a turn to get its latest values
+ * @param isDue Whether the device must wait for a wave to get its latest values
  */
 export function unstagedEdit(
   { records: { values: record } }: StagedDeployment,
@@ -102,7 +102,7 @@ export function unstagedEdit(
   return edit && defined({ ...edit, version: undefined });
 }
 
-/** Stands for the values of a device that only its report knows of, and that are not set any more. */
+/** A placeholder edit for a device whose report names values that are no longer stored anywhere. */
 function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): ValueChange {
   const { labels: [label = ""], secrets: [secret] } = namedBy(document.podmanV0);
   if (secret === undefined) return { type: "label", name: label, device };
@@ -110,10 +110,12 @@ function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): Valu
 }
 
 /**
+ * Creates the round that rolls out an edit.
+ *
  * All the versions that a round lists become stable together. So if a whole group goes offline just after the round has
  * begun, and another group's secret passes, the offline devices get an untried value when they return.
  *
- * @param present The groups that have a device online. The secret of any other gets its own round when one returns
+ * @param present The groups that have a device online. Another group's secret gets its own round when a device returns
  */
 export function nextRound(
   { records: { values: record }, resource: { spec } }: StagedDeployment,
@@ -133,7 +135,7 @@ export function nextRound(
   });
   return {
     id,
-    // If the last round is lost, any device that has ever been in one may have a bad value.
+    // If the record of the last round is lost, any device that has ever been in a round may have a bad value.
     since: isStable(record) ? id : round?.since ?? 1,
     revision: spec.revision ?? 1,
     change,
@@ -152,7 +154,7 @@ export function valuesChange(deployment: StagedDeployment, round: ValueRound): C
     identity: sha256Hex(`values ${round.id}`),
     content: `values.${round.since}`,
     summary: undefined,
-    // The values that devices got together with a new workload are proved by its rollout.
+    // Values that devices got together with a new workload are tested by that workload's rollout.
     needsNoTargets: hasWorked || isStableVersion(deployment),
   };
 }
