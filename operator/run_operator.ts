@@ -100,7 +100,10 @@ function alarmsOn(bus: Bus, { monitor }: Process): AlarmContext {
   return { bus, clock: systemClock, raised: monitor.alarms };
 }
 
-/** Starts over whenever a restore's hold begins or ends, or the fleet's store or settings change. */
+/**
+ * Runs the duties of the operator's role. Starts over whenever a restore's hold begins or ends, or the fleet's store or
+ * settings change.
+ */
 async function serveInRole(bus: Bus & BusAdmin, process: Process, signal: AbortSignal): Promise<void> {
   if (process.observe !== undefined) return await serve(bus, bus, process, signal);
   while (!signal.aborted) {
@@ -108,7 +111,7 @@ async function serveInRole(bus: Bus & BusAdmin, process: Process, signal: AbortS
     const end = () => changed.abort();
     const unlessChanged = (error: unknown) => error === changed.signal.reason ? [] : Promise.reject(error);
     const duties = await startDuties(bus, process, end, AbortSignal.any([signal, changed.signal])).catch(unlessChanged);
-    // The first to end stops the others, and even after a failure none may outlive its role.
+    // The first duty to end stops the others. Even after a failure, no duty may outlive its role.
     await Promise.allSettled(duties.map((duty) => duty.finally(end)));
     for (const duty of duties) await duty.catch(unlessChanged);
   }
@@ -130,7 +133,7 @@ async function startDuties(
   monitor.bus = hold === "none" ? undefined : bus;
   if (hold !== "none") {
     log.warn("NATS was restored from a backup: only observing until 'fleetctl nats resume'", { hold });
-    // With a monitor of its own, so that an operator on hold does not report itself ready.
+    // The observer gets a monitor of its own, so that an operator on hold does not report itself ready.
     const observer = { ...process, observe: observeOnHold, monitor: new Monitor() };
     return [
       waitOutHold(bus, hold, () => bus.ensureBuckets(BUCKET_SPECS, fleetSize, replicas), signal),
@@ -153,7 +156,7 @@ async function startDuties(
   return [outdated, keepAlarm(alarms, "standby", () => alarm, signal)];
 }
 
-/** Also returns when the signal aborts. */
+/** Waits until the role is outdated or the signal aborts. */
 async function untilOutdated(role: Role, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     await pause(systemClock, ACTIVE_STORE_POLL_MS, signal);
@@ -225,7 +228,7 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
 }
 
 function joinsOn(bus: Bus, admin: BusAdmin, store: ResourceStore | undefined, log: Logger): Joins {
-  // The server logs each request that it denies.
+  // A denied bucket is not requested, because the server logs each request that it denies.
   const bucket = () =>
     admin.unavailable?.has(BUCKETS.logins)
       ? Promise.reject(busError("E_BUS_NO_BUCKET", `Cannot use ${BUCKETS.logins}`))

@@ -1,6 +1,8 @@
 /**
  * Converts what an earlier version of the operator stored about a deployment: its stable workloads, and the round of
  * values that shared the workload's rollout record. Every write can be repeated, and the old document is deleted last.
+ *
+ * @module
  */
 import { BUCKETS, documentMaxBytes } from "../../contracts/buckets.ts";
 import { defined } from "../../contracts/core/defined.ts";

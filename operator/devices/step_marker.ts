@@ -2,6 +2,8 @@
  * Records that the broker's clock has stepped (jumped) by writing a mark into the heartbeat bucket, and keeps the
  * newest mark in the cache. The mark tells other operators, later ones and `fleetctl` which heartbeats came before the
  * step.
+ *
+ * @module
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { CLOCK_STEP_KEY, steppedAtMs } from "../../fleet/liveness/clock_step.ts";

@@ -1,5 +1,6 @@
 /**
- * Restates the times of a rollout after a step of the broker's clock, so that its rules need not know about steps.
+ * Corrects the times of a rollout after a step (a jump) of the broker's clock, so that the rollout's rules need not
+ * know about such steps.
  *
  * @module
  */
@@ -11,8 +12,9 @@ import type { Target } from "../../fleet/rollout/target.ts";
 import type { FleetCache } from "../cache/fleet_cache.ts";
 
 /**
- * Soaks move with the clock, so they last as long as they should. Any other time that decides what counts from now on
- * must merely not lie ahead, or failures would be ignored until the clock had caught up.
+ * Corrects the times in a rollout's record. Soaks move with the clock, so they last as long as they should. Any other
+ * time that decides what counts from now on must merely not lie ahead, or failures would be ignored until the clock had
+ * caught up.
  *
  * @param byMs The steps that this operator has seen since the record was written
  */
@@ -42,11 +44,14 @@ export function recordAfterStep(record: RolloutRecord, byMs: number, nowMs: numb
   });
 }
 
-/** A heartbeat from before the last step proves nothing, and whatever the device had begun counts from that step. */
+/**
+ * Corrects the times of a target. A heartbeat from before the last clock step proves nothing, and whatever the device
+ * had begun is timed from that step.
+ */
 export function targetAfterStep(target: Target, id: string, fleet: FleetCache, nowMs: number): Target {
   const mark = fleet.clockStep;
   const { comeback, deferral, process, toldAtMs, tookAtMs } = target;
-  // An operator that has just started may not have marked a step back yet.
+  // An operator that has just started may not have marked a backward clock step yet.
   const heartbeatAtMs = isAhead(target.heartbeatAtMs ?? 0, nowMs) ? nowMs : target.heartbeatAtMs;
   if (mark === null) return heartbeatAtMs === target.heartbeatAtMs ? target : { ...target, heartbeatAtMs };
   const heartbeat = fleet.device(id)?.documents[BUCKETS.deviceHeartbeat];

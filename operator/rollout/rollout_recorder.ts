@@ -40,10 +40,10 @@ const ROLLOUT_RECHECK_MS = 24 * 60 * 60_000;
 export interface HistorySource {
   readonly kind: StagedKind;
   names(): Iterable<string>;
-  /** Undefined if no resource has the name. */
+  /** The resource with this name, or undefined if there is none. */
   resource(name: string): Versioned | "unreadable" | undefined;
   hasTargets(name: string): boolean;
-  /** Counts these resources, which have targets. */
+  /** Counts the targets of each named resource. Called only for resources that have targets. */
   count(names: readonly string[]): RolloutCount[];
 }
 
@@ -53,7 +53,7 @@ const KINDS = {
   FleetDeployment: { prefix: "deployment-", decoder: deploymentRolloutRecord },
 } as const;
 
-// Keys of the queue, beside the names of resources.
+// Special keys of the queue. All other keys are names of resources.
 const CHECK_ALL = "(all)";
 const TAKE_SNAPSHOTS = "(snapshots)";
 
@@ -62,15 +62,15 @@ export class RolloutHistory {
   readonly #context: OperatorContext;
   readonly #source: HistorySource;
   readonly #queue: Queue;
-  /** For a change that no client records. */
+  /** Records a change that no client records. */
   readonly record: Recorder;
-  /** Releases have no workloads. */
+  /** Stores the workloads that records refer to. Undefined for releases, which have no workloads. */
   readonly #writeWorkload: WorkloadWriter | undefined;
-  /** Of the present spec of each resource. */
+  /** The outcome of the rollout of each resource's current spec, by name. */
   readonly #outcomes = new Map<string, RolloutOutcome>();
   /** Resources whose counts have changed since their last snapshot. */
   readonly #stale = new Set<string>();
-  /** By name, then by UID and generation, oldest first. */
+  /** The snapshots that wait to be written: by the resource's name, then by UID and generation, oldest first. */
   readonly #unwritten = new Map<string, Map<string, RolloutSnapshot>>();
 
   constructor(context: OperatorContext, source: HistorySource) {
@@ -92,7 +92,10 @@ export class RolloutHistory {
     this.#queue.addAfter(TAKE_SNAPSHOTS, ROLLOUT_RECORD_INTERVALS * this.#context.statusWriteIntervalMs);
   }
 
-  /** Call it after each step. A verdict, or a list of devices that went down, stays until the next one. */
+  /**
+   * Notes a rollout's outcome after each of its steps. If the outcome has no verdict, or no list of devices that went
+   * down, the previous verdict or list is kept.
+   */
   onOutcome(name: string, outcome: RolloutOutcome): void {
     const known = this.#outcomes.get(name);
     const next = { ...outcome, verdict: outcome.verdict ?? known?.verdict, died: outcome.died ?? known?.died };
@@ -102,7 +105,10 @@ export class RolloutHistory {
     this.#queue.addAfter(TAKE_SNAPSHOTS, this.#context.statusWriteIntervalMs);
   }
 
-  /** Call it before the cache changes: any change of a spec may take devices away from any resource. */
+  /**
+   * Snapshots the rollouts' counts, and records the change of a resource. Call it before the cache changes, because any
+   * change of a spec may take devices away from any resource.
+   */
   beforeChange(name: string, before: StagedResource | null, after: StagedResource | null): void {
     if (after !== null && isSameSpec(before, after)) return;
     this.#takeSnapshots();
@@ -159,7 +165,7 @@ export class RolloutHistory {
       const known = stored.get(key);
       const next = withoutWorkload(record);
       if (known?.value !== undefined && sameJson(withoutWorkload(known.value), next)) continue;
-      // A write whose answer is lost may have been applied, so the workload follows it in any case.
+      // A write whose answer is lost may have been applied, so the record's workload is stored in any case.
       const isWritten = await writeRecord(this.#context, key, next, known)
         .finally(() => this.#writeWorkload?.(record.version, record.podmanV0));
       if (!isWritten) return LOST_RACE_PAUSE_MS;

@@ -2,7 +2,8 @@
  * Advances each resource's rollout record, which says which devices may get an attempt.
  *
  * A step is first computed from the caches. If it would change the record, it is computed again with fresh reads of the
- * devices that the change rests on, so a lagging operator neither lifts a hold nor frees a place by mistake.
+ * devices that the change rests on, so a lagging operator neither lifts a hold nor frees a device's place in a wave by
+ * mistake.
  *
  * @module
  */
@@ -45,7 +46,10 @@ import { SharedDocuments } from "./shared_documents.ts";
 
 /** Shortest time between two steps of a rollout, in ms. It bounds the brake's delay, and the cost of a busy fleet. */
 const ROLLOUT_STEP_MS = 100;
-/** A step looks at every target, so a larger fleet gets fewer steps: one a second for 100,000. */
+/**
+ * The pause between steps grows by 1 ms for this many targets, because a step looks at every target. That makes one
+ * step a second for 100,000 targets.
+ */
 const TARGETS_PER_PAUSE_MS = 100;
 /** How many times as long the pause is once every wave is open, and no device waits for a step. */
 const OPEN_PAUSE_FACTOR = 5;
@@ -58,17 +62,20 @@ export interface RolloutContext extends OperatorContext {
   readonly hasSeenAll: () => boolean;
   /** Asks for a call of {@link Rollouts.step}. */
   readonly enqueue: (name: string) => void;
-  /** The device's gate may have changed. */
+  /** Enqueues a device whose gate, which says whether it may start the change, may have opened or closed. */
   readonly enqueueDevice: (id: string, priority?: Priority) => void;
 }
 
 /** What a kind of resource supplies to be rolled out. */
 export interface RolloutKind<R> {
-  /** See {@link SharedDocuments}. */
+  /** The prefix of the rollout records' keys; see {@link SharedDocuments}. */
   readonly keyPrefix: string;
-  /** Undefined if there is nothing to roll out. */
+  /** The change that the resource asks for, or undefined if there is nothing to roll out. */
   change(resource: R): Change | undefined;
-  /** Absent for the values of a deployment, whose record lists the stable ones itself. */
+  /**
+   * How the kind's stable versions are kept. Absent for a deployment's values, whose rollout record lists the stable
+   * values itself.
+   */
   readonly versions?: {
     readonly keyPrefix: string;
     present(resource: R): StableVersion;
@@ -76,11 +83,20 @@ export interface RolloutKind<R> {
     rebuild(resource: R): Promise<StableVersion[]>;
     onOutcome(name: string, outcome: RolloutOutcome): void;
   };
-  /** @param polled Devices whose heartbeats matter. Those are no events, so their targets must be worked out anew */
+  /**
+   * Computes the rollout's targets from the caches.
+   *
+   * @param polled Devices whose heartbeats matter. A routine heartbeat triggers no update, so these targets must be
+   * computed again
+   */
   targets(resource: R, polled: Iterable<string>): Promise<Targets>;
-  /** Never from a lagging cache. @throws {FleetError} if the device or its groups cannot be read */
+  /**
+   * Reads one target, and never answers from a lagging cache.
+   *
+   * @throws {FleetError} if the device or its groups cannot be read
+   */
   readTarget(resource: R, deviceId: string): Promise<Target | undefined>;
-  /** The workloads and values that a device has taken. */
+  /** The changes of workloads and values that a device has applied. */
   workloadsOn(deviceId: string): TakenChange[];
   /** Whether another rollout advances only after this one's steps, which must then keep their pace. */
   hasOtherWork?(resource: R): boolean;
@@ -88,7 +104,7 @@ export interface RolloutKind<R> {
 
 /** The last completed step of a rollout. */
 interface Step {
-  /** Of the spec that it saw. */
+  /** The generation of the spec that the step saw, or 0 if the step must be repeated. */
   readonly generation: number;
   readonly nextMs: number;
   /** The record that the devices have been enqueued for. */
@@ -112,19 +128,23 @@ export class Rollouts<R extends StagedResource> {
     this.stable = kind.versions && new SharedDocuments(context, kind.versions.keyPrefix, stableVersions, enqueue);
   }
 
-  /** Undefined until the resource has a list. */
+  /** A resource's stable versions, or undefined until their list is stored. */
   stableOf({ metadata }: R): readonly StableVersion[] | undefined {
     const list = this.stable?.of(metadata.name);
     return list?.uid === resourceIdentity(metadata).uid ? list.versions : undefined;
   }
 
-  /** @returns false if this operator lags behind, or another was first */
+  /**
+   * Stores a resource's stable versions.
+   *
+   * @returns false if this operator lags behind, or another was first
+   */
   async writeStable(resource: R, versions: StableVersion[]): Promise<boolean> {
     const { uid } = resourceIdentity(resource.metadata);
     return await this.stable?.write(resource, { schema: STABLE_VERSIONS_SCHEMA, uid, versions }) ?? false;
   }
 
-  /** Undefined until this identity of the resource has a record. */
+  /** The record of the rollout of a resource's current change, or undefined until that change has a record. */
   of(resource: R): RolloutRecord | undefined {
     const [record, change] = [this.records.of(resource.metadata.name), this.#kind.change(resource)];
     return record !== undefined && change !== undefined && isRolloutOf(change, record) ? record : undefined;
@@ -181,7 +201,8 @@ export class Rollouts<R extends StagedResource> {
     const gateState = gateStateOf(record, this.stableOf(resource));
     this.#announce(name, change, { record, gateState }, targets);
 
-    // Slots change hands all the time, and each time rewrites the record.
+    // Devices enter and leave `inFlight` all the time, and each such change rewrites the record, so steps are spaced
+    // out.
     const pollMs = Math.max(statusWriteIntervalMs, ROLLOUT_STEP_MS);
     const shortestMs = record.inFlight.length > 0 ? pollMs : ROLLOUT_STEP_MS;
     // Rollouts that have succeeded share one pace, so that many of them cost no more than one.
@@ -198,7 +219,11 @@ export class Rollouts<R extends StagedResource> {
     return soonest(nextStepMs(record, facts, pollMs), dueBackMs, await afterwards?.() ?? null);
   }
 
-  /** @returns false if this operator lags behind */
+  /**
+   * Updates the list of stable versions to agree with the rollout's record.
+   *
+   * @returns false if this operator lags behind
+   */
   async #followStable(resource: R, present: StableVersion, record: RolloutRecord): Promise<boolean> {
     const versions = this.stableOf(resource) ?? [];
     const next = nextStableVersions(versions, present, record);
@@ -233,7 +258,10 @@ export class Rollouts<R extends StagedResource> {
     };
   }
 
-  /** The step with fresh reads. Undefined if they show that the caches are too far behind to judge a hold. */
+  /**
+   * Computes the step again, with fresh reads of the devices that it depends on. Returns undefined if those reads show
+   * that the caches are too far behind to judge a hold.
+   */
   async #confirmed(resource: R, before: RolloutRecord, guess: RolloutRecord, facts: RolloutFacts) {
     const witnesses = [before, guess].flatMap(({ hold }) => hold?.device ?? []);
     const kept = new Set(guess.cohorts?.flatMap(placesOf));
@@ -265,7 +293,10 @@ export class Rollouts<R extends StagedResource> {
     return nextRollout(before, { ...facts, targets, unreadable });
   }
 
-  /** Includes a device that was labeled just before the resource was applied, which the watch may not have reported. */
+  /**
+   * The devices with the canary label. Includes a device that was labeled just before the resource was applied, which
+   * the watch may not have reported.
+   */
   async #possibleCanaries({ metadata }: R): Promise<ReadonlySet<string>> {
     const { fleet, store } = this.#context;
     const ids = new Set(fleet.canaries);
@@ -321,19 +352,22 @@ function soakingIn({ cohorts = [], members }: RolloutRecord): string[] {
   return [...members, ...cohorts.flatMap(({ soaks }) => soaks)].map(({ id }) => id);
 }
 
-/** The devices that soak, and the first of each wave, whose heartbeats must not be overdue when it widens. */
+/**
+ * The devices whose heartbeats each step checks: those that soak, and the first that succeeded in each cohort. Their
+ * heartbeats must not be overdue when the wave widens.
+ */
 function polledIn(record: RolloutRecord | undefined): string[] {
   const soaking = record?.cohorts?.flatMap(({ started, wave }) => wave === 1 ? started : []) ?? [];
   const first = record?.cohorts?.flatMap(({ succeeded }) => succeeded.slice(0, FIRST_WAVE_SIZE)) ?? [];
   return [...record?.members.map(({ id }) => id) ?? [], ...soaking, ...first];
 }
 
-/** When time alone can change the record. */
+/** The delay in ms after which the mere passing of time may change the record, or null if only an event can. */
 function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, targets }: RolloutFacts, pollMs: number) {
   const { cohorts = [], doubtedAt, hold, soaking, stableAt } = record;
   const isSoaking = soaking !== undefined || record.phase === "Canaries" || cohorts.some(({ passedAt }) => passedAt);
   if (awaitsLabels || doubtedAt !== undefined || (isSoaking && hold === undefined)) return pollMs;
-  // A device may turn late, or send the heartbeat that ends its soak, and with it a hold.
+  // A device may become overdue, or send the heartbeat that ends its soak and thereby lifts a hold.
   const isAwaited = targets.values().some((target) =>
     isPresent(target) && (target.stage === "due" || target.deferral !== undefined)
   );
@@ -342,7 +376,10 @@ function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, tar
   return record.phase === "Observing" ? Math.max(overdueMs, Date.parse(stableAt ?? "") + OBSERVATION_MS - nowMs) : null;
 }
 
-/** Changes whenever the gate does for devices that the record does not list, or what devices run while they wait. */
+/**
+ * A fingerprint of what affects all targets: the gate for devices that the record does not list, and the version that
+ * devices run while they wait. When the fingerprint changes, every target is enqueued.
+ */
 function gateStateOf(record: RolloutRecord, stable: readonly StableVersion[] = []): string {
   const { releaseUid, identity, startedAt, rule, openedAt, hold, members, cohorts, round } = record;
   const open = cohorts?.filter(({ size }) => size === undefined).map(({ name }) => name) ?? "all";

@@ -20,15 +20,18 @@ import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 const BUCKET = BUCKETS.releaseRollout;
 
 export interface Stored<T> {
-  /** Undefined if it is missing or malformed. Either way it is rebuilt. */
+  /** The document, or undefined if it is missing or malformed. In both cases it is rebuilt. */
   readonly value: T | undefined;
   readonly revision: number | null;
-  /** When it was written, by the broker's clock, and how far that clock has stepped since. */
+  /** When the document was written, by the broker's clock, and how far that clock has stepped since. */
   writtenAtMs: number;
   steppedMs: number;
 }
 
-/** By the resource's name. Only its reconcile may call `load` and `write`, so an older document never replaces a newer one. */
+/**
+ * Caches one rollout document for each resource, keyed by the resource's name. Only that resource's reconcile may call
+ * `load` and `write`, so an older document never replaces a newer one.
+ */
 export class SharedDocuments<T> {
   readonly #context: OperatorContext;
   readonly #prefix: string;
@@ -39,7 +42,11 @@ export class SharedDocuments<T> {
   readonly #room: BucketRoom;
   readonly #recent: RecentReads<BusEntry | null>;
 
-  /** @param prefix Comes before each name. It begins with `_`, which no name does, or is empty */
+  /**
+   * Registers the informer that watches the documents.
+   *
+   * @param prefix What precedes the name in each key. It is empty, or begins with `_`, which no name does
+   */
   constructor(context: OperatorContext, prefix: string, decoder: Decoder<T>, enqueue: (name: string) => void) {
     const { bucket, clock, inform, malformed, time } = this.#context = context;
     this.#prefix = prefix;
@@ -57,7 +64,7 @@ export class SharedDocuments<T> {
       onPut: ({ key, revision }) => onRevision(key, revision),
       onDelete: (key) => onRevision(key, null),
     });
-    // Another operator that writes after a step has seen it too, so only the documents from before it are restated.
+    // Another operator that writes after a clock step has seen that step too, so only earlier documents are corrected.
     time.onStep(({ byMs, cameAfter }) => {
       for (const [name, stored] of this.#stored) {
         if (!cameAfter(stored.writtenAtMs)) continue;
@@ -68,7 +75,7 @@ export class SharedDocuments<T> {
     });
   }
 
-  /** As it was last loaded or written. */
+  /** A resource's document as it was last loaded or written. */
   of(name: string): T | undefined {
     return this.#stored.get(name)?.value;
   }
@@ -103,7 +110,7 @@ export class SharedDocuments<T> {
     // An operator with an old spec would replace the document of the new one.
     if (!isSameSpec(resource, await store.get(resource.kind, name))) return false;
     const revision = this.#stored.get(name)?.revision ?? null;
-    // Whatever the outcome, the next load reads it again.
+    // Whatever the outcome, the next load reads the document again.
     this.#outdated.add(name);
     const bucket = await this.#context.bucket(BUCKET);
     const result = await this.#room.essential(() =>
@@ -131,7 +138,7 @@ export class SharedDocuments<T> {
     return stored;
   }
 
-  /** If the cached document has another revision, it is read again. */
+  /** Whether the cached document has this revision. If not, the resource is enqueued to load the document again. */
   #isAt(name: string, revision: number | null): boolean {
     if ((this.#stored.get(name)?.revision ?? null) === revision) return true;
     this.#outdated.add(name);

@@ -1,6 +1,6 @@
 /**
- * Remembers where each device stands with each resource, so that a step works that out only for the devices that have
- * changed.
+ * Caches each device's standing, which is its state in a resource's rollout. A step of the rollout then computes
+ * standings only for the devices that have changed.
  *
  * @module
  */
@@ -9,11 +9,11 @@ import type { OperatorContext } from "../controller/context.ts";
 import { PACING } from "../runtime/work_queue.ts";
 
 export interface StandingSource<S> {
-  /** Changes whenever every device's standing may have. */
+  /** A fingerprint of what all standings depend on. When it changes, all standings are computed again. */
   readonly basis: string;
-  /** Devices to work out anew, although nothing has touched them. */
+  /** Devices whose standing is computed again even if it is not marked as outdated. */
   readonly polled: Iterable<string>;
-  /** Every device that may have one. */
+  /** Lists every device that may have a standing. */
   readonly reach: () => Iterable<string>;
   readonly standingOf: (deviceId: string) => S | undefined;
 }
@@ -24,7 +24,7 @@ interface Known<S> {
   readonly stale: Set<string>;
 }
 
-/** By the resource's name. */
+/** Caches the devices' standings for each resource, keyed by the resource's name. */
 export class Standings<S> {
   readonly #context: OperatorContext;
   readonly #known = new Map<string, Known<S>>();
@@ -33,7 +33,7 @@ export class Standings<S> {
     this.#context = context;
   }
 
-  /** As they were last refreshed. */
+  /** A resource's standings at its last refresh, by device id. */
   of(name: string): ReadonlyMap<string, S> {
     return this.#known.get(name)?.standings ?? new Map();
   }
@@ -43,7 +43,7 @@ export class Standings<S> {
     return [...this.#known.keys()].filter((name) => this.#known.get(name)?.standings.has(id));
   }
 
-  /** Something about the device has changed. */
+  /** Marks a device's standing as outdated, so that the next refresh computes it again. */
   touch(name: string, id: string): void {
     this.#known.get(name)?.stale.add(id);
   }
@@ -58,7 +58,7 @@ export class Standings<S> {
     this.#known.set(name, known);
     const { stale, standings } = known;
     const slice = new EventLoopSlice(sliceMs);
-    // Devices are touched while this yields, so it works on a copy, or it might never end.
+    // More devices become stale while the loop yields, so it iterates over a copy. Otherwise it might never end.
     for (const id of new Set([...stale, ...source.polled])) {
       stale.delete(id);
       const standing = source.standingOf(id);

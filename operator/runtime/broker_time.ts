@@ -15,18 +15,22 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
 
 /** Longest time between two measurements, in ms. It bounds how long a step goes unnoticed in an idle fleet. */
 export const BROKER_CLOCK_POLL_MS = 5_000;
-/** If the limit on silence is short, the clock is measured this many times per longest allowed gap. */
-const POLLS_PER_GAP = 4;
 /**
- * A step is small if this many such steps fit into the limit on silence. That limit tolerates an error of this size.
+ * The clock is measured at least this many times within the longest allowed gap between measurements. This matters only
+ * if `staleAfterMs` is short.
  */
+const POLLS_PER_GAP = 4;
+/** A step is small if this many such steps fit into `staleAfterMs`. Liveness tolerates an error of that size. */
 const SMALL_STEPS_PER_SILENCE = 8;
 
 /** A jump of the broker's clock. */
 export interface ClockStep {
   /** Negative if the clock was set back. */
   readonly byMs: number;
-  /** A small step does not break the watch. Otherwise a clock that jumps every minute would hide every dead device. */
+  /**
+   * Whether the step is too small to restart `watchedSinceMs`. If every step did that, a clock that jumps every minute
+   * would hide every dead device.
+   */
   readonly isSmall: boolean;
   /** Whether a receive time, which was known when the step was noticed, is from before the step. */
   cameAfter(receivedAtMs: number): boolean;
@@ -36,7 +40,7 @@ export interface ClockStep {
 export interface WatchedTime {
   /** The broker's clock, in ms since the epoch. */
   nowMs(): number;
-  /** Broker time since which the watch has been unbroken; null during an outage. */
+  /** The broker's time since which the operator has watched the fleet without a break; null during an outage. */
   readonly watchedSinceMs: number | null;
   /**
    * Asks the broker for its time. A verdict that rests on elapsed time needs this before it is written, because a step
@@ -45,14 +49,14 @@ export interface WatchedTime {
    * @returns false if the watch that began at `watchedSinceMs` was broken, or the clock has stepped
    */
   confirm(watchedSinceMs: number | null): Promise<boolean>;
-  /** The listener is called once `nowMs` shows the new time. */
+  /** Registers a listener for steps of the clock. The listener is called once `nowMs` shows the new time. */
   onStep(listener: (step: ClockStep) => void): void;
 }
 
 interface Measurement {
   /** Broker time minus monotonic time. */
   readonly offsetMs: number;
-  /** How far off that may be: half the round trip. */
+  /** How far off `offsetMs` may be: half the round trip. */
   readonly errorMs: number;
 }
 
@@ -73,8 +77,11 @@ export class BrokerTime implements WatchedTime {
   #watchedSinceMs: number | null = null;
 
   /**
+   * Creates a clock that shows the local time until its first measurement.
+   *
    * @param clock The clock that the bus measures its skew against
-   * @param staleAfterMs A gap of half as long cannot yet make a healthy device look silent
+   * @param staleAfterMs The silence after which a device is stale. A gap in the measurements of half as long cannot yet
+   * make a healthy device look silent
    */
   constructor(bus: Pick<Bus, "clockSkewMs">, clock: Clock = systemClock, staleAfterMs: number = STALE_AFTER_MS) {
     this.#bus = bus;
@@ -111,7 +118,11 @@ export class BrokerTime implements WatchedTime {
     }
   }
 
-  /** Joins a measurement in progress. @returns whether the broker answered */
+  /**
+   * Measures the broker's clock, or joins a measurement in progress.
+   *
+   * @returns whether the broker answered
+   */
   measure(): Promise<boolean> {
     return this.#measuring ??= this.#measure().finally(() => this.#measuring = undefined);
   }
@@ -126,8 +137,8 @@ export class BrokerTime implements WatchedTime {
   }
 
   /**
-   * Ends a gap although the broker has not reported its time. Call it when the broker answers other requests: a gap that
-   * never ends would hide dead devices and stop every rollout.
+   * Ends a gap in the measurements although the broker has not reported its time. Call it when the broker answers other
+   * requests: a gap that never ends would hide dead devices and stop every rollout.
    */
   endGap(): void {
     if (!this.#isInGap()) return;
@@ -171,7 +182,10 @@ export class BrokerTime implements WatchedTime {
   }
 }
 
-/** A slow answer is imprecise, so it moves the known offset only as far as it proves that offset wrong. */
+/**
+ * Combines a new measurement with the known one. A slow answer is imprecise, so it moves the known offset only as far
+ * as it proves that offset wrong.
+ */
 function refined(known: Measurement | null, measured: Measurement): Measurement {
   if (known === null || measured.errorMs <= known.errorMs) return measured;
   const { errorMs, offsetMs } = measured;

@@ -64,7 +64,7 @@ export class MalformedLog {
     return this.#count;
   }
 
-  /** Does nothing if there is no problem. */
+  /** Counts and logs a document's problem. Does nothing if `problem` is undefined. */
   report(bucket: BucketName, key: string, problem: string | undefined): void {
     if (problem === undefined) return;
     this.#count++;
@@ -108,7 +108,10 @@ export class Interner {
     return this.sharedBy(JSON.stringify(value), () => value);
   }
 
-  /** Calls `make` only for a new key. Keys must be equal if and only if the values are. */
+  /**
+   * Returns the shared value for a key. Calls `make` only for a new key. Keys must be equal if and only if the values
+   * are.
+   */
   sharedBy<T>(key: string, make: () => T): T {
     return this.#intern(this.#values, key, make) as T;
   }
@@ -124,7 +127,7 @@ export class Interner {
   }
 }
 
-/** Canonical JSON, so that every operator writes the same bytes. */
+/** Encodes a document as canonical JSON, so that every operator writes the same bytes. */
 export function documentBytes(document: unknown): Uint8Array {
   return new TextEncoder().encode(canonicalJson(document));
 }

@@ -102,7 +102,10 @@ function readOnlyBus(bus: Bus, report: Report): Bus {
 
 type BucketReader = Pick<KvBucket, "get" | "name" | "snapshot" | "watch">;
 
-/** Earlier operators have no bucket of rollouts, nor the optional ones. An observer takes them to be empty. */
+/**
+ * Binds a bucket for observe mode. Earlier versions of the operator created neither the bucket of rollouts nor the
+ * optional buckets, so those read as empty if they are missing.
+ */
 async function bindForReading(bus: Bus, name: BucketName): Promise<BucketReader> {
   try {
     return await bus.bucket(name);

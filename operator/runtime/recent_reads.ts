@@ -15,7 +15,7 @@ export class RecentReads<T, K = string> {
   readonly #read: (key: K) => Promise<T>;
   readonly #keepMs: number;
   readonly #clock: Clock;
-  /** Oldest first, so expired reads are at the front. */
+  /** The reads that may be reused. The oldest comes first, so expired reads are at the front. */
   readonly #recent = new Map<K, Read<T>>();
 
   constructor(read: (key: K) => Promise<T>, keepMs: number, clock: Clock = systemClock) {
@@ -28,7 +28,7 @@ export class RecentReads<T, K = string> {
     return this.#recent.size;
   }
 
-  /** A failed read is not kept. */
+  /** Returns a recent read of the key, or starts a new read. A failed read is not kept. */
   get(key: K): Promise<T> {
     const nowMs = this.#clock.monotonicMs();
     for (const [old, { atMs }] of this.#recent) {

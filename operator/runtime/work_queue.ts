@@ -44,15 +44,23 @@ export interface WorkQueueOptions {
   readonly random?: () => number;
 }
 
-/** Without a reason, every abort would build an exception and its stack trace. */
+/**
+ * The reason with which a timer is aborted. Without a reason, every abort would build an exception and its stack trace.
+ */
 const REPLACED = "replaced";
 
-/** `low` is for a pass over the whole fleet, which must not keep a single device waiting. It gets every other turn. */
+/**
+ * A key's priority. `low` is for a pass over the whole fleet, which must not keep a single device waiting. The queue
+ * alternates between the two priorities.
+ */
 export type Priority = "normal" | "low";
 
 /** Keys in order of arrival, each at most once. */
 class Line extends Set<string> {
-  /** Kept, because a new iterator would step over the slots of all keys that were taken before. */
+  /**
+   * One iterator serves all calls of `take`, because a new iterator would step over the slots of all keys that were
+   * taken before.
+   */
   readonly #next = this.values();
 
   take(): string | undefined {
@@ -94,7 +102,7 @@ export class WorkQueue {
     return this.#failures.size;
   }
 
-  /** A key that is waiting already keeps its place, unless its priority rises. */
+  /** Enqueues a key. A key that is waiting already keeps its place, unless its priority rises. */
   add(key: string, priority: Priority = "normal"): void {
     if (this.#running.has(key)) this.#again.add(key);
     else if (!this.#waiting.normal.has(key)) {
@@ -209,7 +217,7 @@ const SLACK = 1_024;
 
 /** Keys by due time, each at most once. A binary heap keeps every call logarithmic. */
 export class DelayQueue<K> {
-  /** Authoritative: a heap entry that disagrees with it is stale. */
+  /** When each key is due. A heap entry that disagrees with this map is stale. */
   readonly #due = new Map<K, number>();
   #heap: Entry<K>[] = [];
 
@@ -223,7 +231,7 @@ export class DelayQueue<K> {
     return this.#heap[0]?.dueMs;
   }
 
-  /** A key that is already due earlier keeps its time. */
+  /** Schedules a key. A key that is already due earlier keeps its time. */
   add(key: K, dueMs: number): void {
     const known = this.#due.get(key);
     if (known !== undefined && known <= dueMs) return;

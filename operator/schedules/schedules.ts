@@ -25,7 +25,7 @@ export const SCHEDULE_RUNS_KEPT = 30;
 export interface SchedulesOptions extends Pick<OperatorContext, "foreignWriteSettleMs" | "inform" | "log" | "queue"> {
   readonly store: Pick<OperatorContext["store"], "create" | "delete" | "get" | "replaceStatus" | "watch">;
   readonly time: Pick<OperatorContext["time"], "nowMs">;
-  /** Without it, a schedule's status is all that is known about its ticks. */
+  /** Gives access to the history of ticks. Without that, a schedule's status is all that is known about its ticks. */
   readonly bucket?: OperatorContext["bucket"];
   /** Copies each tick from a schedule's status to the history. */
   readonly record?: Recorder;
@@ -39,7 +39,7 @@ export class Schedules {
   readonly #names = new Map<string, string>();
   /** The schedule's UID, by the name of its run. */
   readonly #owners = new Map<string, string>();
-  /** By the schedule's UID, then by name. */
+  /** The schedules' runs, by the schedule's UID and then by the run's name. */
   readonly #runs = new Map<string, Map<string, TaskRun>>();
 
   constructor(options: SchedulesOptions) {
@@ -117,7 +117,8 @@ export class Schedules {
         });
       }
     }
-    // The run is created only in the first half of the claim, which leaves the second half for the write to arrive.
+    // The status claims the tick for `RUN_CLAIM_MS`. The run is created only in the first half of that time, which
+    // leaves the second half for the write to arrive.
     if (create !== undefined && time.nowMs() - nowMs < RUN_CLAIM_MS / 2) {
       const labels = { [SCHEDULE_UID_LABEL]: schedule.metadata.uid };
       const created = await store.create("TaskRun", { name: create, labels, spec: schedule.spec.template });

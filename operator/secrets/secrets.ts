@@ -28,7 +28,7 @@ import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 /** Interval between checks of whether a denied bucket has become available, in ms. They cost no request. */
 const AVAILABILITY_POLL_MS = 5_000;
 
-/** Whose desired state must be planned again. */
+/** Is told about changes after which devices' desired state must be planned again. */
 interface SecretListener {
   onRecord(secret: SecretRef): void;
   /** Another operator has written or deleted one of the device's values, or it was lost. */
@@ -39,7 +39,7 @@ export class Secrets {
   readonly catalog = new SecretCatalog();
   readonly #context: OperatorContext;
   readonly #listener: SecretListener;
-  /** By key. `secret` is undefined for a record that cannot be read. */
+  /** The records in `fleet-secrets`, by key. `secret` is undefined for a record that cannot be read. */
   readonly #records = new Map<string, { readonly revision: number; readonly secret: SecretRef | undefined }>();
   /** The versions in `device-secrets`, by device. */
   readonly #delivered = new Map<string, Set<string>>();
@@ -65,7 +65,7 @@ export class Secrets {
   /**
    * Checks these records against the bucket, because the watch may lag.
    *
-   * @param isStrict Otherwise a read of the last second will do
+   * @param isStrict Whether to read each record afresh, instead of reusing a read from the last second
    */
   async matchBucket(refs: readonly SecretRef[], isStrict = false): Promise<boolean> {
     for (const key of this.#isAvailable ? refs.map(secretKey) : []) {
@@ -92,7 +92,7 @@ export class Secrets {
       const found = entry && readRecord(entry).value?.versions.find((one) => one.version === version);
       if (!found) continue;
       const bucket = await this.#context.bucket(BUCKETS.deviceSecrets);
-      // A version always has the same value, so a conflict means that it is there.
+      // A version always has the same value, so a conflict means that the value is already stored.
       await bucket.create(deviceSecretKey(id, version), documentBytes({ schema: SECRET_SCHEMA, ...found.value }));
       this.#note(id, version, true);
     }
@@ -129,16 +129,16 @@ export class Secrets {
   }
 
   /**
-   * An entry changes only in the device's wave, but a device that leaves a group loses access to the group's values at
-   * once.
+   * The versions of secrets that these entries name and that the device may have. An entry changes only in the device's
+   * wave, but a device that leaves a group loses access to the group's values at once.
    */
   #needed(device: Recipient, entries: readonly DesiredDeployment[]): Set<string> {
     return new Set(entries.flatMap(versionsOf).filter((version) => !this.catalog.isForeign(version, device)));
   }
 
   /**
-   * A revoked device may still be connected, and its Device not be retired yet. This asks the bucket, because an
-   * administrator rotates secrets right after a revocation, and a watch may lag.
+   * Whether a device is revoked. A revoked device may still be connected, and its Device not be retired yet. This asks
+   * the bucket, because an administrator rotates secrets right after a revocation, and a watch may lag.
    */
   async #isRevoked(id: string): Promise<boolean> {
     const { bucket, unavailable } = this.#context;
@@ -156,7 +156,10 @@ export class Secrets {
     return !unavailable?.has(BUCKETS.secrets) && !unavailable?.has(BUCKETS.deviceSecrets);
   }
 
-  /** Empty while the buckets are unavailable, so that nothing else waits for them. */
+  /**
+   * The informer's source for a bucket of secrets. The source is empty while the buckets are unavailable, so that
+   * nothing else waits for them.
+   */
   #source(name: BucketName): Source<BusEntry> {
     const { bucket, clock } = this.#context;
     const source = bucketSource(name, () => bucket(name), ">");

@@ -16,7 +16,7 @@ import type { Logger } from "../../lib/log.ts";
 /** Runs by uid, because a deleted run's name can be reused. */
 export class RunCache {
   readonly #byId = new Map<string, TaskRun>();
-  /** A malformed run keeps the uid it had when it was last readable. */
+  /** The uid of each run, by name. A malformed run keeps the uid it had when it was last readable. */
   readonly #idByName = new Map<string, string>();
   readonly #malformed = new Set<string>();
   /** The last known state of runs that were deleted, vanished or became malformed, until they are cleaned up. */
@@ -56,7 +56,11 @@ export class RunCache {
     this.#gone.delete(runId);
   }
 
-  /** @returns the runs to reconcile: this one, and any that had its name before */
+  /**
+   * Caches a run.
+   *
+   * @returns the runs to reconcile: this one, and any that had its name before
+   */
   put(run: TaskRun): string[] {
     const { name, uid } = run.metadata;
     const replaced = this.#idByName.get(name) === uid ? [] : this.delete(name, "deleted");
@@ -77,7 +81,11 @@ export class RunCache {
     this.#malformed.add(name);
   }
 
-  /** @returns the runs to reconcile */
+  /**
+   * Removes the run with this name, and keeps its last state for the cleanup.
+   *
+   * @returns the runs to reconcile
+   */
   delete(name: string, how: Deletion): string[] {
     const retired = this.#retire(name, how === "deleted");
     this.#idByName.delete(name);
@@ -105,7 +113,11 @@ export class IntentCache {
   readonly #byRun = new Map<string, { readonly workload: TaskWorkload; readonly devices: Map<string, CachedIntent> }>();
   readonly #intern: (deviceId: string) => string;
 
-  /** @param intern Returns an equal string that is already in memory */
+  /**
+   * Creates an empty cache.
+   *
+   * @param intern Returns an equal string that is already in memory
+   */
   constructor(intern = (deviceId: string) => deviceId) {
     this.#intern = intern;
   }
@@ -119,7 +131,10 @@ export class IntentCache {
     return this.#byRun.get(runId)?.devices ?? NO_INTENTS;
   }
 
-  /** Known even when the run and its plan are gone. Undefined for a run without intents. */
+  /**
+   * The kind of task that a run's intents ask for, which is known even when the run and its plan are gone. Undefined
+   * for a run without intents.
+   */
   workloadOf(runId: string): TaskWorkload | undefined {
     return this.#byRun.get(runId)?.workload;
   }

@@ -14,7 +14,7 @@ export interface TaskContext
     InformerOptions,
     Pick<OperatorContext, "store" | "bucket" | "durations" | "fleet" | "groups" | "statusWriteIntervalMs"> {
   readonly runs: RunCache;
-  /** Without it, no canary has a deployment. */
+  /** The devices' deployments, for the canaries' health checks. If absent, canaries count as having no deployments. */
   readonly deployments?: Pick<DeploymentCache, "held" | "reports">;
   readonly upgradeTimes?: Pick<UpgradeTimes, "take">;
   readonly intents: IntentCache;

@@ -115,7 +115,7 @@ export class EndedRuns {
     return null;
   }
 
-  /** A malformed run still exists, but only its name is known. */
+  /** Whether a missing run may be one of the malformed runs, which still exist but are known only by name. */
   async #mayBeMalformed(runId: string): Promise<boolean> {
     const { bucket, runs } = this.#context;
     if (runs.malformed.size === 0) return false;

@@ -107,7 +107,8 @@ async function releaseOne(
   // The device was put on hold after this batch was chosen. The next batch skips the device.
   if (isOnHold(context.fleet.device(deviceId)?.device, time.nowMs())) return { kind: "released" };
   const attempt = documentBytes(workload.attempt(manifest, deviceId, bootId));
-  // Revision 0 conflicts with any earlier intent, even a removed one. Either way the device has been released.
+  // Revision 0 conflicts with any earlier intent, even a removed one. So after a conflict too, the device counts as
+  // having been sent the task.
   const written = await (await bucket(workload.intentBucket)).update(attemptKey(deviceId, runId), attempt, 0);
   if (wasObserved(written)) return { kind: "observed" };
   if (written.ok) {
@@ -117,7 +118,10 @@ async function releaseOne(
   return { kind: "released" };
 }
 
-/** The cache keeps only a hash of it. Undefined if the device info is missing or malformed. */
+/**
+ * Reads a device's current boot id, of which the cache keeps only a hash. Undefined if the device info is missing or
+ * malformed.
+ */
 async function presentBoot({ bucket }: ReleaseContext, deviceId: string): Promise<string | undefined> {
   const entry = await (await bucket(BUCKETS.deviceInfo)).get(deviceKey(deviceId));
   return reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)))?.bootId;

@@ -1,5 +1,5 @@
 /**
- * Which devices a run may touch: its targets at planning, and their authorization at release.
+ * Which devices a run may touch: its targets at planning, and their authorization when they are sent the task.
  *
  * Neither trusts the caches alone. A watch can lag, and missing a canary that was labelled just before the run would
  * upgrade every device at once.
@@ -33,8 +33,8 @@ import { RECONCILE_SLICE_MS } from "../runtime/work_queue.ts";
 import type { TaskContext } from "./context.ts";
 
 /**
- * Intents written between two reads of the run. This many can still be written, and then withdrawn, after another
- * operator has ended it.
+ * How many intents are written between two reads of the run. This many can still be written, and then withdrawn, after
+ * another operator has ended the run.
  */
 export const RELEASE_BATCH = 64;
 
@@ -185,7 +185,7 @@ export async function isAuthorizedNow(
   throw groupsUnknown(deviceId, new Error("a recent change is still propagating"));
 }
 
-/** Null for a deleted device. */
+/** A device's groups, or null for a deleted device. */
 async function groupsOf(
   answers: GroupAnswers,
   device: Device | null,

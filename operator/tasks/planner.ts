@@ -64,7 +64,11 @@ export class Planner {
     this.#context = context;
   }
 
-  /** @throws {FleetError} when it must be retried */
+  /**
+   * Reads a run's plan, or tries to create one.
+   *
+   * @throws {FleetError} when planning must be retried
+   */
   async planOf(run: TaskRun): Promise<Planned> {
     const runId = run.metadata.uid;
     try {
@@ -189,7 +193,9 @@ async function fail(
   return { kind: "failed", reason, error: failureText(run, reason, leftOut), incapable: leftOut.length };
 }
 
-/** Needs no compare-and-set: the nonce keeps the documents of different planners apart. */
+/**
+ * Writes the chunks of a plan. They need no compare-and-set: the nonce keeps the documents of different planners apart.
+ */
 async function putAll(plans: KvBucket, documents: readonly PlanChunkDocument[]): Promise<void> {
   for (let from = 0; from < documents.length; from += PLAN_CHUNKS_AT_ONCE) {
     const batch = documents.slice(from, from + PLAN_CHUNKS_AT_ONCE);

@@ -28,7 +28,7 @@ interface RunResultsOptions {
   readonly runId: string;
   readonly workload: TaskWorkload;
   readonly lateFromMs: number;
-  /** May be called again with the same result. Deleting a status retracts nothing. */
+  /** Receives each valid result. May be called again with the same result. Deleting a status retracts nothing. */
   readonly onResult: (deviceId: string, result: ValidResult, receivedAtMs: number, effects: TaskEffects) => void;
 }
 
@@ -113,14 +113,14 @@ type Counts = Record<keyof WaveCounts, number>;
  * and a device only ever moves forward.
  */
 export class RunProgress {
-  /** The results that count. */
+  /** The final results that arrived before the deadline. */
   readonly tally = new Tally();
   readonly #plan: TaskPlan;
-  /** Canaries first, then the others. */
+  /** Each target's position in `#states`: the canaries first, then the others. */
   readonly #index = new Map<string, number>();
   readonly #states: Uint8Array;
   readonly #counts: Readonly<Record<Wave, Counts>>;
-  /** Every device of the wave before this index has been released. */
+  /** For each wave, the index before which every device has been released, which means that it was sent its intent. */
   readonly #cursor: Record<Wave, number>;
   readonly #rebootingSinceMs = new Map<string, number>();
   readonly #reboots = new Timeline();
@@ -145,7 +145,7 @@ export class RunProgress {
     return this.#lastResultMs;
   }
 
-  /** Undefined for a device that is not a target. */
+  /** A target's state, or undefined for a device that is not a target. */
   stateOf(deviceId: string): (typeof TARGET_STATES)[number] | undefined {
     const index = this.#index.get(deviceId);
     return index === undefined ? undefined : TARGET_STATES[this.#states[index] ?? WAITING];

@@ -66,7 +66,11 @@ export class RunReconciler {
     this.#ended = new EndedRuns(context);
   }
 
-  /** @returns how soon to reconcile the intent's run, in ms */
+  /**
+   * Notes an intent that the watch has delivered.
+   *
+   * @returns how soon to reconcile the intent's run, in ms
+   */
   onIntent(attempt: AttemptKey): number {
     const { deviceId, runId } = attempt;
     this.#ended.onIntent(attempt);
@@ -79,7 +83,7 @@ export class RunReconciler {
     return LOST_RACE_PAUSE_MS;
   }
 
-  /** A device's hold may have begun or ended. */
+  /** Enqueues the active runs that target a changed device, whose maintenance hold may have begun or ended. */
   onDevice(deviceId: string): void {
     for (const [runId, { barred, progress }] of this.#active) {
       if (progress.stateOf(deviceId) === undefined) continue;
@@ -92,14 +96,21 @@ export class RunReconciler {
     return this.#active.get(runId)?.progress;
   }
 
-  /** A plan may be the only trace of a run that was deleted while no operator was running. */
+  /**
+   * Enqueues the cleanup of a plan whose run is unknown. A plan may be the only trace of a run that was deleted while
+   * no operator was running.
+   */
   onPlan(runId: string): void {
     if (this.#context.runs.run(runId) !== undefined) return;
     this.#ended.onOrphanedPlan(runId);
     this.#context.enqueue(runId);
   }
 
-  /** @throws {FleetError} when it must be retried */
+  /**
+   * Plans, advances or cleans up a run, depending on its phase.
+   *
+   * @throws {FleetError} when the reconcile must be retried
+   */
   async reconcile(runId: string): Promise<RequeueMs> {
     const run = this.#context.runs.run(runId);
     if (run === undefined || isTerminalRun(run.status?.phase ?? "Planning")) {
@@ -284,7 +295,10 @@ export class RunReconciler {
     return finished.size > 0 ? 0 : null;
   }
 
-  /** A timeout counts offline devices as failed. Only now is it known which ones they are. */
+  /**
+   * Names the unfinished devices that are offline when a run times out. The timeout counts them as failed, and later
+   * nobody could tell which devices were offline.
+   */
   #offlineText(reason: TaskRunReason, progress: RunProgress): string | undefined {
     if (!isTimeout(reason)) return undefined;
     const { fleet, time } = this.#context;
@@ -292,13 +306,19 @@ export class RunReconciler {
     return offline.length === 0 ? undefined : `${offline.length} offline at the deadline: ${someNames(offline)}`;
   }
 
-  /** A local hold does not count: the updater enforces it, and can still run the intent afterwards. */
+  /**
+   * Whether a device's spec retires it or puts it on hold. A local hold does not count: the updater enforces it, and
+   * can still run the intent afterwards.
+   */
   #isBarred(deviceId: string): boolean {
     const spec = this.#context.fleet.device(deviceId)?.device?.spec;
     return spec !== undefined && (spec.retired !== undefined || isOnHold({ spec }, this.#context.time.nowMs()));
   }
 
-  /** Otherwise a device that is offline would upgrade and reboot on its return, in the middle of its hold. */
+  /**
+   * Withdraws the unanswered intents of devices that are retired or on hold. Otherwise an offline device would upgrade
+   * and reboot on its return, in the middle of its hold.
+   */
   async #withdrawBarred(runId: string, { barred, results }: ActiveRun): Promise<RequeueMs> {
     await Promise.all(
       barred.values().take(WITHDRAW_BATCH).toArray().map(async (deviceId) => {

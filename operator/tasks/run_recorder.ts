@@ -23,7 +23,7 @@ import { RunProgress, RunResults } from "./progress.ts";
 
 export class RunHistory {
   readonly #context: TaskContext;
-  /** Late results can arrive in bursts. */
+  /** Spaces out the writes of each record, because late results can arrive in bursts. */
   readonly #throttle: WriteThrottle;
   /** The late counts last written for each run. */
   readonly #written = new Map<string, string>();
@@ -41,7 +41,11 @@ export class RunHistory {
     this.#written.delete(runId);
   }
 
-  /** @returns null once the stored record is up to date */
+  /**
+   * Writes a run's record, subject to the throttle.
+   *
+   * @returns the delay before another try, or null once the stored record is up to date
+   */
   async write(record: TaskHistoryRecord): Promise<RequeueMs> {
     const { lateFailed, lateSucceeded, runId } = record;
     const late = `${lateSucceeded} ${lateFailed}`;
@@ -91,7 +95,10 @@ export class RunHistory {
     return { manifest, progress };
   }
 
-  /** Adds the reasons and the curve. They are read once, because the statuses expire long before the record. */
+  /**
+   * Adds the failure reasons and the progress over time to a record. They are read only once, because the devices'
+   * statuses expire long before the record.
+   */
   async #detailed(record: TaskHistoryRecord, stored: TaskHistoryRecord | undefined): Promise<TaskHistoryRecord> {
     if (record.progress !== undefined) return record;
     if (stored?.reason === record.reason) return { ...stored, ...record };
@@ -99,7 +106,11 @@ export class RunHistory {
     return counted === null ? record : withOutcomes(record, counted.progress.tally);
   }
 
-  /** @returns false after a conflict */
+  /**
+   * Writes a record, unless the stored one is at least as new or is malformed.
+   *
+   * @returns false after a conflict
+   */
   async #replace(record: TaskHistoryRecord): Promise<boolean> {
     const { runId } = record;
     // Read first: a starting operator reconciles every ended run, and most already have their record.

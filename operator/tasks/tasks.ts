@@ -57,7 +57,7 @@ export class Tasks {
     this.#reconciler.onDevice(deviceId);
   }
 
-  /** By UID. */
+  /** The cached runs, by UID. */
   get runs(): ReadonlyMap<string, TaskRun> {
     return this.#context.runs.byId;
   }

@@ -26,7 +26,9 @@ export class UpgradeTimes {
     this.#onChange = onChange;
   }
 
-  /** Only what this operator has seen, in the broker's time. */
+  /**
+   * When a device's last successful system upgrade ended, by the broker's clock, if this operator has seen its result.
+   */
   of(deviceId: string): number | undefined {
     return this.#atMs.get(deviceId);
   }

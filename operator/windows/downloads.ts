@@ -10,7 +10,7 @@ import type { WindowStanding } from "../../fleet/windows/waiting.ts";
 
 export class Downloads {
   readonly #enqueueDevice: (id: string) => void;
-  /** The devices that may begin, by the deployment's name. */
+  /** The devices that may begin to download, by the deployment's name. */
   readonly #admitted = new Map<string, ReadonlySet<string>>();
 
   constructor(enqueueDevice: (id: string) => void) {
@@ -21,7 +21,11 @@ export class Downloads {
     return spec.maxInFlight === undefined || this.#admitted.get(metadata.name)?.has(deviceId) === true;
   }
 
-  /** Call it after each step of the deployment's rollout. @returns what its status says about the devices that wait */
+  /**
+   * Lets the next devices begin to download. Call it after each step of the deployment's rollout.
+   *
+   * @returns what the deployment's status says about the devices that wait for their window
+   */
   review(
     { metadata: { name }, spec }: FleetDeployment,
     standings: ReadonlyMap<string, WindowStanding>,
