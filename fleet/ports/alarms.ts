@@ -56,7 +56,7 @@ const SHAPES = {
     refusing: optional(list(refusingToken, ALARM_NAMES_MAX)),
   }),
   /**
-   * No auth callout is running. `lastSeenAt` is absent if no callout has ever sent a heartbeat. Callouts of earlier
+   * No auth callout reports. `lastSeenAt` is absent if no callout has ever sent a heartbeat. Callouts of earlier
    * releases send no heartbeats.
    */
   callout: object({ lastSeenAt: optional(instant) }),

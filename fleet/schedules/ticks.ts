@@ -12,7 +12,10 @@ import { SHORT_WEEKDAYS } from "../../contracts/core/weekdays.ts";
 
 /** How late a tick may still get its run, in percent of the time from it to the next tick. */
 const TICK_LATE_MAX_PERCENT = 25;
-/** Upper limit of that delay, in ms: a quarter of a week would move a night's upgrade into the working day. */
+/**
+ * The longest that a tick may be late and still get its run, in ms: a quarter of a week would move a night's upgrade
+ * into the working day.
+ */
 export const TICK_LATE_MAX_MS = 3 * 60 * 60_000;
 
 const MINUTE_MS = 60_000;
@@ -22,7 +25,11 @@ export class Ticks {
   readonly cron: string;
   readonly #calendar: Cron;
 
-  /** @throws {FleetError} `E_DECODE` if the schedule is ambiguous or never fires */
+  /**
+   * Parses a schedule.
+   *
+   * @throws {FleetError} `E_DECODE` if the schedule is ambiguous or never fires
+   */
   constructor(schedule: Recurrence, path = "spec.schedule") {
     const values = cronValues(schedule, path);
     this.cron = asCron(schedule);
@@ -59,7 +66,10 @@ export class Ticks {
   }
 }
 
-/** For a stored schedule, which may be invalid: an API server cannot check the whole grammar. */
+/**
+ * Parses a schedule, and returns a problem instead of throwing it. A stored schedule may be invalid, because the
+ * Kubernetes API server cannot check the whole grammar.
+ */
 export function readTicks(
   schedule: Recurrence,
   path?: string,
@@ -72,7 +82,7 @@ export function readTicks(
   }
 }
 
-/** `daily 02:00`, `Saturday 02:00`, `15 JAN 02:00`, or the cron expression. */
+/** Describes a schedule as `daily 02:00`, `Saturday 02:00`, `15 JAN 02:00`, or the cron expression. */
 export function recurrenceText(schedule: Recurrence): string {
   const { daily, weekly, yearly } = schedule;
   if (daily !== undefined) return `daily ${daily.at}`;
@@ -80,7 +90,7 @@ export function recurrenceText(schedule: Recurrence): string {
   return yearly === undefined ? asCron(schedule) : `${yearly.day} ${MONTHS[yearly.month - 1]} ${yearly.at}`;
 }
 
-/** `Sat 2026-01-31 02:00` */
+/** Formats a tick in UTC, such as `Sat 2026-01-31 02:00`. */
 export function tickText(tick: string): string {
   return `${SHORT_WEEKDAYS[new Date(tick).getUTCDay()]} ${tick.slice(0, 10)} ${tick.slice(11, 16)}`;
 }

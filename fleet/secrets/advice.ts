@@ -13,7 +13,7 @@ import { describeAction, type SuggestedAction } from "../display/suggestions.ts"
  * device. `secret undo` is offered only for a new value: it refuses a deleted secret, and after an undo it would roll
  * back further, or remove the secret.
  *
- * @param problems The deployment's. They show a secret that was deleted after its rollout began
+ * @param problems The deployment's problems with secrets. They show a secret that was deleted after its rollout began
  */
 export function wayBackOf(
   { action, device, group, name, type }: ValueChange,
@@ -30,7 +30,7 @@ export function wayBackOf(
   return { suggested: command, text: `'${command}' ${isNew ? "rolls it back" : "sets it again"}` };
 }
 
-/** With a placeholder wherever there is not exactly one choice. */
+/** Builds a `fleetctl secret set` command, with a placeholder for the name or group unless there is exactly one. */
 export function setSecretCommand(names: readonly string[], groups: readonly string[]): ShellCommand {
   const name = names.length === 1 ? names[0] : "NAME";
   const group = groups.length === 1 ? groups[0] : "GROUP";

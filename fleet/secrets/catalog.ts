@@ -7,7 +7,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { SecretRef, SecretStamp, SecretVersion, StoredSecret } from "../../contracts/history/stored_secret.ts";
 import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 
-/** Newest first; none if it was deleted. */
+/** A secret without its values. `versions` is newest first, and empty if the secret was deleted. */
 export type KnownSecret = SecretRef & Pick<StoredSecret, "removal" | "undone"> & {
   readonly versions: readonly SecretVersion[];
 };
@@ -31,7 +31,7 @@ interface Scopes {
 }
 
 export class SecretCatalog {
-  /** By type and name. */
+  /** The records of each secret or login, keyed by its type and name. */
   readonly #named = new Map<string, Scopes>();
   readonly #byVersion = new Map<string, KnownSecret>();
 
@@ -91,14 +91,20 @@ export class SecretCatalog {
     return this.#recordsFor(type, name, recipient).filter(({ versions }) => versions.length > 0);
   }
 
-  /** The record that gave a device this version of a secret, if it has been left without a value since. */
+  /**
+   * The record that gave a device this version of a secret, if that record has since been emptied by a deletion or an
+   * undo.
+   */
   removedWith(version: string, name: string, recipient: Recipient): KnownSecret | undefined {
     return this.#recordsFor("secret", name, recipient).find(({ removal, undone, versions }) =>
       versions.length === 0 && (undone === version || removal?.versions.includes(version))
     );
   }
 
-  /** Undefined for a label, and for a secret that was lost, or that a device has lost with its group. */
+  /**
+   * Who made a change to a secret, and when. Undefined for a label, for a secret whose record was lost, and for a
+   * secret that a device lost by leaving its group.
+   */
   stampOf({ action, device = "", group, name, type }: ValueChange): SecretStamp | undefined {
     if (type === "label") return undefined;
     const [record] = this.#recordsFor(type, name, { id: device, groups: group === undefined ? [] : [group] });
@@ -122,7 +128,7 @@ function versionsIn(secret: KnownSecret | undefined): string[] {
   return [...secret?.versions.map(({ version }) => version) ?? [], ...secret?.undone ? [secret.undone] : []];
 }
 
-/** `secret db-password of group edge` */
+/** Names a secret, login or label with its owner, such as `secret db-password of group edge`. */
 export function secretText({ device, group, name, type }: SecretRef | ValueChange): string {
   const owner = device === undefined ? `group ${group}` : `device ${device}`;
   return `${type === "login" ? "login to" : type} ${name} of ${owner}`;
@@ -130,7 +136,10 @@ export function secretText({ device, group, name, type }: SecretRef | ValueChang
 
 const CHANGE_WORDS = { set: "new", removed: "removal of the", restored: "restored" };
 
-/** `new secret db-password of group edge`, or `removal of the secret db-password of group edge` */
+/**
+ * Describes a change, such as `new secret db-password of group edge` or `removal of the secret db-password of group
+ * edge`.
+ */
 export function valueChangeText(change: ValueChange): string {
   return `${CHANGE_WORDS[change.action ?? "set"]} ${secretText(change)}`;
 }

@@ -22,14 +22,14 @@ export interface ValueSource extends Recipient {
   readonly status: Pick<DeviceStatus, "agentVersion" | "workloads"> | undefined;
 }
 
-/** @param groups Those that authorize the device */
+/** Collects the sources of a device's values. `groups` are the groups that authorize the device. */
 export function sourceOf({ metadata, status }: Device, groups: readonly string[], catalog: SecretCatalog): ValueSource {
   return { id: metadata.name, groups, labels: metadata.labels ?? {}, status, catalog };
 }
 
 type Named = Readonly<Record<"secrets" | "labels" | "registries", readonly string[]>>;
 
-/** What a workload asks for. */
+/** The names of the secrets, labels and registries that a workload uses. */
 export const namedBy = memoized((workload: PodmanV0): Named => {
   const all = (names: (container: PodmanV0["containers"][number]) => string[]) =>
     [...new Set(workload.containers.flatMap(names))].sort();
@@ -40,7 +40,10 @@ export const namedBy = memoized((workload: PodmanV0): Named => {
   };
 });
 
-/** An older agent goes on using the secrets that were made on its device. */
+/**
+ * Whether a device's agent accepts delivered secrets. An older agent goes on using the secrets that were made on its
+ * device.
+ */
 export function takesSecrets({ status }: Pick<ValueSource, "status">): boolean {
   return (status?.workloads?.schema ?? 0) >= VALUES_ENTRY_SCHEMA;
 }
@@ -50,12 +53,12 @@ function recordFor(type: KnownSecret["type"], name: string, source: ValueSource)
   return takesSecrets(source) ? source.catalog.candidates(type, name, source)[0] : undefined;
 }
 
-/** Safe for a name such as `constructor`. */
+/** Looks up a record's own property, so that a name such as `constructor` finds nothing inherited. */
 export function memberOf(record: Readonly<Record<string, string>> | undefined, name: string): string | undefined {
   return record !== undefined && Object.hasOwn(record, name) ? record[name] : undefined;
 }
 
-/** Undefined if no name has a value. */
+/** Builds a record of the names that have a value. Undefined if no name has a value. */
 function recordOf(names: readonly string[], valueOf: (name: string) => string | undefined) {
   const members = names.map((name) => [name, valueOf(name)]).filter(([, value]) => value !== undefined);
   return members.length === 0 ? undefined : Object.fromEntries(members) as Record<string, string>;
@@ -71,7 +74,7 @@ function valuesOf(
   return (labels ?? secrets) && defined({ labels, secrets });
 }
 
-/** A device's entry. */
+/** The desired-state entry that a device currently has. */
 interface Held {
   readonly podmanV0: PodmanV0;
   readonly values?: DeviceValues;
@@ -83,7 +86,7 @@ export function versionsOf({ logins = {}, values }: Held): string[] {
   return [...Object.values(values?.secrets ?? {}), ...Object.values(logins)];
 }
 
-/** What a device gets when its wave starts. */
+/** The latest labels and secret versions for a device, which it gets when its wave starts. */
 export function latestValues(workload: PodmanV0, source: ValueSource, held?: Held): DeviceValues | undefined {
   return valuesOf(
     workload,
@@ -126,8 +129,8 @@ export function interimValues(
 }
 
 /**
- * Logins do not wait for a wave. A deleted login is removed from the device, but a login whose records are lost is
- * kept.
+ * The versions of the registry logins that a device needs for a workload. Logins do not wait for a wave. A deleted
+ * login is removed from the device, but a login whose records are lost is kept.
  */
 export function latestLogins(workload: PodmanV0, source: ValueSource, held?: Held): Held["logins"] {
   return recordOf(
@@ -141,7 +144,7 @@ export function latestLogins(workload: PodmanV0, source: ValueSource, held?: Hel
 
 type VersionChange = ValueChange & { readonly version?: string };
 
-/** What takes a device from one set of values to another: secrets first. */
+/** Lists the changes between two sets of a device's values, secrets before labels. */
 export function changesBetween(
   from: DeviceValues | undefined,
   to: DeviceValues | undefined,
@@ -178,7 +181,7 @@ function secretChange(
   return defined({ ...about(record), version, action: record?.versions[0]?.isRestored ? "restored" : undefined });
 }
 
-/** Each problem of a device, as a reason and the name of a secret. */
+/** Lists a device's problems with secrets, each as a reason and a secret's name, such as `NotSet db-password`. */
 export function secretProblemsOf(workload: PodmanV0, source: ValueSource, held?: Held): string[] {
   return namedBy(workload).secrets.flatMap((name) => {
     const [first, second] = source.catalog.candidates("secret", name, source);

@@ -32,13 +32,16 @@ export class SecretStore {
   readonly #bus: Bus;
   readonly #room: BucketRoom;
 
-  /** @param space With it, a secret can be changed, undone and deleted although the bucket is full */
+  /** Creates the store. With `space`, a secret can be changed, undone and deleted even when the bucket is full. */
   constructor(bus: Bus, space?: BucketSpace) {
     this.#bus = bus;
     this.#room = new BucketRoom(space);
   }
 
-  /** Includes the deleted ones. Skips a record that cannot be read, which the operator logs. */
+  /**
+   * Lists all secrets without their values, including deleted secrets. Skips a record that cannot be read, which the
+   * operator logs.
+   */
   async list(): Promise<KnownSecret[]> {
     const found = new Map<string, KnownSecret>();
     await (await this.#bucket()).snapshot(">", ({ key, value }) => {
@@ -49,7 +52,10 @@ export class SecretStore {
     return [...found.values()];
   }
 
-  /** A record that is missing or unreadable has no versions. `replace` fails if somebody else has written since. */
+  /**
+   * Reads a secret for editing. A record that is missing or unreadable has no versions. `replace` fails if somebody
+   * else has written since.
+   */
   async open(ref: SecretRef): Promise<{ secret: StoredSecret; replace(next: StoredSecret): Promise<void> }> {
     const [bucket, key] = [await this.#bucket(), secretKey(ref)];
     const entry = await bucket.get(key);
@@ -121,7 +127,10 @@ export function withValue(secret: StoredSecret, fresh: Version, good: ReadonlySe
   return defined({ ...secret, versions: [latest, ...earlier.filter((one) => one !== dropped)], removal: undefined });
 }
 
-/** The record without values. Its key goes too, so that no later value gets a version that counts as removed. */
+/**
+ * Returns the record of a secret after its deletion. `versionKey` is dropped along with the values, so that no later
+ * value gets a version that counts as removed.
+ */
 export function deleted({ versionKey: _key, ...secret }: StoredSecret, stamp: SecretStamp): StoredSecret {
   return { ...secret, versions: [], removal: { ...stamp, versions: secret.versions.map(({ version }) => version) } };
 }

@@ -1,7 +1,7 @@
 /**
  * How much of each bucket the deployments need once they have reached all their targets.
  *
- * What a bucket holds now would not tell, because earlier rollouts may still be under way.
+ * A bucket's current use does not show that, because earlier rollouts may still be under way.
  *
  * @module
  */
@@ -10,12 +10,15 @@ import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { STABLE_VERSIONS_MAX } from "../../contracts/history/stable_versions.ts";
 import { LIST_MAX_BYTES } from "../rollout/stable.ts";
 
-/** What an entry has besides its workload, with its key, its headers and its share of the device's generation. */
+/**
+ * The estimated size of a desired-state entry without its workload. It includes the key, the headers and a share of the
+ * device's generation record.
+ */
 const ENTRY_BYTES = 768;
-/** A device's report on a deployment, and its part for each container. */
+/** The estimated size of a device's report on a deployment. Each container adds `CONTAINER_REPORT_BYTES`. */
 const REPORT_BYTES = 512;
 const CONTAINER_REPORT_BYTES = 192;
-/** A rollout's record, which also lists the devices of its waves of 10, 100 and 1,000. */
+/** The estimated base size of a rollout's record. The record also lists the devices of waves of 10, 100 and 1,000. */
 const RECORD_BYTES = 1_024;
 const LISTED_DEVICE_BYTES = 32;
 const LISTED_DEVICES_MAX = 1_110;
@@ -34,7 +37,10 @@ export function isLarger(workload: PodmanV0, before: PodmanV0): boolean {
 /** The buckets whose use grows with a deployment's targets. */
 export const DEPLOYMENT_BUCKETS = [BUCKETS.desiredState, BUCKETS.deploymentStatus, BUCKETS.releaseRollout] as const;
 
-/** In bytes. The list of stable versions is counted as it will be after a few changes. */
+/**
+ * Estimates how many bytes a deployment needs in each bucket. The list of stable versions is counted as it will be
+ * after a few changes.
+ */
 export function deploymentNeeds(
   workload: PodmanV0,
   targets: number,

@@ -57,7 +57,7 @@ export interface EmbeddedStoreOptions {
   readonly onMalformed?: OnMalformed;
   /** Wall clock for `creationTimestamp`, in ms since the epoch. Default the system's. */
   readonly nowMs?: () => number;
-  /** Default random UUIDs. */
+  /** Generates the UID of a new resource. Defaults to random UUIDs. */
   readonly newUid?: () => string;
 }
 
@@ -230,7 +230,7 @@ export class EmbeddedStore implements ResourceStore {
   ): AsyncIterable<StoreEvent<K>> {
     const filter = kindFilter(kind);
     const watched = progress && this.#watched;
-    // After a loss the bucket may be another one, in which the same revision holds something else.
+    // After an interrupted watch the bucket may have been replaced, so a cached revision may now hold something else.
     const forget = () => watched?.clear();
     const events = progress?.watch(this.#bucket, filter, signal, forget) ?? this.#bucket.watch(filter, signal);
     try {

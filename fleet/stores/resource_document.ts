@@ -16,7 +16,10 @@ import { KINDS } from "../kinds/registry.ts";
 import type { ResourceOf } from "../ports/resource_store.ts";
 import { type DocumentParts, malformedError } from "./unreadable.ts";
 
-/** Raised only when older versions must not read the document, so a newer schema is refused. */
+/**
+ * The version of the document format. It is raised only when older versions must not read the document, so a newer
+ * schema is refused.
+ */
 const RESOURCE_DOCUMENT_SCHEMA = 1;
 
 const documentHead = object({

@@ -70,7 +70,8 @@ function salvage(
     kind,
     metadata: {
       name,
-      // Even if there are too many: a correction that dropped them would take containers from a device.
+      // All labels are kept, even if there are too many: a correction that dropped them would remove a device's
+      // containers.
       labels: { ...metadata.labels },
       ...(Object.keys(known).length === 0 ? {} : { annotations: known }),
       uid,
@@ -84,7 +85,11 @@ function salvage(
   };
 }
 
-/** @throws the error itself, unless it is about a resource of which something is left */
+/**
+ * Extracts the readable parts of a resource from the error that reading it threw.
+ *
+ * @throws the error itself, unless it is about a resource of which something is left
+ */
 export function remainsOf<K extends ResourceKind>(error: unknown): UnreadableResource<K> {
   if (error instanceof UnreadableError) return error.remains as UnreadableResource<K>;
   throw error;
@@ -115,7 +120,10 @@ export function getOrSalvage<K extends ResourceKind>(
   return store.get(kind, name).catch(remainsOf<K>);
 }
 
-/** @throws {FleetError} `E_STORE_MALFORMED` for a write that builds on what is stored, and so cannot mend it */
+/**
+ * Returns the resource if it is readable, and otherwise throws `E_STORE_MALFORMED`. Writes that build on the stored
+ * content call this function, because they cannot fix an unreadable resource.
+ */
 export function readable<K extends ResourceKind>(resource: MaybeReadable<K>): ResourceOf[K] {
   if (!isUnreadable(resource)) return resource;
   const message = `Cannot read ${qualifiedName(resource.kind, resource.metadata.name)}: ${resource.problem}`;
@@ -124,7 +132,7 @@ export function readable<K extends ResourceKind>(resource: MaybeReadable<K>): Re
 
 const UNREADABLE_EFFECT = "The operator ignores it, and devices keep what they run";
 
-/** As it is stored, so that it can be corrected and applied. */
+/** An unreadable resource as it is stored, so that it can be corrected and applied. */
 export function storedDocument({ problem: _, ...document }: UnreadableResource): Omit<UnreadableResource, "problem"> {
   return document;
 }

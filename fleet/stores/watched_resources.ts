@@ -1,6 +1,6 @@
 /**
- * What a watch of the embedded store has delivered last. A status can be written over it without reading the document
- * first, and that write need not be decoded when the watch brings it back.
+ * Caches the resources that a watch of the embedded store delivered last. A status can then be written without reading
+ * the document first, and that write need not be decoded when the watch delivers it.
  *
  * @module
  */
@@ -18,12 +18,16 @@ interface StatusWrite<K extends ResourceKind> {
   readonly at: (revision: number) => ResourceOf[K];
 }
 
-/** By key. It shares the resources with the watch's reader, who must not change them. */
+/** Caches watched resources by key. The objects are shared with the watch's reader, which must not change them. */
 export class WatchedResources {
   readonly #resources = new Map<string, ResourceOf[ResourceKind]>();
   readonly #writes = new Map<string, StatusWrite<ResourceKind>>();
 
-  /** @throws as {@link decodeDocument} */
+  /**
+   * Decodes an entry from the watch, and caches its resource.
+   *
+   * @throws as {@link decodeDocument}
+   */
   decode<K extends ResourceKind>(kind: K, { key, revision, value }: BusEntry): ResourceOf[K] {
     const write = this.#writes.get(key);
     if (write !== undefined && Buffer.compare(write.bytes, value) === 0) {
@@ -34,13 +38,18 @@ export class WatchedResources {
     }
     this.forget(key);
     const { parts, resource } = decodeDocument(kind, key, value, revision);
-    // A document that says more than its resource, such as members of a newer version, is read before each write.
+    // A document with fields that decoding drops, such as a newer version's, is not cached, so each write reads it
+    // first.
     const { metadata, spec } = partsOf(resource);
     if (sameJson(parts.metadata, metadata) && sameJson(parts.spec, spec)) this.#resources.set(key, resource);
     return resource;
   }
 
-  /** Undefined unless the watch has delivered this version last. @param status Already validated */
+  /**
+   * Prepares a status write from the cached resource. Undefined unless the watch has delivered this version last.
+   *
+   * @param status Already validated
+   */
   withStatus<K extends ResourceKind>(
     key: string,
     resourceVersion: string,

@@ -26,7 +26,7 @@ export interface Rewrite<K extends ResourceKind> {
 export function checkInput<K extends ResourceKind>(kind: K, input: ResourceInput<K>): Rewrite<K> {
   const rules = KINDS[kind];
   const name = rules.name(input.name, "metadata.name");
-  // Added before validation, so that they count towards the limit on labels.
+  // The forced labels are added before validation, so that they count towards the limit on labels.
   const labels = labelsFormat({ ...input.labels, ...rules.forcedLabels?.(name) }, "metadata.labels");
   const annotations = input.annotations && annotationEdits(input.annotations, "metadata.annotations");
   const spec = rules.spec(input.spec, "spec");
@@ -71,7 +71,10 @@ export function rewriteEffect<K extends ResourceKind>(
   throw new FleetError(immutable, { code: "E_STORE_IMMUTABLE", failureClass: "policy", field: "spec" });
 }
 
-/** Other tools' annotations are kept. The fleet's own annotation is kept only if it can be read. */
+/**
+ * The annotations to store with a write. Other tools' annotations are kept. The fleet's own annotation is kept only if
+ * it can be read.
+ */
 export function rewrittenAnnotations<K extends ResourceKind>(
   all: object | undefined,
   stored: MaybeReadable<K>,

@@ -24,17 +24,20 @@ export interface CanaryDeployment {
   /** The status of the canary, which shows whether its agent reaches Podman. */
   readonly status?: DeviceStatus | undefined;
   readonly entry: EntryContent | undefined;
-  /** `boot` is the hashed ID of the boot in which the agent wrote the report. Older agents name no boot. */
+  /**
+   * The canary's latest report on the deployment. `boot` is the hashed ID of the boot in which the agent wrote the
+   * report. Older agents name no boot.
+   */
   readonly report: Report & { readonly boot?: number } | undefined;
 }
 
 /** A canary that has finished its task. */
 export interface FinishedCanary {
-  /** When the broker received its result. */
+  /** When the broker received the canary's result. */
   readonly resultAtMs: number;
-  /** The hashed ID of the boot in which it finished. */
+  /** The hashed ID of the boot in which the canary finished. */
   readonly boot: number | undefined;
-  /** Undefined while it is online. */
+  /** When the canary went offline. Undefined while it is online. */
   readonly silentSinceMs: number | undefined;
 }
 

@@ -19,7 +19,7 @@ interface TaskDevice extends TaskTargetDocuments {
   readonly deviceId: string;
   readonly isCanary: boolean;
   readonly state: TaskTargetState | "left-out";
-  /** Why it was left out. */
+  /** Why the device was left out. */
   readonly reason?: string;
 }
 
@@ -103,12 +103,15 @@ export function taskDeviceColumns<T extends TaskDevice>(liveness: Column<T>[], n
   ];
 }
 
-/** A boot risk matters until the device is back, and is the first thing to know if it never is. */
+/**
+ * A device's error, or else its boot risk while the upgrade is unfinished. The risk may explain why a device never
+ * comes back.
+ */
 function errorOrRisk({ error, completedAt, summary }: Partial<SystemUpgradeStatus> = {}): string | undefined {
   return error ?? (completedAt === undefined && summary?.bootRisk ? `boot risk: ${summary.bootRisk}` : undefined);
 }
 
-/** Upgraded, removed and kept back: `41, -1, 2 kept`. */
+/** Counts the packages that were upgraded, removed and kept back, such as `41, -1, 2 kept`. */
 function packageCounts({ upgraded, removed, kept }: SystemUpgradeSummary = {}): string | undefined {
   if (upgraded === undefined) return undefined;
   return `${upgraded.count}${removed?.count ? `, -${removed.count}` : ""}${kept?.count ? `, ${kept.count} kept` : ""}`;

@@ -82,7 +82,7 @@ function phaseCell({ status }: TaskRun): Cell {
   return { text: phase, tone: PHASE_TONES[phase] };
 }
 
-/** A task's intermediate steps are recorded only in its condition. */
+/** The reason for a task's phase. Intermediate steps are recorded only in the `Complete` condition. */
 function reasonOf(task: TaskRun): string | undefined {
   return task.status?.reason ?? conditionOf(task, "Complete")?.reason;
 }
@@ -162,7 +162,10 @@ async function canaryAdvice({ metadata, status }: TaskRun, nowMs: number, fleet:
   }];
 }
 
-/** A repaired canary has nothing left to install, so it would pass the next task without trying the bad package. */
+/**
+ * The advice to fix a bad package at its source. A repaired canary has nothing left to install, so it would pass the
+ * next task without trying the bad package.
+ */
 export const CORRECT_PACKAGE_STEP =
   "if a package is at fault, correct or withdraw it at its source: repairing the canary protects no other device";
 

@@ -38,7 +38,7 @@ interface PlanInput {
     readonly incapable: number;
   };
   readonly baseline?: readonly DeploymentBaseline[];
-  /** By the broker's clock. */
+  /** When the plan was made, by the broker's clock. */
   readonly createdAtMs: number;
   readonly expiresAtMs: number;
 }
@@ -48,13 +48,13 @@ export interface PlanChunkDocument {
   readonly bytes: Uint8Array;
 }
 
-/** The chunks may be written in any order; the manifest must come last. */
+/** The documents that store a plan. The chunks may be written in any order; the manifest must come last. */
 export interface PlanDocuments {
   readonly chunks: readonly PlanChunkDocument[];
   readonly manifest: TaskPlanManifest;
 }
 
-/** Requires at least one target. */
+/** Encodes a plan as chunks and a manifest. The plan must have at least one target. */
 export function planDocuments(input: PlanInput): PlanDocuments {
   const { createdAtMs, expiresAtMs, nonce, run: { metadata, spec }, targets: { canaries, incapable, others } } = input;
   const runId = metadata.uid;
@@ -143,7 +143,7 @@ export class PlanReader {
   }
 
   /**
-   * Call it after adding every chunk.
+   * Returns the assembled plan. Call it after adding every chunk.
    *
    * @throws {FleetError} `E_TASK_PLAN_LOST` when the manifest's counts differ
    */
@@ -163,7 +163,10 @@ interface LeftOutList {
   readonly isPlanned: boolean;
 }
 
-/** Returns the documents in writing order, index 0 last, so that a reader who finds it finds them all. */
+/**
+ * Encodes the list of the devices that a run left out. Returns the documents in writing order, index 0 last, so that a
+ * reader who finds it finds them all.
+ */
 export function leftOutDocuments(
   { isPlanned, nonce, runId }: LeftOutList,
   devices: readonly LeftOutDevice[],

@@ -10,7 +10,10 @@ import { activeHolds, holdText } from "../devices/holds.ts";
 import { systemUpgrade } from "./system_upgrade.ts";
 import type { TaskWorkload } from "./workload.ts";
 
-/** Long enough for a slow boot, and short enough that nobody is surprised by the reboot later, in s. */
+/**
+ * The default deadline of a reboot, in s: long enough for a slow boot, and short enough that nobody is surprised by the
+ * reboot later.
+ */
 export const REBOOT_DEADLINE_S = 15 * 60;
 
 export const reboot: TaskWorkload<SystemUpgradeStatus> = {
@@ -34,7 +37,7 @@ export const reboot: TaskWorkload<SystemUpgradeStatus> = {
 
   judge(status, key, isLate) {
     const result = systemUpgrade.judge(status, key, isLate);
-    // The results have no duration, which would count as that of a system upgrade.
+    // A reboot's result omits its duration, which would otherwise be counted as the duration of a system upgrade.
     if (result.kind === "failed") return { kind: "failed", isLate, reason: result.reason, error: result.error };
     // The agent reports a success only once the broker has a heartbeat of the new boot.
     return result.kind !== "ignored" && status.phase === "succeeded" ? { kind: "succeeded", isLate } : result;

@@ -7,7 +7,7 @@ import { reboot } from "./reboot.ts";
 import { systemUpgrade } from "./system_upgrade.ts";
 import type { TaskWorkload } from "./workload.ts";
 
-/** A new workload is listed here. Its spec member and documents belong in `contracts/`. */
+/** Every workload that a task can run. Add a new one here, and put its spec member and documents in `contracts/`. */
 export const TASK_WORKLOADS: readonly TaskWorkload[] = [systemUpgrade, reboot];
 
 /** The workload that a spec selects. The spec's decoder guarantees that there is one. */
@@ -19,7 +19,10 @@ export function workloadOf(spec: TaskRunSpec): TaskWorkload {
 
 const named = object({ operation: shortText });
 
-/** The workload that wrote an intent. One that cannot be read counts as a system upgrade, so that it is still removed. */
+/**
+ * The workload that wrote an intent. An intent that cannot be read counts as a system upgrade, so that it is still
+ * removed.
+ */
 export function workloadOfIntent(intent: Uint8Array): TaskWorkload {
   try {
     const { operation } = decodeBytes(named, intent, SYSTEM_ATTEMPT_MAX_BYTES);

@@ -1,6 +1,6 @@
 /**
- * Tells a run that somebody wants from the copy of an old one. Backup tools create resources again with new UIDs and no
- * status, so that a finished run looks like a new one.
+ * Tells a new run from a restored copy of an old run. Backup tools create resources again with new UIDs and no status,
+ * so that a finished run looks like a new one.
  *
  * The operator could mark the runs that it has seen, but it promises never to write their metadata. It looks for signs
  * of a restore instead. A run that an unknown tool restores among existing devices looks like a run that was created
@@ -12,13 +12,13 @@ import type { TaskRun, TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { SCHEDULE_UID_LABEL } from "../../contracts/tasks/task_schedule.ts";
 
 /**
- * Velero, and the tools built on it, put it on everything that they restore. The label alone is enough to refuse a run,
- * because the history that would prove an earlier run may be lost as well. A backup holds a run that never started only
- * if it was taken in those few seconds.
+ * The label that Velero, and the tools built on it, put on everything that they restore. The label alone is enough to
+ * refuse a run, because the history that would prove an earlier run may be lost as well. A backup holds a run that
+ * never started only if it was taken in the few seconds between the run's creation and its start.
  */
 const RESTORE_LABEL = "velero.io/restore-name";
 
-/** How long after a cluster's first device a run may still be part of its restore. */
+/** A run that is created within this time of a cluster's oldest device may have been restored along with it, in ms. */
 const REBUILD_MS = 3_600_000;
 
 /** The start of a copy's error. Earlier releases recognise a copy by these words, so they must not change. */
@@ -31,7 +31,7 @@ export function isRefusedCopy({ lastError, reason, refusedCopy }: TaskRunStatus)
   return reason === "PlanLost" && lastError?.startsWith(REFUSAL) === true;
 }
 
-/** Each is read only if it matters. */
+/** The facts that show whether a run is a restored copy. Each is read only when it is needed. */
 export interface RunOrigins {
   /** The name of the run that a schedule has open, if the schedule exists and has one. */
   openRunOf(scheduleUid: string): Promise<string | undefined>;
@@ -47,7 +47,7 @@ export async function whyNotToStart({ metadata, status }: TaskRun, origins: RunO
   if (labels[RESTORE_LABEL] !== undefined) {
     return `${REFUSAL}it was restored from a backup, as its label ${RESTORE_LABEL} shows`;
   }
-  // It has passed before, and its schedule may have been deleted since.
+  // The run has already passed this check, and its schedule may have been deleted since.
   if (status !== undefined && status.reason !== "PlanNotWritten") return undefined;
   const scheduleUid = labels[SCHEDULE_UID_LABEL];
   if (scheduleUid !== undefined) {

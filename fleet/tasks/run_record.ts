@@ -15,7 +15,7 @@ import { isTimeout, runDeadlineMs, type WaveCounts } from "./run_state.ts";
 
 const NOTHING_LATE = { lateSucceeded: 0, lateFailed: 0 } as const;
 
-/** Null for a run that has not ended. */
+/** Builds the history record of a run. Null for a run that has not ended. */
 export function historyRecord({ metadata, spec, status }: TaskRun): TaskHistoryRecord | null {
   if (status?.completedAt === undefined || status.reason === undefined || status.expiresAt === undefined) return null;
   const { canaries, completedAt, expiresAt, failed, incapable, lastError, phase, reason, released } = status;
@@ -72,7 +72,10 @@ interface DeletedRunFacts {
   readonly lastError?: string | undefined;
 }
 
-/** Needs only the plan, so even an operator that never saw the run can write it. */
+/**
+ * The record of a run that was deleted while it was running. It needs only the plan, so even an operator that never saw
+ * the run can write it.
+ */
 export function deletedWhileRunning(manifest: TaskPlanManifest, facts: DeletedRunFacts): TaskHistoryRecord {
   const { canaries, deletedAtMs, lastError, others } = facts;
   return defined({
@@ -104,14 +107,17 @@ export function withOutcomes(record: TaskHistoryRecord, tally: Tally): TaskHisto
   return { ...record, reasons: tally.reasons(timedOut), progress: tally.progress(Date.parse(startedAt)) };
 }
 
-/** Results are late from the deadline or the end of the run, whichever comes first. */
+/** The time from which results count as late: the run's deadline or its end, whichever comes first. */
 export function lateFromMs(
   { expiresAt, completedAt = expiresAt }: { readonly completedAt?: string | undefined; readonly expiresAt: string },
 ): number {
   return Math.min(Date.parse(completedAt), Date.parse(expiresAt));
 }
 
-/** Late counts only grow. A run presumed deleted may also return with a restored store, and then end. */
+/**
+ * Whether a record should replace the stored one: it counts more late results, or a run that was presumed deleted has
+ * returned with a restored store and ended.
+ */
 export function isNewerRecord(record: TaskHistoryRecord, stored: TaskHistoryRecord): boolean {
   if (stored.reason === "Deleted" && record.reason !== "Deleted") return true;
   return record.lateSucceeded > stored.lateSucceeded || record.lateFailed > stored.lateFailed;

@@ -17,32 +17,32 @@ import {
 } from "../../contracts/tasks/task_run.ts";
 import { acceptedCondition, type ConditionInput, nextConditions } from "../resources/conditions.ts";
 
-/** Canaries are released first. */
+/** The two stages of a run. The canaries are released, which means told to start, before the other devices. */
 export type Wave = "canaries" | "others";
 
-/** Late results count as neither succeeded nor failed. */
+/** The device counts of one wave. Late results count as neither succeeded nor failed. */
 export interface WaveCounts {
   readonly targets: number;
   /** Devices that were given an intent, including those that have finished. */
   readonly released: number;
   readonly succeeded: number;
   readonly failed: number;
-  /** Those of the failed devices that have done what they could, and are back online. */
+  /** How many of the failed devices completed a partial upgrade and are back online. */
   readonly partial: number;
 }
 
-/** The canaries that let the other devices start. */
+/** Counts the canaries whose result allows the other devices to start. */
 function passed({ succeeded, partial }: WaveCounts): number {
   return succeeded + partial;
 }
 
 export interface RunFacts {
-  /** By the broker's clock. */
+  /** The current time by the broker's clock. */
   readonly nowMs: number;
   readonly expiresAtMs: number;
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
-  /** Set while a deployment has not recovered on a canary that has finished: when its time runs out. */
+  /** The deadline for a deployment to recover on a canary that has finished. Set only while the run waits for that. */
   readonly recoverByMs?: number | undefined;
 }
 
@@ -79,7 +79,7 @@ export function decideRun({ canaries, expiresAtMs, nowMs, others, recoverByMs }:
 export interface PlanningFacts {
   readonly nowMs: number;
   readonly expiresAtMs: number;
-  /** Null until the targets have been gathered. */
+  /** The number of targets. Null until the targets have been gathered. */
   readonly targets: number | null;
   readonly targetsMax: number;
   /** Whether a device labelled as a canary had to be left out. */
@@ -93,14 +93,17 @@ type PlanningDecision =
   | { readonly kind: "retry" }
   | { readonly kind: "fail"; readonly reason: TaskRunReason };
 
-/** Unknown targets are never treated as "no targets". */
+/**
+ * Decides whether to freeze a run's plan, try again later, or fail the run. Unknown targets are never treated as "no
+ * targets".
+ */
 export function decidePlanning(
   { expiresAtMs, isUnsettled = false, lacksCanary = false, nowMs, targets, targetsMax }: PlanningFacts,
 ): PlanningDecision {
   if (nowMs >= expiresAtMs) return { kind: "fail", reason: "DeadlineExceeded" };
   if (targets === null || isUnsettled) return { kind: "retry" };
   if (targets === 0) return { kind: "fail", reason: "NoTargets" };
-  // Every canary must succeed before the others start, and this one never will.
+  // Every canary must succeed before the others start, and a canary that was left out never will.
   if (lacksCanary) return { kind: "fail", reason: "CanaryIncapable" };
   return targets > targetsMax ? { kind: "fail", reason: "TooManyTargets" } : { kind: "freeze" };
 }
@@ -135,11 +138,11 @@ export interface RunStatusFacts {
   /** The condition's message during planning. */
   readonly waitsFor?: string;
   readonly expiresAtMs: number;
-  /** Absent before the plan is frozen. */
+  /** The manifest of the run's plan. Absent before the plan is frozen. */
   readonly manifest?: TaskPlanManifest | undefined;
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
-  /** Used when there is no manifest. */
+  /** How many devices were left out. Used only when there is no manifest. */
   readonly incapable?: number;
   /** The latest error that is still relevant. */
   readonly lastError?: string | undefined;

@@ -73,7 +73,7 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
   },
 };
 
-/** A success counts only with a heartbeat after it, which must come from a new boot if anything was upgraded. */
+/** Whether the device has sent a heartbeat after its upgrade, from a new boot if anything was upgraded. */
 function isBackOnline({ firstHeartbeat, reason, summary }: SystemUpgradeStatus): boolean {
   return firstHeartbeat !== undefined && (reason === "NothingToDo" || firstHeartbeat.bootId !== summary?.bootIdBefore);
 }

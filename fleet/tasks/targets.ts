@@ -18,7 +18,7 @@ type UnknownUpdater = Extract<LeftOutReason, "UpdaterUnavailable" | "NoDeviceInf
 export interface TargetCandidate {
   readonly id: string;
   readonly groups: readonly string[];
-  /** Includes `device-id`. */
+  /** The device's labels, including `device-id`. */
   readonly labels: Readonly<Record<string, string>>;
   readonly capabilities: readonly string[] | UnknownUpdater;
   /** Two machines use this device id, and both would act on the intent. */
@@ -34,7 +34,10 @@ type TargetRole =
   /** The device does not match. */
   | "unplaced";
 
-/** Each list is sorted by id, so that every planner produces the same plan for the same fleet. */
+/**
+ * The devices that match a run. Each list is sorted by id, so that every planner produces the same plan for the same
+ * fleet.
+ */
 export interface RunTargets {
   readonly canaries: readonly string[];
   readonly others: readonly string[];
@@ -103,7 +106,7 @@ export class TargetCollector {
 }
 
 export const TASK_TARGET_STATES = [
-  /** Never released. */
+  /** Has not been told to start. */
   "waiting",
   /** Released, but its intent was withdrawn or expired before it reported anything. */
   "withdrawn",
@@ -122,9 +125,9 @@ interface TaskTargetFacts<Status = unknown> {
   readonly deviceId: string;
   readonly runId: string;
   readonly hasIntent: boolean;
-  /** Whether it is known to have had an intent. */
+  /** Whether the device is known to have had an intent. */
   readonly wasReleased: boolean;
-  /** Null when it is missing or malformed. */
+  /** The device's report on the task. Null when the report is missing or malformed. */
   readonly status: { readonly value: Status; readonly receivedAtMs: number } | null;
 }
 
@@ -146,7 +149,7 @@ export function taskTargetState<Status>(
 /** Why a run cannot expect an answer from one of its targets. */
 export type Absence = "offline" | "on hold" | "retired" | "deleted";
 
-/** Undefined if the device is there to do its work. */
+/** Why a device cannot answer a run. Undefined if the device is available. */
 export function absenceOf(device: Device | null | undefined, nowMs: number): Absence | undefined {
   if (!device) return "deleted";
   const leftAlone = whyLeftAlone(device, nowMs);

@@ -12,7 +12,7 @@ import { DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/core/limits.ts";
 import type { LeftOutReason, TaskPlanManifest, TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 
-// Every workload keys its intents and statuses the way the first one does: `<device>.<run>`.
+// Every workload keys its intents and statuses the way system upgrades do: `<device>.<run>`.
 export { splitSystemUpgradeKey as splitAttemptKey, systemUpgradeKey as attemptKey } from "../../contracts/buckets.ts";
 
 export interface AttemptKey {
@@ -22,7 +22,7 @@ export interface AttemptKey {
 
 interface Ended {
   readonly isLate: boolean;
-  /** By the device's clock. */
+  /** How long the attempt took, by the device's clock. */
   readonly durationMs?: number;
 }
 
@@ -37,7 +37,7 @@ export type TaskResult =
     readonly kind: "failed";
     readonly reason?: string | undefined;
     readonly error: string;
-    /** The device has done what it could and is back online, so as a canary it does not stop the run. */
+    /** The device has completed a partial upgrade and is back online, so as a canary it does not stop the run. */
     readonly isPartial?: true;
   };
 
@@ -58,13 +58,13 @@ export interface TaskEffects {
 /** How previews, descriptions and advice speak of a workload. */
 interface WorkloadWords {
   readonly summary: string;
-  /** Completes "The … failed". */
+  /** The workload as a noun, as in "The upgrade failed". */
   readonly noun: string;
-  /** Completes "no device was …". */
+  /** The past participle, as in "no device was upgraded". */
   readonly done: string;
-  /** Completes "all devices …". */
+  /** The verb, as in "all devices reboot". */
   readonly action: string;
-  /** Explains the reason `incapable`. */
+  /** Explains to users why a device lacks the workload's capability. */
   readonly incapable: string;
 }
 
@@ -75,16 +75,22 @@ export interface TaskWorkload<Status = unknown> {
   readonly capability: string;
   /** Why a device without the capability is left out. */
   readonly incapable: LeftOutReason;
-  /** Whether its intent names the device's present boot. */
+  /** Whether the workload's intent names the device's present boot. */
   readonly needsBootId?: true;
   readonly words: WorkloadWords;
-  /** Workloads share their buckets, so a device needs only one watch. The intent's `operation` tells them apart. */
+  /**
+   * The bucket of the intents. Workloads share their buckets, so a device needs only one watch. The intent's
+   * `operation` tells them apart.
+   */
   readonly intentBucket: BucketName;
   readonly statusBucket: BucketName;
   /** The intent bucket's maximum age. */
   readonly intentMaxAgeMs: number;
   readonly status: Decoder<Status>;
-  /** A device's intent. It depends on nothing else, so that every operator writes a document with the same digest. */
+  /**
+   * Builds a device's intent. The result depends only on the arguments, so that every operator writes a document with
+   * the same digest.
+   */
   attempt(manifest: TaskPlanManifest, deviceId: string, bootId?: string): unknown;
   judge(status: Status, key: AttemptKey, isLate: boolean): TaskResult;
   effects(status: Status): TaskEffects;

@@ -20,12 +20,15 @@ export const KUBE_PAGE_ITEMS = 500;
 const KUBE_WATCH_STALL_MS = 150_000;
 /** Shortest lifetime of a watch, in s. Each asks for up to twice this, so that they do not end together. */
 const KUBE_WATCH_MIN_S = 300;
-/** Ceiling of the first pause after a failed watch, in ms. A watch that ends sooner than this has failed too. */
+/** The longest first pause after a failed watch, in ms. A watch that ends sooner than this has failed too. */
 export const KUBE_RETRY_MIN_MS = 800;
-/** Ceiling of every later pause, in ms. A watch that lasts longer than this resets the backoff. */
+/** The longest pause after repeated failures, in ms. A watch that lasts longer than this resets the backoff. */
 export const KUBE_RETRY_MAX_MS = 30_000;
 
-/** The API server guarantees this much. Labels, annotations, spec and status are anybody's, and must be decoded. */
+/**
+ * The fields that the API server guarantees on an object. Anyone may have written the labels, annotations, spec and
+ * status, so those must be validated.
+ */
 export interface KubeObject {
   readonly metadata: {
     readonly name: string;
@@ -46,7 +49,7 @@ export interface KubePage {
   readonly items: readonly KubeObject[];
 }
 
-/** A bookmark's object has only a `resourceVersion`. */
+/** An event of a watch. A bookmark's object has only a `resourceVersion`. */
 export interface KubeEvent {
   readonly type: "ADDED" | "MODIFIED" | "DELETED" | "BOOKMARK";
   readonly object: KubeObject;
@@ -68,7 +71,7 @@ export interface ClientOptions {
 }
 
 interface Request {
-  /** Completes "Cannot …". */
+  /** What the request does, for an error message that begins with "Cannot". */
   readonly what: string;
   readonly method?: "POST" | "PUT" | "DELETE";
   readonly path: string;
@@ -80,7 +83,10 @@ interface Request {
 
 const METADATA_ONLY = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
 
-/** Every failure is a {@link FleetError} with a code `E_STORE_*`; see {@link statusError}. */
+/**
+ * A client of the Kubernetes API. Every failure is a {@link FleetError} with a code `E_STORE_*`; see
+ * {@link statusError}.
+ */
 export class KubeClient {
   readonly namespace: string;
   readonly clock: Clock;
@@ -102,7 +108,7 @@ export class KubeClient {
   }
 
   async request<T = KubeObject>(request: Request): Promise<T> {
-    // Outside the request's deadline, because an exec plugin may wait for a person.
+    // The login happens outside the request's deadline, because an exec plugin may wait for a person.
     await this.#login.session();
     return await this.#within(this.#timeoutMs, request, async (signal) => {
       const response = await this.#send(request, signal);
@@ -110,7 +116,10 @@ export class KubeClient {
     });
   }
 
-  /** A consistent, current list. It names no version: with `resourceVersion=0` the server would ignore the limit. */
+  /**
+   * Yields the pages of a consistent, current list. The request names no version: with `resourceVersion=0` the server
+   * would ignore the limit.
+   */
   async *pages(what: string, path: string, signal?: AbortSignal): AsyncGenerator<KubePage> {
     let next = "";
     do {
@@ -126,7 +135,7 @@ export class KubeClient {
    * failure the caller must list again: etcd may have been restored, and a watch from a version that the server has not
    * reached gets no error, only silence.
    *
-   * @param mayResume Decides on a watch that was cut after it had run for a while, as by a load balancer
+   * @param mayResume Whether to resume a watch that was cut after running for a while, as by a load balancer
    */
   async *watch(
     what: string,
@@ -190,7 +199,10 @@ export class KubeClient {
     }
   }
 
-  /** Retries what the server has certainly not done: a request with an expired login, or one it was too busy for. */
+  /**
+   * Sends a request. It is retried only if the server has certainly not executed it: the login had expired, or the
+   * server was too busy.
+   */
   async #send(request: Request, signal: AbortSignal): Promise<Response> {
     const { body, metadataOnly, method = "GET", path, query } = request;
     const endMs = this.clock.monotonicMs() + this.#timeoutMs;
@@ -244,7 +256,10 @@ export function transientError(code: string, message: string): FleetError {
   return new FleetError(bounded(message), { code, retry: "transient", failureClass: "environment" });
 }
 
-/** The runtime is stricter than kubectl, which also trusts a certificate that is pinned or is its own CA. */
+/**
+ * Explains why a connection failed. The runtime is stricter than kubectl, which also trusts a certificate that is
+ * pinned or is its own CA.
+ */
 function connectionProblem(error: unknown): string {
   const text = errorText(error).replace(/^.*client error \(\w+\): /, "");
   if (text.includes("CaUsedAsEndEntity")) {

@@ -21,7 +21,10 @@ import { collectionPath, definitionPath, pluralOf } from "./objects.ts";
  */
 export const KUBE_RESTORE_JUMP_REVISIONS = 500_000_000;
 
-/** Precedes a resource's embedded key, in the same bucket. */
+/**
+ * The prefix of the ledger's keys. The rest of a key is the resource's key in the embedded store, whose bucket the
+ * ledger shares.
+ */
 export const LEDGER_PREFIX = "kubernetes.";
 
 /** The kinds whose deletion changes what devices run. For the others, absence is enough. */
@@ -33,12 +36,15 @@ export function positionKey(kind: ResourceKind): string {
 }
 
 /**
- * The key of the device that was written last, with its name in place of the UID. Restoring etcd takes that write back,
- * which still shows after etcd has compacted its history.
+ * The key of the *witness*: a sighting of the most recently written device, with its name in place of the UID. A
+ * restore of etcd undoes that write, so the witness reveals a restore even after etcd has compacted its history.
  */
 export const WITNESS_KEY = `${LEDGER_PREFIX}witness`;
 
-/** Something existed at a version. A collection's `uid` joins those of its namespace and its CRD. */
+/**
+ * A record that a resource or a collection existed at a resource version. A collection's `uid` joins those of its
+ * namespace and its CRD.
+ */
 export interface Sighting {
   readonly uid: string;
   readonly version: number;
@@ -55,11 +61,11 @@ export function isContinuous(before: Sighting | undefined, now: Sighting): boole
 
 export interface LedgerOptions {
   readonly bucket: KvBucket;
-  /** Reaches the same verdicts, but stores none. */
+  /** If true, the ledger still tells deletions from losses, but writes nothing. */
   readonly readOnly: boolean;
 }
 
-/** Serves one list of one kind, and the watch that follows it. */
+/** Records which resources exist and which were deleted, during one list of one kind and the watch that follows. */
 export class DeletionLedger {
   readonly #client: KubeClient;
   readonly #kind: ResourceKind;
@@ -83,7 +89,9 @@ export class DeletionLedger {
     this.#prefix = LEDGER_PREFIX + keyPrefix(kind);
   }
 
-  /** Must precede the list, or what another operator has just recorded would seem to be absent. */
+  /**
+   * Loads the ledger. Call it before listing, or a resource that another operator has just recorded would seem absent.
+   */
   async load(): Promise<void> {
     this.#collectionUid = await this.#readCollectionUid();
     const position = await this.#bucket.get(positionKey(this.#kind));
@@ -95,7 +103,9 @@ export class DeletionLedger {
     }, position === null ? undefined : 1);
   }
 
-  /** Must precede any use of the object, so that nothing runs on a device without a record. */
+  /**
+   * Records that an object exists. Call it before using the object, so that nothing runs on a device without a record.
+   */
   async recordPresent({ metadata: { name, resourceVersion, uid } }: KubeObject): Promise<void> {
     const known = this.#unlisted.get(name);
     this.#unlisted.delete(name);
@@ -104,7 +114,11 @@ export class DeletionLedger {
     await this.#writer?.put(this.#prefix + name, encode({ uid, version }));
   }
 
-  /** Ends the list. @returns the names that were deleted, now or earlier */
+  /**
+   * Decides, once the list is complete, whether each recorded resource that it lacked was deleted or lost.
+   *
+   * @returns the names that were deleted, now or earlier
+   */
   async judgeAbsent(listVersion: string): Promise<string[]> {
     await this.requireSameCollection();
     const now = { uid: this.#collectionUid, version: Number(listVersion) };
@@ -126,13 +140,20 @@ export class DeletionLedger {
     return deleted;
   }
 
-  /** @throws if the CRD or the namespace is being deleted, for which a watch reports each resource as deleted */
+  /**
+   * Records a deletion that the watch has reported.
+   *
+   * @throws if the CRD or the namespace is being deleted, for which a watch reports each resource as deleted
+   */
   async recordDeleted(name: string): Promise<void> {
     await this.requireSameCollection();
     await this.#writer?.delete(this.#prefix + name);
   }
 
-  /** Call it for every listed or changed object. */
+  /**
+   * Tracks the most recently written device, which becomes the next witness. Call it for every listed or changed
+   * object.
+   */
   noteVersion({ metadata: { name, resourceVersion } }: KubeObject): void {
     const version = Number(resourceVersion);
     if (this.#kind === "Device" && version > (this.#newestDevice?.version ?? 0)) {
@@ -140,7 +161,10 @@ export class DeletionLedger {
     }
   }
 
-  /** A list does not replace the witness, because the lists of the other kinds still need the old one. */
+  /**
+   * Stores the watch's position and the new witness. A list does not replace the witness, because the lists of the
+   * other kinds still need the old one.
+   */
   async recordBookmark(version: string): Promise<void> {
     await this.#recordPosition(version);
     if (this.#newestDevice !== undefined) await this.#writer?.put(WITNESS_KEY, encode(this.#newestDevice));
@@ -150,7 +174,10 @@ export class DeletionLedger {
     await this.#writer?.put(positionKey(this.#kind), encode({ uid: this.#collectionUid, version: Number(version) }));
   }
 
-  /** Detects a restored etcd that has caught up with the old revision. */
+  /**
+   * Whether etcd's history agrees that a resource existed as recorded. This check detects a restored etcd that has
+   * caught up with the old revision.
+   */
   async #mayHaveExisted(name: string, { uid, version }: Sighting): Promise<boolean> {
     try {
       const { items } = await this.#client.request<KubePage>({
@@ -181,7 +208,11 @@ export class DeletionLedger {
     }
   }
 
-  /** @throws if the CRD or the namespace has been replaced, or is being deleted */
+  /**
+   * Checks that the CRD and the namespace are the same as when the ledger was loaded.
+   *
+   * @throws if the CRD or the namespace has been replaced, or is being deleted
+   */
   async requireSameCollection(): Promise<void> {
     if (await this.#readCollectionUid() === this.#collectionUid) return;
     throw transientError(
@@ -209,7 +240,7 @@ function encode(sighting: Sighting): Uint8Array {
   return ENCODER.encode(JSON.stringify(sighting));
 }
 
-/** An unreadable record proves nothing. */
+/** Decodes a sighting. An unreadable record cannot prove a deletion, so it counts as lost. */
 function decode({ value }: BusEntry): Sighting {
   try {
     const { uid, version } = JSON.parse(DECODER.decode(value));

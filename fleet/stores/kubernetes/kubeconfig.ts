@@ -38,7 +38,7 @@ export const OR_KUBECTL_PROXY = "or connect through 'kubectl proxy'";
 export type Material = { readonly value: string } | { readonly file: string };
 
 export interface ClusterAccess {
-  /** Without a trailing slash. */
+  /** The API server's URL, without a trailing slash. */
   readonly server: string;
   readonly namespace: string;
   readonly proxyUrl?: string | undefined;
@@ -70,7 +70,10 @@ const base64 = optional((value, path) => {
   }
 });
 
-/** Ignoring such a field would connect in another way, or as another user, than kubectl does. */
+/**
+ * A decoder that refuses an unsupported field. Ignoring such a field would connect in another way, or as another user,
+ * than kubectl does.
+ */
 const unsupported = (instead: string) =>
   optional((value, path) => {
     if (value) throw decodeError(path, `is not supported: ${instead}, ${OR_KUBECTL_PROXY}`);
@@ -114,7 +117,10 @@ const SECTIONS = {
   }),
 };
 
-/** Only the chosen entries are decoded, so that another cluster's settings are never in the way. */
+/**
+ * A list of named contexts, clusters or users. Only the chosen entries are decoded, so that another cluster's settings
+ * are never in the way.
+ */
 const entries = maybeList(
   object({ name: anyText, context: optional(anything), cluster: optional(anything), user: optional(anything) }),
 );
@@ -129,7 +135,12 @@ export async function defaultKubeconfigs(environment: Environment): Promise<stri
   return found.length > 0 ? found : listed;
 }
 
-/** Of several files, the first that defines something wins. @throws {FleetError} `E_CONFIG` */
+/**
+ * Reads a context's cluster, namespace and login from kubeconfig files. Of several files, the first that defines
+ * something wins.
+ *
+ * @throws {FleetError} `E_CONFIG`
+ */
 export function readKubeconfig(files: readonly string[], choice: ContextChoice = {}): Promise<ClusterAccess> {
   return asConfigError(`the kubeconfig ${files.join(":")}`, async () => {
     const configs = await Promise.all(files.map(parseKubeconfig));
@@ -190,12 +201,12 @@ export async function readMaterial(material: Material | undefined): Promise<stri
   return material && ("value" in material ? material.value : await readText(material.file)).trim();
 }
 
-/** Any mode is accepted: Kubernetes mounts tokens readable for all. */
+/** Reads a text file whatever its permissions, because Kubernetes mounts tokens readable for all. */
 async function readText(file: string): Promise<string> {
   return writtenText(await readGuardedFile(file, { what: "file", maxBytes: KUBECONFIG_MAX_BYTES, forbiddenMode: 0 }));
 }
 
-/** A kubeconfig is read only once, so it may also be a pipe or `/dev/null`. */
+/** Reads a kubeconfig's text. The file is read only once, so it may also be a pipe or `/dev/null`. */
 async function readKubeconfigText(path: string): Promise<string> {
   // zsh passes `<(…)` under /proc, which the runtime does not open.
   const file = path.replace(/^\/proc\/self\/fd\//, "/dev/fd/");
@@ -234,7 +245,10 @@ function material(value: string | undefined, folder: string, file: string | unde
   return value ? { value } : file ? { file: resolve(folder, file) } : undefined;
 }
 
-/** Also reads the files that the access names, because a missing one would later look like a refused login. */
+/**
+ * Runs `find`, and reports any failure as `E_CONFIG`. The files that the result names are read too, because a missing
+ * file would later look like a refused login.
+ */
 async function asConfigError(what: string, find: () => Promise<ClusterAccess>): Promise<ClusterAccess> {
   try {
     const access = await find();

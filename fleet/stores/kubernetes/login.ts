@@ -36,7 +36,10 @@ export class KubernetesLogin {
   #renewing: Promise<KubernetesSession> | undefined;
   #renewedAtMs = 0;
   #expiresAtMs = 0;
-  /** The options of the session's client, which keeps its connections for as long as they do not change. */
+  /**
+   * The options of the session's HTTP client, as JSON. The client and its connections are reused until the options
+   * change.
+   */
   #clientOptions = "";
 
   constructor(access: ClusterAccess, clock: Clock, closed: AbortSignal) {
@@ -46,7 +49,11 @@ export class KubernetesLogin {
     closed.addEventListener("abort", () => this.#session?.client.close(), { once: true });
   }
 
-  /** Concurrent requests share one renewal. @throws {FleetError} `E_STORE_AUTH` */
+  /**
+   * Returns the current session, and renews it if it has expired. Concurrent requests share one renewal.
+   *
+   * @throws {FleetError} `E_STORE_AUTH`
+   */
   async session(): Promise<KubernetesSession> {
     const nowMs = this.#clock.nowMs();
     // If the session seems to begin in the future, the clock has been set back, so the session's end is unknown.
@@ -115,7 +122,7 @@ function createClient(
   }
 }
 
-/** The runtime's messages do not say which certificate they mean. */
+/** Clearer texts for the runtime's TLS errors, which do not say which certificate they mean. */
 const CLIENT_PROBLEMS = [
   [
     /UnsupportedCertVersion/,

@@ -42,7 +42,7 @@ function isOf(manager: string): (entry: ManagedFields) => boolean {
   return (entry) => entry.manager === manager && entry.subresource === undefined;
 }
 
-/** What a manager owns of an object, and what it adds to that. */
+/** The fields that a manager already owns in an object, together with the `added` ones. */
 export function claimOf(object: KubeObject, manager: string, added: Claim): Claim {
   const fields = entriesOf(object).find(isOf(manager))?.fieldsV1;
   const names = (set: FieldSet = {}) => Object.keys(set).map((key) => key.slice("f:".length));
@@ -75,7 +75,10 @@ export function trimmedFields(
   return entries.map((entry) => entry === own ? { ...own, fieldsV1 } : entry);
 }
 
-/** The fields of commands that are in force. After `resume`, `paused: false` overrides nothing. */
+/**
+ * The spec fields that a command such as `pause` currently overrides. After `resume`, `paused: false` overrides
+ * nothing.
+ */
 function overrides<K extends ResourceKind>(kind: K, { spec = {} }: KubeObject): string[] {
   const { commandFields = () => ({}) } = KINDS[kind];
   const defaults: Record<string, unknown> = commandFields(undefined);
@@ -83,7 +86,9 @@ function overrides<K extends ResourceKind>(kind: K, { spec = {} }: KubeObject): 
     .filter(([name, value]) => value !== false && value !== defaults[name]).map(([name]) => name);
 }
 
-/** Undefined if nothing is left. An empty set stands for the object itself. */
+/**
+ * Keeps only the named members of a field set. Undefined if nothing is left. An empty set stands for the object itself.
+ */
 function only(set: FieldSet | undefined, names: readonly string[]): FieldSet | undefined {
   if (set === undefined) return undefined;
   const members = Object.entries(set).filter(([key]) => key !== "." && names.includes(key.slice("f:".length)));

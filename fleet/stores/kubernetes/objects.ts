@@ -13,8 +13,8 @@ import { malformedChange, malformedError } from "../unreadable.ts";
 import type { KubeObject } from "./client.ts";
 
 /**
- * The spec of an object that has none. A device without groups is created so, because whoever writes `spec.groups` owns
- * it, and the first server-side apply of real groups would fail with a conflict.
+ * The spec of an object that has none. A device without groups is created without a spec, because whoever writes
+ * `spec.groups` owns it, and the first server-side apply of real groups would fail with a conflict.
  */
 export const IMPLIED_SPECS: Readonly<Partial<Record<ResourceKind, object>>> = { Device: { groups: [] } };
 
@@ -30,7 +30,11 @@ export function definitionPath(kind: ResourceKind): string {
   return `/apis/apiextensions.k8s.io/v1/customresourcedefinitions/${pluralOf(kind)}.${API_VERSION.split("/")[0]}`;
 }
 
-/** @throws {FleetError} `E_STORE_MALFORMED` for an object that breaks a rule which its CRD cannot express */
+/**
+ * Decodes a Kubernetes object as a resource.
+ *
+ * @throws {FleetError} `E_STORE_MALFORMED` for an object that breaks a rule which its CRD cannot express
+ */
 export function resourceOf<K extends ResourceKind>(kind: K, object: KubeObject): ResourceOf[K] {
   const { metadata: { creationTimestamp, labels, name, resourceVersion }, spec = IMPLIED_SPECS[kind] } = object;
   const metadata = {

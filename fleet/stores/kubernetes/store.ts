@@ -40,7 +40,10 @@ import { watchKind, type WatchOptions } from "./watch.ts";
 export interface KubernetesStoreOptions extends ClientOptions, WatchOptions {
   /** The program, as `metadata.managedFields` shows it. */
   readonly fieldManager: string;
-  /** Whether to leave the fields that it writes to GitOps tools; see {@link trimmedFields}. */
+  /**
+   * Whether the store gives up ownership of the fields that it writes, so that GitOps tools can change them. See
+   * {@link trimmedFields}.
+   */
   readonly yieldsFields?: boolean;
   readonly onMalformed?: OnMalformed | undefined;
 }
@@ -192,7 +195,7 @@ export class KubernetesStore implements ResourceStore {
     }, claimOf(object, this.#options.fieldManager, claim));
   }
 
-  /** @param claim Absent for a status */
+  /** Writes an object. With `yieldsFields`, then gives up the fields outside `claim`. A status write has no claim. */
   async #write<K extends ResourceKind>(
     kind: K,
     method: "POST" | "PUT",

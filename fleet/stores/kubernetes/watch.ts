@@ -14,17 +14,25 @@ import { collectionPath, pluralOf, storeChangeOf } from "./objects.ts";
 /** How often the API server sends a bookmark to a watch that lasts, in ms. */
 const BOOKMARK_INTERVAL_MS = 60_000;
 
-/** The caller still counts as current while it waits for the answers, in ms. */
+/**
+ * The timeout of each check before a cut watch resumes, in ms. Meanwhile the watch's reader still counts as current.
+ */
 const CHECK_TIMEOUT_MS = 10_000;
 
 export interface WatchOptions {
-  /** Required of whoever removes things. Without it a watch misses some deletions, and mistakes losses for others. */
+  /**
+   * The deletion ledger, which any reader that acts on deletions needs. Without it, a watch misses some deletions, and
+   * mistakes some lost resources for deleted ones.
+   */
   readonly ledger?: LedgerOptions;
   /** Called with the error each time a running watch fails, and without one when it has recovered. */
   readonly onWatchState?: (kind: ResourceKind, error?: FleetError) => void;
 }
 
-/** Throws if the first list fails. After that it recovers by itself, like the watch of a bucket. */
+/**
+ * Lists a kind, and then watches it. Throws if the first list fails. After that it recovers by itself, like the watch
+ * of a bucket.
+ */
 export async function* watchKind<K extends ResourceKind>(
   client: KubeClient,
   kind: K,
@@ -96,7 +104,7 @@ async function* listAndWatch<K extends ResourceKind>(
     const reached = await trail.confirm(what, from, signal);
     if (reached === undefined) return false;
     await ledger?.requireSameCollection();
-    // A watch that is always cut before its first bookmark would leave the ledger's evidence to age.
+    // If the watch were always cut before its first bookmark, the ledger's position and witness would go stale.
     if (client.clock.monotonicMs() - bookmarkedMs >= BOOKMARK_INTERVAL_MS) await bookmark(reached);
     return true;
   };
@@ -116,16 +124,17 @@ async function* listAndWatch<K extends ResourceKind>(
 }
 
 /**
- * Decides whether a watch that was cut may resume. A load balancer cuts idle connections all day, but so does the restart
- * that follows a restore of etcd, after which a resumed watch would report nothing of what was undone. So it keeps the
- * last write and the last deletion that one list and its watch have reported: a restore undoes those first.
+ * Decides whether a watch that was cut may resume. A load balancer cuts idle connections all day, but so does the
+ * restart that follows a restore of etcd, after which a resumed watch would report nothing of what was undone. So this
+ * class keeps the last write and the last deletion that one list and its watch have reported: a restore undoes those
+ * first.
  */
 class WatchTrail {
   readonly #client: KubeClient;
   readonly #path: string;
-  /** Null once that object is deleted, because the write before it is not known. */
+  /** The most recently written object. Null once that object is deleted, because the write before it is not known. */
   #written: { readonly name: string; readonly uid: string; readonly resourceVersion: string } | null | undefined;
-  /** Undefined if a write has followed. */
+  /** The name of the most recently deleted object. Undefined if a write has followed. */
   #deleted: string | undefined;
 
   constructor(client: KubeClient, path: string) {

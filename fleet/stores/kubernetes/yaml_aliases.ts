@@ -8,9 +8,12 @@
  */
 import { type Document, isAlias, isCollection, isNode, isPair, isScalar, type Node } from "yaml";
 
-/** What a value counts as besides its text, in bytes. Even an empty one takes time and memory. */
+/** The size that is counted for each value besides its text, in bytes. Even an empty value takes time and memory. */
 const VALUE_BYTES = 8;
-/** Levels of an expanded value, in which each merge key counts too. A merge copies all the levels below it. */
+/**
+ * The maximum nesting depth of an expanded value, in which each merge key counts too. A merge copies all the levels
+ * below it.
+ */
 const LEVELS_MAX = 128;
 
 /** A node whose aliases have been replaced. */
@@ -20,14 +23,14 @@ interface Expanded {
   readonly levels: number;
 }
 
-/** One for each file, because all its documents share the limit. */
+/** Expands YAML aliases. Use one instance for each file, because all the documents of a file share the size limit. */
 export class AliasExpander {
   readonly #maxBytes: number;
   #addedBytes = 0;
-  /** Null while the anchor's own node is being expanded. */
+  /** The expanded node of each anchor, by name. Null while that node is still being expanded. */
   readonly #anchors = new Map<string, Expanded | null>();
 
-  /** @param maxBytes How much the aliases may add to the file */
+  /** Creates an expander whose aliases may add at most `maxBytes` to the file. */
   constructor(maxBytes: number) {
     this.#maxBytes = maxBytes;
   }
