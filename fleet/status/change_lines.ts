@@ -24,7 +24,8 @@ export function changeLines(
     const device = view.devices.get(name);
     return device !== undefined && isMeant(device, changes);
   }).map(([, changes]) => changes).toArray();
-  // A device's own order counts, because a rollout reaches its devices at different times.
+  // Changes are ordered by how long before each device's trouble they came, because a rollout reaches its devices at
+  // different times.
   const byTitle = Map.groupBy(sample.flat(), ({ title }) => title).values().flatMap((same) => {
     const median = same.toSorted((a, b) => a.beforeMs - b.beforeMs)[Math.floor(same.length / 2)];
     return median === undefined ? [] : [{ ...median, devices: same.length }];
@@ -37,10 +38,10 @@ export function changeLines(
 }
 
 /**
- * For the finding about one release or deployment: the changes of the devices in trouble that have installed something of
- * it. Empty if its own change is the only one, which the finding names anyway.
+ * Lists the recent changes of the troubled devices that installed a change of one release or deployment. Empty if that
+ * change is the only one, because the finding names it anyway.
  *
- * @param example A device that the finding names, which may not have installed anything of it
+ * @param example A device that the finding names, which may not have installed any change of `subject`
  */
 export function otherChangeLines(view: FleetView, subject: string, example?: string): string[] {
   const titles = new Map<string, RecentChange>();
@@ -70,7 +71,7 @@ export function systemUpgradeLines(view: FleetView, tally: Tally | undefined): s
   return wasUpgraded ? changeLines(view, ({ metadata }) => sampled.has(metadata.name)) : [];
 }
 
-/** How long before their trouble the sampled devices typically installed something of a release or deployment, in ms. */
+/** The median time from a change of a release or deployment to the trouble on the sampled devices, in ms. */
 export function installedBeforeMs(view: FleetView, subject: string): number {
   const times = [...changesFor(view, subject).values()]
     .flatMap((changes) => changes.find((change) => change.subject === subject)?.beforeMs ?? []);

@@ -18,14 +18,18 @@ import type { FleetView } from "./fleet_view.ts";
 import { isTarget } from "./hold_findings.ts";
 import { isSilentAt } from "./outage_findings.ts";
 
-/** How many devices are read for one finding: a first wave. */
+/** How many devices are read for one finding: as many as a first wave has. */
 const PER_FINDING_MAX = 10;
-/** How many are read in all. */
+/** How many devices are read for all findings together. */
 export const SAMPLED_DEVICES_MAX = 50;
 /** How many silent devices are searched for those of one site or rollout. */
 const SEARCHED_MAX = 2_000;
 
-/** @returns the problem that kept it from reading, if there was one */
+/**
+ * Reads the recent changes of a sample of the troubled devices into the view.
+ *
+ * @returns the problem that prevented reading, if there was one
+ */
 export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): Promise<string | undefined> {
   const nowMs = fleet.nowMs();
   const pasts = new DeploymentPasts(fleet);
@@ -48,7 +52,7 @@ export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): 
     }
     return changes;
   };
-  // One device can hold several rollouts, and each of them at a time of its own.
+  // One device can cause holds of several rollouts at different times, so each rollout gets its own list.
   const bySubject = new Map<string, ReadonlyMap<string, readonly RecentChange[]>>();
   for (const resource of troubled(view)) {
     const noun = resource.kind === "FleetDeployment" ? "deployment" : "release";
@@ -70,7 +74,10 @@ function heldAtMs(resource: StagedResource): number | undefined {
   return Date.parse(since ?? "") || undefined;
 }
 
-/** Another deployment may make a container crash or a device fall silent. A failure to start names its own cause. */
+/**
+ * The deployments on a device that may have caused its trouble. Any deployment may make a container crash or a device
+ * fall silent, but a failure to start is blamed only on the deployment that failed.
+ */
 function suspectsOf(resource: StagedResource | undefined, { status }: Device, found: readonly DeploymentOnDevice[]) {
   if (resource?.kind !== "FleetDeployment" || status === undefined || isSilent(status)) return found;
   const own = found.find(({ deploymentId }) => deploymentId === resourceIdentity(resource.metadata).uid);
@@ -79,7 +86,7 @@ function suspectsOf(resource: StagedResource | undefined, { status }: Device, fo
   return own && hasFailedToStart ? [own] : found;
 }
 
-/** The devices of the gravest findings come first. */
+/** Yields the ids of the devices to read, beginning with those of the gravest findings. */
 function* sample(view: FleetView, nowMs: number): Generator<string> {
   const silent = (fromMs: number, toMs: number, isMeant: (device: Device) => boolean = () => true) =>
     view.silentBetween(fromMs, toMs).take(SEARCHED_MAX).filter(isMeant).take(PER_FINDING_MAX)

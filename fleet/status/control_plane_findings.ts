@@ -11,10 +11,12 @@ import { age, counted, joined, partialList } from "../display/format.ts";
 import { type Finding, instantOf } from "./finding.ts";
 import { joinFindings } from "./join_findings.ts";
 
-/** Time left from which expiring credentials are urgent, in ms: a weekend. Afterwards the device may be locked out. */
+/**
+ * Credentials that expire within this many ms are urgent: a weekend. After they expire, the device may be locked out.
+ */
 export const CREDENTIALS_EXPIRY_URGENT_MS = 2 * 24 * 3_600_000;
 
-/** What follows when no operator works, whatever keeps it from working. */
+/** The findings that appear whenever no operator works, whatever the cause. */
 const SYMPTOMS: ReadonlySet<Finding["code"]> = new Set(["OperatorDown", "ScheduleLate", "ReleaseStuck"]);
 
 export const NOTHING_STARTS = "Devices keep running, but nothing new starts and this report goes out of date";
@@ -44,7 +46,7 @@ export function withControlPlane(others: readonly Finding[], plane: ControlPlane
   ];
 }
 
-/** Why the store cannot be taken for the whole fleet. Undefined if it can. */
+/** Why the store's resources do not represent the whole fleet. Undefined if they do. */
 export function storeProblem(plane: ControlPlane): string | undefined {
   return plane.wrongStore === undefined ? lossText(plane) : wrongStoreText(plane.wrongStore);
 }
@@ -112,7 +114,11 @@ function* restoreHold({ hold }: ControlPlane): Iterable<Finding> {
   };
 }
 
-/** @param down The finding that no operator works, which makes this one as urgent as itself */
+/**
+ * Reports an operator that is standing by.
+ *
+ * @param down The `OperatorDown` finding, if any, whose urgency this finding takes over
+ */
 function* standby({ standby }: ControlPlane, down: Finding | undefined): Iterable<Finding> {
   if (standby === undefined) return;
   yield {

@@ -15,16 +15,16 @@ import { UPGRADE_STALLED_AFTER_MS } from "./fleet_counts.ts";
 import type { FleetView } from "./fleet_view.ts";
 
 interface Wording {
-  /** Continues with the number of devices. */
+  /** The start of the finding's `what`. The number of devices follows it. */
   readonly what: string;
-  /** Shown if the devices tell no more. */
+  /** The general cause, shown if the devices report no details. */
   readonly why?: string;
   readonly next: string;
-  /** Findings that say more about these devices. This wording is then needed only while their release lags behind. */
+  /** More specific findings that replace this one, which then shows only while a release's status lags behind. */
   readonly unless?: readonly FindingCode[];
 }
 
-/** Silent devices are left to `fleet_findings.ts`, which knows about sites and usual hours. */
+/** The wording for each problem. Silent devices are left to `outage_findings.ts`, which knows sites and usual hours. */
 const WORDING: Readonly<Record<Exclude<DeviceProblemCode, "DevicesSilent">, Wording>> = {
   ReportsUnreadable: {
     what: "The operator cannot read the reports of",
@@ -125,7 +125,11 @@ const WORDING: Readonly<Record<Exclude<DeviceProblemCode, "DevicesSilent">, Word
   },
 };
 
-/** @param others Every other finding, so that no cause is reported twice */
+/**
+ * Returns one finding for each problem that devices have.
+ *
+ * @param others Every other finding, so that no cause is reported twice
+ */
 export function deviceFindings(view: FleetView, nowMs: number, others: readonly Finding[]): Finding[] {
   const findings = DEVICE_PROBLEMS.filter((code) => code !== "DevicesSilent").flatMap((code): Finding[] => {
     const { next, unless = [], what, why } = WORDING[code];

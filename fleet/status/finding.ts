@@ -12,7 +12,7 @@ import { counted } from "../display/format.ts";
 import type { Hint, SuggestedAction } from "../display/suggestions.ts";
 import type { Standing, Tally } from "../rollout/tally.ts";
 
-/** In the order of a report: what can still be stopped comes first. Scripts match on these. */
+/** All finding codes, in the order of a report: harm that can still be stopped comes first. Scripts match on these. */
 export const FINDING_CODES = [
   "WrongStore",
   "StoreLost",
@@ -95,14 +95,17 @@ export type FindingCode = (typeof FINDING_CODES)[number];
 
 export interface Finding {
   readonly code: FindingCode;
-  /** Whether it is worth waking someone. */
+  /** Whether the problem is worth waking someone. */
   readonly urgent: boolean;
   /** `fleet`, or a kind and a name, such as `release/agent` or `site/harbour`. */
   readonly subject: string;
   readonly what: string;
   /** The cause and the evidence, one line each. */
   readonly why: readonly string[];
-  /** From a stored document, so it does not depend on when someone looks. Undefined if none records it. */
+  /**
+   * When the problem began. The time comes from a stored document, so it does not depend on when someone looks.
+   * Undefined if no document records it.
+   */
   readonly since: string | undefined;
   /** What happens if nobody acts. */
   readonly next: string;
@@ -127,7 +130,7 @@ export function suggestWithNext(
   return { next: next.text, actions: [...actions, ...others], command };
 }
 
-/** Zero stands for an unknown time. */
+/** Formats a time in RFC 3339. Returns undefined for zero, which stands for an unknown time. */
 export function instantOf(atMs: number | undefined): string | undefined {
   return atMs ? new Date(atMs).toISOString() : undefined;
 }
@@ -147,7 +150,11 @@ export function failureLines(tally: Tally | undefined, fallback: string | undefi
   return [...traitLines(tally, "succeeded"), ...lines];
 }
 
-/** @param silence Counts devices by {@link silenceStanding} */
+/**
+ * Says what the silent devices have in common, if anything.
+ *
+ * @param silence Counts devices by {@link silenceStanding}
+ */
 export function silenceLines(silence: Tally): string[] {
   return traitLines(silence, "are online");
 }
@@ -162,7 +169,11 @@ export function silenceStanding(device: Device): Standing {
   return status.liveness === "Online" ? { device, outcome: { kind: "succeeded", atMs: 0 } } : {};
 }
 
-/** @param others Completes "of the 40 that" */
+/**
+ * Names the trait that sets the failed devices apart, if there is one.
+ *
+ * @param others Describes the other devices, in words that complete "of the 40 that …"
+ */
 function traitLines(tally: Tally, others: string): string[] {
   const { failed, succeeded } = tally;
   const common = tally.commonTrait();

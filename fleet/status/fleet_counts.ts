@@ -12,14 +12,14 @@ import { PatchCounts } from "./patch_counts.ts";
 import { findOutages, type Outages } from "./outages.ts";
 import { type DevicesByState, StateCounts } from "./state_counts.ts";
 
-/** How long an online device may stay in one phase of an upgrade, in ms: several times the longest bound of one. */
+/** How long an online device may stay in one phase of an upgrade, in ms: several times the longest phase's timeout. */
 export const UPGRADE_STALLED_AFTER_MS = 3_600_000;
 
 export interface SiteCounts {
   readonly site: string;
   readonly devices: number;
   readonly states: DevicesByState;
-  /** The devices that are offline, including the excused ones. */
+  /** How many devices are offline, including those that are expected to be. */
   readonly silent: number;
   /** Those of the silent devices that are off at their usual hours. */
   readonly offAsUsual: number;
@@ -40,7 +40,10 @@ export class FleetCounts {
   readonly #patches = new Timeline();
   #held = 0;
 
-  /** `before` must be what was last counted for this device, which saves a second copy of the fleet. Null is no device. */
+  /**
+   * Updates the counts when a device changes. Null stands for a device that does not exist. The caller must pass as
+   * `before` what was last counted, which saves a second copy of the fleet.
+   */
   replace(before: Device | null, after: Device | null): void {
     if (before !== null) this.#count(before, -1);
     if (after !== null) this.#count(after, 1);
@@ -50,7 +53,7 @@ export class FleetCounts {
     return this.states.devices;
   }
 
-  /** A device without a status is `Unknown`. */
+  /** The number of devices with each liveness. A device without a status is `Unknown`. */
   get byLiveness(): Readonly<Record<Liveness, number>> {
     return { ...this.#liveness };
   }
@@ -67,12 +70,12 @@ export class FleetCounts {
     return this.#upgrades.size - this.#upgrades.countFrom(nowMs - UPGRADE_STALLED_AFTER_MS);
   }
 
-  /** See `isUnpatchedSince`. */
+  /** How many devices have had no system upgrade since this time. See `isUnpatchedSince`. */
   unpatchedSince(sinceMs: number): number {
     return this.devices - this.#patches.countFrom(sinceMs);
   }
 
-  /** The earliest expiry among online devices. Those of silent devices may have been renewed since. */
+  /** When the first credentials of an online device expire. Silent devices are left out, as theirs may be renewed. */
   get credentialsExpireAtMs(): number | undefined {
     return this.#expiries.firstMs;
   }
@@ -82,7 +85,7 @@ export class FleetCounts {
     return this.#expiries.size - this.#expiries.countFrom(atMs);
   }
 
-  /** Sorted by name. Devices without the label are in no site. */
+  /** The counts of each site, sorted by name. Devices without the `site` label are in no site. */
   sites(nowMs: number): SiteCounts[] {
     return Array.from(this.#sites, ([site, counts]) => ({
       site,

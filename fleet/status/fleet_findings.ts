@@ -19,7 +19,7 @@ import { RELEASE_FAILING_WINDOW_MS } from "./rollout_findings.ts";
 
 /** How long work may wait for an operator before none is presumed to run, in ms: longer than any restart. */
 export const OPERATOR_DOWN_AFTER_MS = 10 * 60_000;
-/** Quarantines within {@link RELEASE_FAILING_WINDOW_MS} that are urgent. It is low, because each one needs a visit. */
+/** This many quarantines within {@link RELEASE_FAILING_WINDOW_MS} are urgent. The limit is low: each needs a visit. */
 export const QUARANTINED_URGENT_MIN = 2;
 /** Percentage of its size above which a bucket is urgent: sweeping has not helped, and writes will soon fail. */
 export const BUCKET_FULL_PERCENT = 90;

@@ -29,7 +29,7 @@ import type { RunTally } from "./run_tally.ts";
 /** Something that a running operator would have done by now. */
 export interface OverdueWork {
   readonly what: string;
-  /** Undefined if no document records it. */
+  /** When the work became due. Undefined if no document records that. */
   readonly sinceMs: number | undefined;
 }
 
@@ -41,19 +41,19 @@ export class DeploymentTally extends Tally {
 }
 
 export class FleetView {
-  // By name.
+  // The resources are keyed by name.
   readonly releases = new Map<string, AgentRelease>();
   readonly deployments = new Map<string, FleetDeployment>();
   readonly runs = new Map<string, TaskRun>();
   readonly schedules = new Map<string, TaskSchedule>();
-  // By UID. Without its tally, a run or deployment is reported from its status alone.
+  // The tallies are keyed by UID. Without its tally, a run or deployment is reported from its status alone.
   readonly runTallies = new Map<string, RunTally>();
   readonly deploymentTallies = new Map<string, DeploymentTally>();
   /** Why resources cannot be decoded, by their qualified names. */
   readonly unreadable = new Map<string, string>();
 
   buckets: ReadonlyMap<BucketName, BucketUsage> = new Map();
-  /** What the resources alone do not show. */
+  /** Overdue work of the operator that the resources alone do not show, such as its missed heartbeats. */
   overdue: OverdueWork[] = [];
   /** The UIDs of the tasks and schedules that the operator is too old to read. */
   tooNewForOperator: ReadonlySet<string> = new Set();
@@ -70,7 +70,10 @@ export class FleetView {
 
   /** What a sample of the silent and crashing devices installed shortly before, by device. */
   recentChanges: ReadonlyMap<string, readonly RecentChange[]> = new Map();
-  /** The same for each rollout that is held or may not work, by its subject. An online device's changes count from that hold. */
+  /**
+   * Like `recentChanges`, for each rollout that is held or may not work, keyed by its subject. An online device's
+   * changes are dated from the start of that hold.
+   */
   changesBeforeHolds: ReadonlyMap<string, FleetView["recentChanges"]> = new Map();
 
   /** Findings about images and registries. They are cached, because finding them needs every status. */
@@ -85,7 +88,7 @@ export class FleetView {
   readonly #devices = new Map<string, Device>();
   readonly #affected = new Map<DeviceProblemCode, AffectedDevices>();
   readonly #upgradingSinceMs = new Map<string, number>();
-  /** Devices, by {@link behindFromMs}. */
+  /** Device names, keyed by when each device falls behind with its patches. See {@link behindFromMs}. */
   readonly #behind = new Map<number, Set<string>>();
   /** Online devices, by when their credentials expire. */
   readonly #expiring = new Map<number, Set<string>>();
@@ -96,7 +99,7 @@ export class FleetView {
     return this.#devices;
   }
 
-  /** Null removes the device. */
+  /** Adds or replaces a device, and updates all counts. Null removes the device. */
   putDevice(name: string, device: Device | null): void {
     const before = this.#devices.get(name) ?? null;
     this.counts.replace(before, device);
@@ -115,7 +118,7 @@ export class FleetView {
     return devices;
   }
 
-  /** By device; see {@link upgradingSinceMs}. */
+  /** Since when each upgrading device has been in its phase, by name. See {@link upgradingSinceMs}. */
   get upgradingSinceMs(): ReadonlyMap<string, number> {
     return this.#upgradingSinceMs;
   }
@@ -166,7 +169,10 @@ export class FleetView {
   }
 }
 
-/** Rounds as a `Timeline` does, so that a time from the counts finds its devices. */
+/**
+ * Adds a device to the list for a second, or removes it. The time is rounded as in a `Timeline`, so that a time from
+ * the counts finds its devices.
+ */
 function listBySecond(lists: Map<number, Set<string>>, exactMs: number, name: string, by: 1 | -1): void {
   const atMs = Math.floor(exactMs / 1_000) * 1_000;
   const names = lists.get(atMs) ?? new Set();
@@ -179,10 +185,14 @@ function listBySecond(lists: Map<number, Set<string>>, exactMs: number, name: st
 class AffectedDevices {
   readonly #problems = new Map<string, DeviceProblem>();
   readonly #starts = new Timeline();
-  /** Undefined when they have to be searched for. */
+  /** Caches the first few names in sorted order. Undefined when they have to be searched for again. */
   #first: string[] | undefined;
 
-  /** @param by -1 reverses an earlier call with the same arguments */
+  /**
+   * Adds a device with its problem.
+   *
+   * @param by -1 reverses an earlier call with the same arguments
+   */
   count(name: string, problem: DeviceProblem, by: 1 | -1): void {
     if (problem.since !== undefined) this.#starts.add(Date.parse(problem.since), by);
     if (by > 0) {
@@ -202,7 +212,7 @@ class AffectedDevices {
     return this.#starts.firstMs;
   }
 
-  /** Sorted by name. */
+  /** The first few devices by name, each with its problem. */
   get first(): (DeviceProblem & { readonly name: string })[] {
     this.#first ??= this.#problems.keys().reduce<string[]>(withName, []);
     return this.#first.flatMap((name) => {
@@ -215,7 +225,7 @@ class AffectedDevices {
     return this.#problems.has(name);
   }
 
-  /** In no particular order. */
+  /** The names of all affected devices, in no particular order. */
   names(): Iterable<string> {
     return this.#problems.keys();
   }

@@ -51,7 +51,7 @@ function valueWayBack(resource: StagedResource) {
   return wayBackOf(resource.status.valueChange, resource.status.secretProblems);
 }
 
-/** Such as `Version 1.2.0`, or `app:1.4 (workload 3fa9c2d1e07b)`. */
+/** Names the change that is being rolled out, such as `Version 1.2.0` or `app:1.4 (workload 3fa9c2d1e07b)`. */
 export function changeTitle(resource: StagedResource): string {
   const change = valueChangeOf(resource);
   if (change !== undefined) return `The ${valueChangeText(change)}`;
@@ -103,7 +103,7 @@ export function remedyHint(
   const outsideHelp = causeHint(resource, view);
   const start = outsideHelp === undefined ? hint`` : hint`; ${outsideHelp}`;
   if (cause === "earlier") return start;
-  // Few devices have failed because of a stable version. The other failed devices were probably failing before.
+  // A version becomes stable only if it broke few devices, so the other failed devices were probably failing before.
   const isStable = resource.status?.rollout?.phase === "Observing";
   // A mistyped address or name fails in the same way as an outage, so the undo is offered beside any other help.
   const isInDoubt = outsideHelp !== undefined || isStable || cause === "unknown";
@@ -144,7 +144,11 @@ function silentTargetLines(resource: StagedResource, { devices }: FleetView): st
   return silenceLines(silence);
 }
 
-/** @param failures What is known about the devices on which the change has failed */
+/**
+ * The finding for a rollout that is held, or whose devices fall silent or crash. Undefined for any other rollout.
+ *
+ * @param failures What is known about the devices on which the change has failed
+ */
 export function holdFinding(
   resource: StagedResource,
   view: FleetView,

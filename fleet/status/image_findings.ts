@@ -22,12 +22,15 @@ interface Use {
   readonly digest: string | undefined;
 }
 
-/** A digest cannot move, and every device builds or loads its own `localhost/` images. */
+/**
+ * Whether an image name can come to mean another image in a registry. A digest cannot, and every device builds or loads
+ * its own `localhost/` images.
+ */
 function canMove(image: string): boolean {
   return !image.includes("@") && !image.startsWith("localhost/");
 }
 
-/** Whether it is worth reading every device's statuses. */
+/** Whether image findings are possible at all, so that every device's statuses are worth reading. */
 export function mayHaveImageFindings(deployments: Iterable<FleetDeployment>): boolean {
   const all = [...deployments];
   // A device that downloads ahead of its change window counts as pending, even if that download fails.
@@ -40,7 +43,7 @@ export function imageFindings(groups: readonly ImageGroup[], devices: ReadonlyMa
   return [...limitFindings(groups, devices), ...movedTagFindings(groups, devices)];
 }
 
-/** One finding for each registry. The status of a device that is offline may be long out of date, and is left out. */
+/** One finding for each registry that limits pulls. Offline devices are left out, as their status may be outdated. */
 function limitFindings(groups: readonly ImageGroup[], devices: ReadonlyMap<string, Device>): Finding[] {
   const isOnline = (id: string) => devices.get(id)?.status?.liveness === "Online" && !devices.get(id)?.spec.retired;
   return [...Map.groupBy(groups, ({ limitedBy }) => limitedBy)].flatMap(([registry, limited]): Finding[] => {

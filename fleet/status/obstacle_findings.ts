@@ -73,7 +73,7 @@ export function* obstacles(release: AgentRelease, view: FleetView, nowMs: number
     };
   }
   const online = view.releaseCounts.of(name).count("due");
-  // A soak may be as long as the spec says.
+  // A release that is soaking is not stuck, because the spec may ask for a soak of any length.
   if (state !== "Waiting" || online === 0 || isSoaking(release)) return;
   const { failed, succeeded } = view.releaseCounts.of(name);
   const sinceMs = Math.max(
@@ -100,7 +100,7 @@ export function* obstacles(release: AgentRelease, view: FleetView, nowMs: number
   };
 }
 
-/** Whether the first wave soaks, or a later one waits as long before it widens. */
+/** Whether the first wave is soaking, or the rollout waits for the length of a soak before its next wave. */
 export function isSoaking(resource: AgentRelease | FleetDeployment): boolean {
   const { soaking, waitingFor, waves = [] } = resource.status?.rollout ?? {};
   if (waitingFor !== undefined) return isAwaited(resource, "Soak", "NextWave");

@@ -1,5 +1,5 @@
 /**
- * Words the outages of sites and of the fleet, and lists the silent and down devices that are too few for an outage.
+ * Findings about outages of sites and of the fleet, and about silent or down devices that are too few for an outage.
  *
  * @module
  */
@@ -107,7 +107,10 @@ function fleetSilenceFinding(outages: Outages, view: FleetView, nowMs: number): 
   };
 }
 
-/** Says whose excuse has run out, and what the devices that are silent from `fromMs` or later had installed. */
+/**
+ * Says how many devices have not come back when expected, and what the devices that are silent from `fromMs` or later
+ * had installed.
+ */
 function evidenceLines(view: FleetView, fromMs: number, nowMs: number): string[] {
   const { intermittentReturns, usualReturns } = view.counts.states;
   const [late, away] = [usualReturns.countUntil(nowMs), intermittentReturns.countUntil(nowMs)];

@@ -11,7 +11,7 @@ import type { StateCounts } from "./state_counts.ts";
 
 /** How long devices must stay down before it is urgent, in ms: they retry by themselves. */
 export const DOWN_URGENT_AFTER_MS = 15 * 60_000;
-/** How long devices must stay silent before it is urgent, in ms: longer than a reboot of theirs or their router's. */
+/** How long devices must stay silent before it is urgent, in ms: longer than a device or its router takes to reboot. */
 const SILENCE_URGENT_AFTER_MS = 10 * 60_000;
 /** How long a silence stays urgent, in ms. After half a day, people have had time to see it. */
 export const SILENCE_URGENT_FOR_MS = 12 * 3_600_000;
@@ -31,7 +31,7 @@ export interface SilentSite {
   readonly site: string;
   readonly counts: StateCounts;
   readonly together: Burst;
-  /** Whether most of them were switched off as usual, and have not come back. */
+  /** Whether most of the silent devices were switched off as usual, and have not come back. */
   readonly isLate: boolean;
   readonly isUrgent: boolean;
 }
@@ -47,9 +47,9 @@ export interface Outages {
   readonly downSites: readonly DownSite[];
   /** The most devices of the fleet that have recently fallen silent together. */
   readonly burst: Burst | undefined;
-  /** How many devices of that burst no single site explains. */
+  /** How many devices of `burst` no single site explains. */
   readonly scattered: number;
-  /** Whether those are so many that they point to the control plane. */
+  /** Whether the `scattered` devices are so many that they point to the control plane. */
   readonly isCentral: boolean;
   /** Whether no device is online, although some should be. */
   readonly isTotal: boolean;
@@ -92,7 +92,7 @@ function isTotalSilence(fleet: StateCounts, nowMs: number): boolean {
   const lastSilenceMs = fleet.silences.lastMs ?? -Infinity;
   const departureMs = lastDepartureMs(fleet);
   if (nowMs - Math.max(lastSilenceMs, departureMs) < SILENCE_URGENT_AFTER_MS) return false;
-  // Intermittent devices do not excuse other devices that fell silent with them, or after them.
+  // If ordinary devices fell silent with or after the intermittent ones, the outage counts without a day's wait.
   return lastSilenceMs >= departureMs - FLEET_SILENT_WINDOW_MS || nowMs - departureMs >= ALL_AWAY_URGENT_AFTER_MS;
 }
 
@@ -101,11 +101,11 @@ export function lastDepartureMs({ intermittentReturns }: StateCounts): number {
   return (intermittentReturns.lastMs ?? -Infinity) - INTERMITTENT_EXCUSED_MS;
 }
 
-/** How a deployment's targets are. */
+/** A summary of the health of a deployment's targets. */
 interface DeploymentStates {
   readonly down: number;
   readonly targets: number;
-  /** Whether the deployment has ever run well. Someone who is still trying out a new one needs no page. */
+  /** Whether the deployment has ever run well. Someone who is still trying out a new one needs no urgent alert. */
   readonly hasRun?: boolean;
   /** See {@link bestStateOf}. */
   readonly bestState?: DeviceState;

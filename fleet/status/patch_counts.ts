@@ -30,7 +30,11 @@ export class PatchCounts {
   #everPatched = 0;
   #withKeptPackages = 0;
 
-  /** @param by -1 reverses an earlier call with the same device */
+  /**
+   * Adds a device to the counts.
+   *
+   * @param by -1 reverses an earlier call with the same device
+   */
   count(device: Device, by: 1 | -1): void {
     this.#behindFrom.add(behindFromMs(device), by);
     if (device.status?.systemUpgradedAt !== undefined) this.#everPatched += by;

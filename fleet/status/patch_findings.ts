@@ -24,7 +24,7 @@ export function patchFindings(view: FleetView, nowMs: number): Finding[] {
     why: [...named.map((device) => `${device.metadata.name}: ${whyBehind(device, nowMs)}`), ...more],
     since: instantOf(named[0] && behindFromMs(named[0])),
     next: "Security updates may be missing until a system upgrade succeeds there and keeps nothing back",
-    // The filter goes by age alone, while the column PATCHED also shows kept packages.
+    // `--unpatched-for` filters by age alone, while the wide column PATCHED also shows packages that were kept back.
     command: patching.withKeptPackages > 0
       ? shell`fleetctl get devices -o wide`
       : shell`fleetctl get devices --unpatched-for ${`${BEHIND_AFTER_DAYS}d`}`,

@@ -33,7 +33,7 @@ const OFFLINE_ONE_BY_ONE_MAX = 50;
 /** Each reader below returns the problem that kept it from reading, if there was one. */
 type Problem = Promise<string | undefined>;
 
-/** `unchecked` lists what could not be read, and so may hide a finding. */
+/** Reads everything that a status report needs. `unchecked` lists what could not be read, and so may hide a finding. */
 export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetView; unchecked: string[] }> {
   const { store } = fleet;
   const view = new FleetView();
@@ -88,7 +88,10 @@ async function readOfflinePending({ devices }: FleetView, fleet: FleetAccess): P
   return counts;
 }
 
-/** A history that cannot be read hides no finding, so there is no problem to return. */
+/**
+ * Finds the releases and deployments for which to offer an undo. A history that cannot be read hides no finding, so
+ * there is no problem to return.
+ */
 export async function readUndoable(view: FleetView, fleet: FleetAccess): Promise<undefined> {
   const undoable = new Set<string>();
   for (const resource of [...view.releases.values(), ...view.deployments.values()]) {
@@ -220,7 +223,7 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
     tally.add(deviceId, { device, outcome });
     const isWaiting = outcome === undefined && desired.kind === "value" && device !== undefined;
     if (!isWaiting || report?.missed !== undefined) continue;
-    // A device reports the figures of a pull only when more has arrived.
+    // A device reports a pull's progress only when more bytes have arrived, so such a report shows activity.
     const pulledAtMs = report?.containers.some(({ pull }) => pull !== undefined) ? report.receivedAtMs : 0;
     if (isStuck(device, Math.max(desired.receivedAtMs, pulledAtMs), fleet.nowMs())) tally.stuck.push(deviceId);
   }

@@ -34,12 +34,12 @@ import { soakingAheadMs } from "./soaks_ahead.ts";
 import type { DevicesByState } from "./state_counts.ts";
 import { taskFindings } from "./task_findings.ts";
 
-/** How far back finished devices set the pace from which an end is estimated, in ms: about one system upgrade. */
+/** The period over which the pace of devices is measured to estimate an end, in ms: about one system upgrade. */
 const PACE_WINDOW_MS = 30 * 60_000;
 
 /** The progress of a release, a deployment or a run. */
 export interface Activity {
-  /** As in a {@link Finding}. */
+  /** The resource's kind and name, as in a {@link Finding}. */
   readonly subject: string;
   readonly state: string;
   readonly targets: number;
@@ -48,11 +48,11 @@ export interface Activity {
   readonly startedAt: string;
   readonly canariesDoneAt?: string | undefined;
   readonly deadline?: string | undefined;
-  /** What it waits for, while no device is at work. */
+  /** What the rollout waits for, while no device is installing the change. */
   readonly waitingFor?: readonly Awaited[] | undefined;
   /**
-   * When it ends at its recent pace, with the soaks that lie ahead. Undefined if it is stopped, if it waits for devices or
-   * a window, or if too few devices have finished lately.
+   * When the activity will end at its recent pace, including the soaks ahead. Undefined if it is stopped, if it waits
+   * for devices or a window, or if too few devices have finished lately.
    */
   readonly estimatedEnd: string | undefined;
   readonly progress: readonly ProgressPoint[];
@@ -68,10 +68,10 @@ export interface Upcoming {
 
 export interface StatusReport {
   readonly at: string;
-  /** Urgent ones first. */
+  /** The problems that need a person, urgent ones first. */
   readonly findings: readonly Finding[];
   readonly underWay: readonly Activity[];
-  /** Soonest first. */
+  /** The coming deadlines, scheduled runs and change windows, soonest first. */
   readonly upcoming: readonly Upcoming[];
   readonly devices: number;
   readonly states: DevicesByState;
@@ -81,7 +81,7 @@ export interface StatusReport {
   readonly sites: readonly SiteCounts[];
 }
 
-/** `nowMs` is the broker's time. */
+/** Builds the status report from a view of the fleet. `nowMs` is the broker's time. */
 export function statusReport(view: FleetView, nowMs: number): StatusReport {
   const findings = withControlPlane(allFindings(view, nowMs), view.controlPlane, nowMs);
   const releases = [...view.releases.values()].filter(({ metadata, status }) => {
@@ -130,12 +130,15 @@ function allFindings(view: FleetView, nowMs: number): Finding[] {
   return [...findings, ...view.imageFindings];
 }
 
-/** Where several changes are held for the same devices, the latest comes first, and with it the undo to try first. */
+/**
+ * Sorts findings by urgency and code. Where several changes are held for the same devices, the latest comes first,
+ * because its undo is the one to try first.
+ */
 function inOrder(findings: readonly Finding[], view: FleetView): Finding[] {
   const rank = ({ code, urgent }: Finding) => FINDING_CODES.indexOf(code) - (urgent ? FINDING_CODES.length : 0);
   const sorted = findings.toSorted((a, b) => rank(a) - rank(b) || bySubject(a, b));
   const isDying = ({ code }: Finding) => code === "ReleaseDying" || code === "DeploymentDying";
-  // The two codes are neighbours, so their findings stand together, and only change places with each other.
+  // The two codes are adjacent in `FINDING_CODES`, so reordering their findings moves no other finding.
   const latestFirst = sorted.filter(isDying).sort((a, b) =>
     Number(b.urgent) - Number(a.urgent) || installedBeforeMs(view, a.subject) - installedBeforeMs(view, b.subject)
   );
@@ -222,7 +225,10 @@ function course(tally: Tally, startedAt: string, remaining: number, nowMs: numbe
   };
 }
 
-/** A new fleet looks the same as a fleet whose NATS lost all data while its devices and operators were off. */
+/**
+ * The hint for a fleet without devices. A new fleet looks the same as a fleet whose NATS lost all data while its
+ * devices and operators were off.
+ */
 export const IF_IT_HAD_DEVICES = "If the fleet had devices, its data is lost or this is the wrong NATS server";
 
 /**

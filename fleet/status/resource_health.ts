@@ -29,24 +29,27 @@ export interface ResourceProblem {
   readonly detail: string;
 }
 
-/** Null is healthy. A temporary state is null too; another finding reports it if it lasts. */
+/**
+ * Maps each state to its finding, or to null if the state is healthy. A temporary state is null too, because another
+ * finding reports it if it lasts.
+ */
 type Verdicts<State extends string> = Readonly<Record<State, FindingCode | null>>;
 
 export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
   Complete: null,
-  // Ends with the next heartbeats, or becomes Dying.
+  // A soak ends with the next heartbeats, or the state becomes `Dying`.
   Soaking: null,
   // This is normal for a release once a later release has taken over its devices.
   NoTargets: null,
-  // Becomes OperatorDown.
+  // `OperatorDown` reports this state if it lasts.
   New: null,
-  // Becomes ReleaseHeld.
+  // `ReleaseHeld` reports canaries that do not pass.
   Canaries: null,
-  // Becomes UpgradesStalled.
+  // `UpgradesStalled` reports this state if it lasts.
   Upgrading: null,
-  // Becomes ReleaseStuck.
+  // `ReleaseStuck` reports this state if it lasts.
   Waiting: null,
-  // What is left has failed or is ineligible, and each of those devices is in a finding.
+  // The remaining devices have failed or are ineligible, and each of them is in a finding.
   Stuck: null,
   NotAccepted: "NotAccepted",
   Conflict: "Conflict",
@@ -57,13 +60,13 @@ export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
 
 export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> = {
   Ready: null,
-  // Becomes OperatorDown.
+  // `OperatorDown` reports this state if it lasts.
   New: null,
-  // Ends with the next heartbeats, or becomes Dying.
+  // A soak ends with the next heartbeats, or the state becomes `Dying`.
   Soaking: null,
-  // Becomes DeploymentHeld.
+  // `DeploymentHeld` reports canaries that do not pass.
   Canaries: null,
-  // These two become DeploymentStuck.
+  // `DeploymentStuck` reports the next two states if they last.
   Placing: null,
   Pending: null,
   NoTargets: "NoTargets",
@@ -75,7 +78,7 @@ export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> =
   Dying: "DeploymentDying",
 };
 
-/** The deadline ends every run that is under way. */
+/** The finding for each phase and reason of a run. A run that is under way is healthy, because its deadline ends it. */
 const RUN_VERDICTS: Verdicts<TaskRunPhase | TaskRunReason> = {
   Planning: null,
   Running: null,
@@ -97,7 +100,7 @@ const RUN_VERDICTS: Verdicts<TaskRunPhase | TaskRunReason> = {
   PlanLost: "RunFailed",
 };
 
-/** As in a finding: `release/agent`. */
+/** Names a resource as the subject of a finding, such as `release/agent`. */
 export function subjectOf({ kind, metadata }: JudgedResource): string {
   return `${KINDS[kind].singular}/${metadata.name}`;
 }
@@ -131,7 +134,7 @@ function verdictOf(resource: JudgedResource): readonly [FindingCode | null, stat
       const { metadata, spec, status } = resource;
       if (conditionOf(resource, "Accepted")?.status === "False") return ["NotAccepted", "NotAccepted"];
       if (activeStop(resource) !== undefined) return ["ScheduleStopped", "stopped"];
-      // A tick becomes ScheduleLate, and a spec that no operator has seen becomes OperatorDown.
+      // Other findings report an overdue tick (`ScheduleLate`) and a spec that no operator has seen (`OperatorDown`).
       const isIdle = status?.observedGeneration === metadata.generation && status.nextTick === undefined;
       return [isIdle && !spec.suspend ? "ScheduleLate" : null, "active, but without a next tick"];
     }
@@ -143,7 +146,11 @@ function isKnown({ reason, type }: Condition): boolean {
   return Object.hasOwn(known, type) && known[type]?.includes(reason) === true;
 }
 
-/** @param others The findings that are particular to each kind */
+/**
+ * Reports the resources that are unreadable or not accepted, and the unhealthy ones that have no finding yet.
+ *
+ * @param others The findings that are particular to each kind
+ */
 export function resourceFindings(view: FleetView, nowMs: number, others: readonly Finding[]): Finding[] {
   const reported = new Set(others.map(({ subject }) => subject));
   const { deployments, releases, schedules } = view;

@@ -33,10 +33,13 @@ import { DOWN_URGENT_AFTER_MS, isDeploymentOut } from "./outages.ts";
 
 /** How far back a release's failures count as happening now, in ms. */
 export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
-/** Percentage of the attempts ended in that time above which failures are more than bad luck. */
+/** Failures are more than bad luck above this percentage of the attempts in {@link RELEASE_FAILING_WINDOW_MS}. */
 export const RELEASE_FAILING_PERCENT = 2;
 
-/** A report gives only the reason of the failed change, which by itself makes no device unhealthy. */
+/**
+ * Explains why devices with a failed download are unhealthy. Their reports name only the download, which by itself
+ * makes no device unhealthy.
+ */
 const NONE_SERVE = "Their previous containers are failing too, or they have none";
 const RETRIES = "Running containers stay up, and devices retry where that can help";
 
@@ -108,7 +111,7 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   const tally = view.deploymentTallies.get(resourceIdentity(deployment.metadata).uid);
   const failingSince = conditionOf(deployment, "Degraded")?.lastTransitionTime ?? creationTimestamp;
   const outage = unhealthyFinding(deployment, view, failingSince, nowMs);
-  // The counts of progress are about another spec, or about none. Health does not depend on the spec.
+  // In these states, the counts of progress do not describe this spec. Health does not depend on the spec.
   if (["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return yield* outage ? [outage] : [];
   const why = status.failed === 0 ? [] : failureLines(tally, status.lastError);
   const logs = status.failed === 0 ? undefined : exampleLogs(name, tally);
@@ -116,7 +119,7 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   const areAllRestored = restored > 0 && restored >= status.failed;
   const held = holdFinding(deployment, view, why, nowMs);
   const hold = held && withLogs(held, logs);
-  // One page is enough, so an urgent hold takes the outage into its own finding.
+  // One alert is enough, so the finding for an urgent hold includes the outage.
   if (hold?.urgent && outage !== undefined) return yield { ...hold, why: hold.why.toSpliced(1, 0, outage.what) };
   const up = areAllRestored && outage === undefined ? upText(status) : undefined;
   const afterUp = (what: string) => up === undefined ? what : `The application is ${up}. ${what}`;
@@ -151,7 +154,11 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   }, logs);
 }
 
-/** @param failingSince Stands in for the start of an outage that an older operator has not recorded */
+/**
+ * The finding for a deployment that is unhealthy on some devices. Undefined if it is unhealthy on none.
+ *
+ * @param failingSince Stands in for the start of an outage that an older operator has not recorded
+ */
 function unhealthyFinding(
   deployment: FleetDeployment,
   view: FleetView,
@@ -166,7 +173,7 @@ function unhealthyFinding(
   const unhealthy = status?.unhealthy ?? (tally?.unhealthy.size ?? 0) + unread;
   if (status === undefined || unhealthy === 0) return undefined;
   const since = status.outageSince ?? (status.failed > 0 ? failingSince : instantOf(tally?.unhealthy.failed.firstMs));
-  // The change may have failed on the same devices, and then that tally knows what they have in common.
+  // If the change has failed on the same devices, the tally of failures also knows what they have in common.
   const causes = unhealthy > status.failed || unhealthy < (tally?.failed.size ?? 0) ? tally?.unhealthy : tally;
   const isOlderThanChange = Date.parse(status.outageSince ?? "") < Date.parse(status.rollout?.startedAt ?? "");
   const isOut = status.outageSince !== undefined || isDeploymentOut({ down: unhealthy, targets: status.targets });
@@ -206,7 +213,7 @@ function restoredDevices(tally: Tally | undefined, { devices }: FleetView): numb
     .filter(([id, outcome]) => isRolledBack(outcome) && devices.get(id)?.status?.liveness === "Online").length;
 }
 
-/** The deployments whose findings and curves need what their devices report. */
+/** The deployments whose findings and progress charts need the reports of their devices. */
 export function talliedDeployments({ deployments }: FleetView): FleetDeployment[] {
   return [...deployments.values()].filter(({ status }) => status?.failed || status?.pending || status?.unhealthy);
 }

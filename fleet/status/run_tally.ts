@@ -28,7 +28,7 @@ export class RunTally extends Tally {
   readonly #runId: string;
   readonly #workload: TaskWorkload;
   readonly #lateFromMs: number;
-  /** Each as it was counted. */
+  /** The targets without a result, each with the resource as it was counted, so that the count can be reversed. */
   readonly #unfinished = new Map<string, Device | undefined>();
   readonly #openCanaries: Set<string>;
   readonly #rebootingSinceMs = new Map<string, number>();
@@ -62,7 +62,7 @@ export class RunTally extends Tally {
     }
   }
 
-  /** A device's first result is final, as it is for the operator. */
+  /** Counts a status that a device has reported. A device's first result is final, as it is for the operator. */
   report(deviceId: string, status: SystemUpgradeStatus, atMs: number): void {
     const result = this.#workload.judge(status, { deviceId, runId: this.#runId }, atMs >= this.#lateFromMs);
     if (result.kind === "ignored" || !this.#unfinished.has(deviceId)) return;
@@ -81,7 +81,7 @@ export class RunTally extends Tally {
     }
   }
 
-  /** Undefined without canaries, and until all of them have succeeded. */
+  /** When the last canary succeeded. Undefined without canaries, and until all of them have succeeded. */
   get canariesDoneMs(): number | undefined {
     return this.#openCanaries.size === 0 ? this.#lastCanaryMs : undefined;
   }
@@ -94,7 +94,7 @@ export class RunTally extends Tally {
       if (this.#isRevoked(id)) return [[id, "retired"]];
       if (!this.#unfinished.has(id) || this.#rebootingSinceMs.has(id)) return [];
       const why = absenceOf(this.#unfinished.get(id), nowMs);
-      // A hold does not stop an upgrade that has begun.
+      // Putting a device on hold does not stop an upgrade that has begun.
       return why === undefined || (why !== "offline" && this.#accepted.has(id)) ? [] : [[id, why]];
     });
   }
@@ -128,14 +128,14 @@ export class RunTally extends Tally {
     return this.#unfinished.get(deviceId)?.status?.liveness === "Online";
   }
 
-  /** Unlike a device that is only retired, it cannot report how its upgrade ends. */
+  /** Whether a device has been revoked. Unlike a device that is only retired, it cannot report how its upgrade ends. */
   #isRevoked(deviceId: string): boolean {
     return this.#unfinished.get(deviceId)?.spec.retired?.revokedAt !== undefined;
   }
 
   /**
-   * The kernel is not compared. A successful upgrade replaces it, so the old kernel would always seem to cause the
-   * failures.
+   * The trait that best separates failures from successes, ignoring the kernel. A successful upgrade replaces the
+   * kernel, so the old one would always seem to cause the failures.
    */
   override commonTrait(): CommonTrait | undefined {
     return super.commonTrait(/^kernel /);

@@ -15,7 +15,10 @@ import { soakMsOf } from "../rollout/change.ts";
 import { isWithCanaries } from "../rollout/conditions.ts";
 import { WAVE_GROWTH } from "../rollout/waves.ts";
 
-/** Undefined if the rollout needs more than time, such as a person, a device that is away, or a window. */
+/**
+ * Estimates how long a rollout's remaining soaks will take, in ms. Undefined if the rollout needs more than time, such
+ * as a person, a device that is away, or a window.
+ */
 export function soakingAheadMs(resource: StagedResource, nowMs: number): number | undefined {
   const { status } = resource;
   const { soaking, waves = [] } = status?.rollout ?? {};
@@ -28,12 +31,15 @@ export function soakingAheadMs(resource: StagedResource, nowMs: number): number 
   const { waiting } = targetCounts(resource);
   const soaks = Math.max(soaking ? 1 : 0, ...waves.map((wave) => wavesToWiden(wave, waiting)));
   if (awaited.length === 0) return soaks * soakMs;
-  // The first of them has begun.
+  // The first of the remaining soaks has already begun.
   const leftMs = Math.max(0, ...awaited.map(({ until = "" }) => Date.parse(until) - nowMs));
   return leftMs + Math.max(0, soaks - 1) * soakMs;
 }
 
-/** The status does not say which cohort the waiting devices belong to, so each is assumed to get them all. */
+/**
+ * How many more times a cohort's wave must widen to admit the waiting devices. The status does not say which cohort the
+ * waiting devices belong to, so each is assumed to get them all.
+ */
 function wavesToWiden({ number, size, started = 0 }: WaveStatus, waiting: number): number {
   if (size === undefined) return 0;
   let waves = 0;

@@ -15,7 +15,7 @@ export type DevicesByState = Readonly<Record<DeviceState, number>>;
 export class StateCounts {
   devices = 0;
   online = 0;
-  /** The devices that have reported before and are not online now, with or without an excuse. */
+  /** How many devices have reported before and are not online now, whether or not that is expected. */
   offline = 0;
   /** When the devices that are down went down. */
   readonly down = new Timeline();
@@ -57,7 +57,7 @@ export class StateCounts {
     return this.usualReturns.countFrom(nowMs + 1);
   }
 
-  /** How many devices have stopped reporting, and have no excuse. Devices that have never reported do not count. */
+  /** How many devices have stopped reporting unexpectedly. Devices that have never reported do not count. */
   fallenSilent(nowMs: number): number {
     return this.silences.size - this.offAsUsual(nowMs) + this.intermittentReturns.countUntil(nowMs);
   }

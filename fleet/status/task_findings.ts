@@ -55,7 +55,7 @@ function oldOperatorFinding(resource: TaskRun | TaskSchedule): Finding {
 /** Active runs, and those that recently failed or left devices out, unless a later one of the same kind for the same devices has succeeded. */
 export function reportedRuns(view: { readonly runs: ReadonlyMap<string, TaskRun> }, nowMs: number): TaskRun[] {
   const placement = ({ spec }: TaskRun) => [spec.allowedGroups, spec.targetSelector, workloadOf(spec).specMember];
-  // One restore can bring many copies, so the first stands for all.
+  // One restore can bring back many copies of runs, which are all refused. One finding covers them all.
   const copies = new Set(refusedCopies(view.runs, nowMs).slice(1));
   const recent = [...view.runs.values()].filter((run) => nowMs - endMs(run) <= RUN_FAILED_SHOWN_MS && !copies.has(run));
   const complete = recent.filter(({ status }) => status?.phase === "Complete");
@@ -70,7 +70,7 @@ function endMs({ status }: TaskRun): number {
   return status?.completedAt === undefined ? Infinity : Date.parse(status.completedAt);
 }
 
-/** Recent ones, sorted by name. */
+/** The runs that were recently refused as restored copies, sorted by name. */
 function refusedCopies(runs: ReadonlyMap<string, TaskRun>, nowMs: number): TaskRun[] {
   return [...runs.values()]
     .filter((run) => run.status && isRefusedCopy(run.status) && nowMs - endMs(run) <= RUN_FAILED_SHOWN_MS)
@@ -146,7 +146,10 @@ function* runFindings(run: TaskRun, view: FleetView, nowMs: number): Iterable<Fi
   }
 }
 
-/** A device that is online has power: its shutdown is blocked, or its agent or updater has not recovered. */
+/**
+ * Describes the devices that have not finished their reboot. Online devices are listed separately, because they have
+ * power: their shutdown is blocked, or their agent or updater has not recovered.
+ */
 function overdueRebootsText(deviceIds: readonly string[], tally: RunTally | undefined): Pick<Finding, "what" | "why"> {
   const online = deviceIds.filter((id) => tally?.isOnline(id));
   const offline = deviceIds.filter((id) => !tally?.isOnline(id));
@@ -201,7 +204,7 @@ function missedLines(tally: RunTally | undefined): string[] {
   );
 }
 
-/** A recent skip that nobody asked for, unless a run has started since. */
+/** The skipped tick to report: a recent one that no suspension explains, unless a run has started since. */
 export function reportedSkip(
   { lastRun, lastSkipped }: TaskScheduleStatus,
   nowMs: number,
