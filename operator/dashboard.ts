@@ -56,7 +56,11 @@ export const dashboardConfig = refined(
 );
 export type DashboardConfig = Decoded<typeof dashboardConfig>;
 
-/** @throws {ConfigError} listing every problem */
+/**
+ * Loads `dashboard.json` and checks the secret files that it names.
+ *
+ * @throws {ConfigError} listing every problem
+ */
 export async function loadDashboardConfig(path: string): Promise<DashboardConfig> {
   const config = await readConfig(path, dashboardConfig);
   await requireSecrets(path, natsSecretFiles(config.nats));

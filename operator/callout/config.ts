@@ -59,7 +59,11 @@ export interface CalloutConfig extends CalloutSettings {
   } | null;
 }
 
-/** @throws {ConfigError} listing every problem */
+/**
+ * Loads `callout.json` and the keys that it names.
+ *
+ * @throws {ConfigError} listing every problem
+ */
 export async function loadCalloutConfig(path: string): Promise<CalloutConfig> {
   const settings = await readConfig(path, calloutSettings);
   const { encryptionKeyFile, nats, signingKeyFile, tokens } = settings;

@@ -80,7 +80,11 @@ export class KeyLogins {
     return record !== undefined && !needsApproval(record) && parseCredential(token)?.purpose === "device";
   }
 
-  /** @throws {FleetError} if the registry cannot be read or written */
+  /**
+   * Decides on a login by key, or answers a device that joins or asks whether it is approved.
+   *
+   * @throws {FleetError} if the registry cannot be read or written
+   */
   async decide(request: KeyRequest): Promise<LoginVerdict | KeyAnswer> {
     const { key, nonce, signature } = request;
     const credential = parseCredential(request.token);
