@@ -8,18 +8,21 @@ import { defined } from "../../contracts/core/defined.ts";
 import { ABSENCES_MAX, type DeviceStatus, EARLIER_ABSENCES_MAX } from "../../contracts/membership/device_resource.ts";
 import type { Opening } from "../../lib/window_times.ts";
 
-/** The shortest long absence, in ms. Shorter ones have their own list, or reboots would push the nights out. */
+/**
+ * An absence of at least this many ms counts as long. Shorter ones have their own list, so that reboots do not push
+ * nightly shutdowns out of the record.
+ */
 const LONG_ABSENCE_MS = 30 * 60_000;
 
 /** The longest time online between two absences of one reboot loop, in ms. */
 const LOOP_UPTIME_MAX_MS = 3_600_000;
 
 const DAY_MS = 86_400_000;
-/** How many days an absence stays relevant. A shop that has closed for three weeks still knows its weekends. */
+/** How many days an absence stays relevant. A shop's weekends are still on record after a three-week closure. */
 const MEMORY_DAYS = 35;
 /**
- * Opening hours repeat daily or weekly. Each habit is judged by its latest few absences. A daily habit must show within a
- * week, or two outages in a month would excuse a third.
+ * The patterns in which opening hours repeat: daily or weekly. Each habit is judged by its latest few absences. A daily
+ * habit must show within a week, or two outages in a month would make a third look usual.
  */
 const HABITS = [{ periodDays: 1, latest: 3, withinDays: 7 }, { periodDays: 7, latest: 2, withinDays: MEMORY_DAYS }];
 /** The fewest absences that make a habit. A single absence may have been an outage or a holiday. */
@@ -70,7 +73,7 @@ function longAbsencesOf({ absences = [], earlierAbsences = [] }: DeviceStatus): 
 
 /** The recorded absences of any length that ended after a time, oldest first. */
 export function absencesSince(status: DeviceStatus, sinceMs: number): { fromMs: number; untilMs: number }[] {
-  // An absence lies ahead of the device's present liveness if the broker's clock has been set back.
+  // If the broker's clock has been set back, an absence can end after `livenessSince`. Such absences are ignored.
   const latestMs = Date.parse(status.livenessSince);
   if (latestMs <= sinceMs) return [];
   return [...longAbsencesOf(status), ...status.shortAbsences ?? []]
@@ -79,7 +82,10 @@ export function absencesSince(status: DeviceStatus, sinceMs: number): { fromMs: 
     .sort((a, b) => a.fromMs - b.fromMs);
 }
 
-/** Adds the device's absences to its next status. They change only when it comes back, which rewrites the status anyway. */
+/**
+ * Adds the device's absences to its next status. They change only when the device comes back, which rewrites the status
+ * anyway.
+ */
 export function withAbsences(previous: DeviceStatus | undefined, status: DeviceStatus): DeviceStatus {
   if (previous === undefined) return status;
   const isBack = previous.liveness !== "Online" && status.liveness === "Online";

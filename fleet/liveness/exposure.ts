@@ -12,7 +12,10 @@ import { extraSilenceMs } from "./liveness.ts";
 /** How long after a change silence is blamed on it, in ms: longer than any start, and shorter than a working day. */
 export const SOON_AFTER_MS = 3_600_000;
 
-/** A probation is this many times as long as the device lasted with the change, because a fault is not punctual. */
+/**
+ * A device that comes back must stay online this many times as long as it lasted with the change before, because a
+ * fault does not always strike after the same time. That period is its *probation*.
+ */
 const PROBATION_FACTOR = 2;
 
 /** The latest return of a device that went offline soon after a change. */

@@ -14,12 +14,12 @@ import { isAhead } from "./clock_step.ts";
 /** Time that the operator has to judge a device's liveness before `fleetctl` does it by the newest heartbeat, in ms. */
 export const LIVENESS_OVERDUE_MS = 10_000;
 
-/** A device's pace, from its heartbeat or its status. */
+/** A device's heartbeat interval, from its heartbeat or its status. */
 export interface Pace {
   readonly heartbeatIntervalMs?: number | undefined;
 }
 
-/** When the broker received a device's newest heartbeat, and the pace that it announced. */
+/** When the broker received a device's newest heartbeat, and the interval that the heartbeat announced. */
 export interface Heard extends Pace {
   readonly atMs: number;
   /** See {@link LivenessFacts.steppedAtMs}. */
@@ -27,8 +27,8 @@ export interface Heard extends Pace {
 }
 
 /**
- * How much longer than usual a device may be silent, in ms. Every limit on silence grows by this much, so a heartbeat may
- * be equally late at any pace.
+ * How much longer than usual a device may be silent, in ms. Every limit on silence grows by this much, so a heartbeat
+ * may be equally late at any heartbeat interval.
  */
 export function extraSilenceMs(pace: Pace | undefined, usualMs = HEARTBEAT_INTERVAL_MS): number {
   return Math.max(0, (pace?.heartbeatIntervalMs ?? 0) - usualMs);
@@ -64,7 +64,7 @@ export interface LivenessFacts extends Pace {
   readonly toldAtMs?: number | undefined;
   /** From when an unfinished upgrade's timeouts count; null if there is none. */
   readonly openPhaseAtMs: number | null;
-  /** From the stored status. */
+  /** The last judgement, from the stored status. */
   readonly previous: { readonly liveness: Liveness; readonly sinceMs: number } | null;
 }
 
@@ -88,7 +88,7 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
   const quietUntilMs = Math.min(heardAtMs + extraMs, toldAtMs > heardAtMs ? toldAtMs : Infinity);
   const silentFromMs = (heartbeatAtMs === null ? quietUntilMs : watchedSinceMs) + bounds.staleAfterMs;
   if (heartbeatAtMs === null) {
-    // The bucket is in memory: a broker that restarted has lost it, and every device gets time to be heard again.
+    // A restarted broker may have lost the heartbeats from its memory, so every device gets time to be heard again.
     if (nowMs <= silentFromMs) return { ...unchanged, recheckAtMs: silentFromMs + 1 };
     // A device that was already silent keeps its timestamp. Otherwise all silent devices would seem to have stopped
     // together.
@@ -132,11 +132,13 @@ export function overdueLiveness(
 }
 
 /**
+ * Whether a metered device's heartbeat was already known when the device was judged silent.
+ *
  * A metered device that ignores a change turns silent before its next heartbeat is due. Its last heartbeat is then not
  * overdue, but only a new heartbeat may turn the device `Online` again.
  *
  * @param knownAtMs When every operator had seen the heartbeat. A lagging operator may find a device silent just after
- * it
+ *   it
  */
 function isOldNews(knownAtMs: number, extraMs: number, silentSinceMs: number, nowMs: number): boolean {
   return extraMs > 0 && knownAtMs <= silentSinceMs && !isAhead(silentSinceMs, nowMs);

@@ -32,13 +32,13 @@ export const DESIRED_REASONS = [
   "NoRelease",
   /** Several releases tie for the highest priority. */
   "Conflict",
-  /** No other release takes over until this one is fixed or deleted. */
+  /** The device's release cannot be read. No other release takes over until it is fixed or deleted. */
   "ReleaseUnreadable",
   /** Root must repair the device first. */
   "Quarantined",
   /** Two machines use this id; a person must confirm the device. */
   "SharedId",
-  /** It runs the version. */
+  /** The device runs the release's version. */
   "UpToDate",
   /** The device has not picked up its attempt yet. */
   "Pending",
@@ -91,7 +91,7 @@ export interface InfoFacts {
 /** The intent key of a device; every write of it is a compare-and-set on `revision`. */
 export interface IntentFacts {
   readonly revision: number;
-  /** Null if it is malformed. */
+  /** The attempt that the intent asks for. Null if the intent is malformed. */
   readonly attempt: {
     readonly attemptId: string;
     readonly targetVersion: string;
@@ -125,11 +125,11 @@ export interface AttemptFacts {
   readonly info: InfoFacts | null;
   readonly intent: IntentFacts | null;
   readonly upgrade: UpgradeFacts | null;
-  /** Identities that have failed on this device. */
+  /** The identities of the releases that have failed on this device. */
   readonly notRetried: readonly string[];
   /** The attempts that the device's status remembers, newest last. Their reports may be gone. */
   readonly past?: readonly PastAttempt[];
-  /** Digests of the binaries that it has run well. */
+  /** Digests of the agent binaries that the device has run successfully. */
   readonly goodBinaries?: readonly string[] | undefined;
   readonly quarantined: boolean;
   readonly hasSharedId: boolean;
@@ -176,7 +176,7 @@ export function decideAttempt(facts: AttemptFacts): AttemptDecision {
   const decision = decideByRelease(facts);
   const { leftAlone } = facts;
   if (leftAlone === undefined) return decision;
-  // A hold replaces only the reasons that mean waiting, never a result. An unreachable updater counts as waiting,
+  // `OnHold` replaces only the reasons that mean waiting, never a result. An unreachable updater counts as waiting,
   // because a person who works on the device may have stopped it.
   const isWaiting = isStalled(facts) || decision.reason === "Pending" || decision.reason === "UpdaterUnavailable";
   const reason = isWaiting || leftAlone === "Retired" ? leftAlone : decision.reason;
@@ -192,7 +192,7 @@ function isStalled({ deferredId, intent, upgrade }: AttemptFacts): boolean {
 function decideByRelease(facts: AttemptFacts): AttemptDecision {
   const { desired, info } = facts;
   if (desired.kind === "none") return { ...noWrite(desired.reason), withdraw: isUntaken(facts) };
-  // A person must resolve these two; until then nothing changes.
+  // A person must resolve a tie or an unreadable release. Until then nothing changes.
   if (desired.kind === "tie") return noWrite("Conflict");
   if (desired.kind === "unreadable") return noWrite("ReleaseUnreadable");
   if (facts.quarantined || facts.upgrade?.phase === "rollback-failed") return noWrite("Quarantined");
@@ -253,8 +253,8 @@ const SWITCH_FAILURES: ReadonlySet<string | undefined> = new Set<UpgradeReason>(
 ]);
 
 /**
- * An older operator stored no phase with a failure, so only the reason tells a rollback from a failure before the
- * switch.
+ * Whether the last attempt at this binary was rolled back. An older operator stored no phase with a failure, so there
+ * only the reason tells a rollback from a failure before the switch.
  */
 function wasRolledBack({ past }: AttemptFacts, target: Target): boolean {
   const attempt = past?.findLast((attempt) => isOfSameBytes(attempt, target));
@@ -270,7 +270,7 @@ function hasRunSince({ goodBinaries = [], past = [] }: AttemptFacts, target: Tar
     !past.some((attempt) => isOfSameBytes(attempt, target) && isFailure(attempt));
 }
 
-/** Whether the device reports that root has replaced the target, and nobody has retried the release since. */
+/** Whether the device reports that root has replaced the release's agent, and nobody has retried the release since. */
 function isReplacedByRoot({ notRetried, upgrade }: AttemptFacts, target: Target): boolean {
   return upgrade?.reason === "RepairRequested" && isOfSameBytes(upgrade, target) &&
     notRetried.includes(target.candidate ?? "");
@@ -291,10 +291,9 @@ function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): A
   const running = upgrade !== null && !isTerminalPhase(upgrade.phase);
   if (intent !== null && isCarried(facts, target)) {
     if (answers(upgrade, intent)) return running ? noWrite("Upgrading") : null;
-    // Not picked up yet and nothing else is running, so the reported version is final.
+    // The intent has not been picked up and no other attempt is running, so the reported version is final.
     if (!running && info.agentVersion === target.spec.version) return noWrite("UpToDate");
-    // Root replaced the agent, but its report came so late that the operator took the device for reflashed and wrote an
-    // intent.
+    // Root replaced the agent, but the report came so late that the operator assumed a reflash and wrote an intent.
     if (isUntaken(facts) && isReplacedByRoot(facts, target)) return { ...noWrite("RolledBack"), withdraw: true };
     // Pausing stops only attempts that have not started.
     return target.spec.paused && isUntaken(facts) ? { ...noWrite("Paused"), withdraw: true } : noWrite("Pending");
@@ -309,11 +308,13 @@ function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): A
   return orphan && target.identity !== undefined ? noWrite("Upgrading") : null;
 }
 
-/** With no attempt pending or running, the reported version counts. */
+/**
+ * Decides by the reported version, if no attempt is pending or running. Null leaves the decision to the later checks.
+ */
 function decideSettled(facts: AttemptFacts, info: InfoFacts, { spec }: Target): AttemptDecision | null {
   const { intent, upgrade } = facts;
   const running = upgrade !== null && !isTerminalPhase(upgrade.phase);
-  // The device refuses a malformed intent, so it can stay until there is an attempt to write.
+  // The device refuses a malformed intent, so that intent can stay until there is an attempt to write.
   const waiting = intent !== null && intent.attempt !== null && !answers(upgrade, intent);
   if (running || waiting) return null;
   if (info.agentVersion === spec.version) return noWrite("UpToDate");

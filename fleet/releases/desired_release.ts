@@ -17,7 +17,7 @@ import { place, type PlacementSubject } from "../../contracts/resources/placemen
 /** The release that a device should run, or why there is none. */
 export type DesiredRelease =
   | { readonly kind: "release"; readonly release: AgentRelease }
-  /** Names in order, at most {@link TIED_RELEASES_MAX} of them. */
+  /** Several releases share the highest priority. `names` is sorted, and has at most {@link TIED_RELEASES_MAX}. */
   | { readonly kind: "tie"; readonly names: readonly string[]; readonly priority: number }
   /** The device's release exists but cannot be read. */
   | { readonly kind: "unreadable"; readonly name: string }
@@ -55,10 +55,12 @@ export interface ReleaseTarget {
   readonly candidate: string;
 }
 
-/** One digest per spec and artifact, not one per device: a spec never changes once it is read. */
+/** Caches the digests for each spec and artifact, so that devices share them. A spec never changes once it is read. */
 const KNOWN = new WeakMap<AgentReleaseSpec, Map<ReleaseArtifact, ReleaseTarget>>();
 
-/** Undefined if the release has no artifact for this architecture and build type. */
+/**
+ * Finds a release's artifact and identities for an architecture and build type. Undefined if it has no such artifact.
+ */
 export function releaseTarget({ spec }: AgentRelease, arch: string, form: string): ReleaseTarget | undefined {
   const { version, revision, artifacts } = spec;
   const artifact = matchArtifact(artifacts, arch, form);

@@ -1,5 +1,5 @@
 /**
- * The devices behind each count of a release, and how each one stands with it.
+ * Lists the devices behind each count of a release, with the state of each device's upgrade.
  *
  * @module
  */
@@ -37,13 +37,15 @@ export function devicesInPhase(devices: readonly Device[], release: string, phas
     );
 }
 
-/** Uses the function that the operator counts with, so a list always matches its count. */
+/** The count that a device belongs to. The operator uses the same function, so a list always matches its count. */
 function countedAs({ status }: Device): string | undefined {
   const state = status && targetState(status);
   return state && kebab(state);
 }
 
-/** A device's latest upgrade may belong to another release. That matters only if it is why this one fails. */
+/**
+ * The error to show for a device. Another release's error is shown only if this release counts the device as failing.
+ */
 function errorOf({ status }: Device, release: string): string | undefined {
   if (status === undefined) return undefined;
   const { releaseName = release, error } = failureOf(status) ?? {};

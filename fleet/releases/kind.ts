@@ -144,12 +144,15 @@ export function releaseProgress(release: AgentRelease): Progress {
   return ["New", "Canaries", "Upgrading", "Waiting", "Soaking", "Dying"].includes(state) ? "unfinished" : "blocked";
 }
 
-/** Only people are shown `Replaced`. In JSON, the `state` stays `NoTargets`, and `describe` adds the rollout as `replaced`. */
+/**
+ * The cell for a release's state. `Replaced` appears only in text: in JSON, the `state` stays `NoTargets`, and
+ * `describe` adds the rollout as `replaced`.
+ */
 function releaseCell(release: ResourceRow<AgentRelease>): Cell {
   return stateCell(release.replaced === undefined ? releaseState(release) : "Replaced");
 }
 
-/** No device follows a replaced release, so its row shows how its rollout ended. */
+/** Says how many targets run the release. A replaced release has no targets, so its row shows how its rollout ended. */
 function currentText({ replaced, status }: ResourceRow<AgentRelease>): string | undefined {
   if (replaced !== undefined) return `was ${replaced.current}/${replaced.targets}`;
   return status && `${status.current}/${status.targets}`;
@@ -164,12 +167,12 @@ export function pendingCount(status: AgentReleaseStatus): number {
   return Math.max(0, status.targets - status.current - status.upgrading - problems);
 }
 
-/** `1 failed, 2 rolled-back` */
+/** Lists the counts that need attention, such as `1 failed, 2 rolled-back`. */
 export function problemText(status: Pick<AgentReleaseStatus, (typeof PROBLEMS)[number]>): string | undefined {
   return joined(PROBLEMS.filter((name) => status[name] > 0).map((name) => `${status[name]} ${kebab(name)}`));
 }
 
-/** `1.5.0 on 40, 1.4.0 on 2` */
+/** Lists how many targets run each updater version, such as `1.5.0 on 40, 1.4.0 on 2`. */
 function updatersText({ status }: AgentRelease): string | undefined {
   if (status?.updaters === undefined) return undefined;
   const rest = status.updaters.reduce((left, { devices }) => left - devices, status.targets);

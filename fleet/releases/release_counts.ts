@@ -65,11 +65,13 @@ export function targetState(status: TargetFacts): TargetState | undefined {
   if (status.quarantined) return "quarantined";
   if (status.liveness === "Lost") return "lost";
   const reason = DESIRED_REASONS.find((known) => known === status.desiredReason);
-  // A reason from a newer operator: the device is still a target.
+  // An unknown reason comes from a newer operator. The device is still a target.
   return reason === undefined ? "pending" : STATE_OF_REASON[reason];
 }
 
-/** The attempt that explains a failing device's state: its latest, unless it has tried something else since. */
+/**
+ * The attempt that explains a failing device's state: an earlier failure that blocks its release, or else the latest.
+ */
 export function failureOf(
   status: DeviceStatus,
 ): Pick<EarlierFailure, "releaseName" | "reason" | "error" | "updatedAt"> | undefined {
@@ -89,7 +91,7 @@ export function needsNewerUpdater(status: TargetFacts): boolean {
 /** The states in which a release has gone wrong on a device. */
 export const FAILING_STATES: ReadonlySet<TargetState> = new Set(["failed", "rolledBack", "quarantined", "lost"]);
 
-/** How a device's desired release ended there; undefined if it has not. */
+/** The result of a device's desired release. Undefined if there is no result yet. */
 export function releaseOutcome(status: DeviceStatus): Outcome | undefined {
   const { agentVersion, desiredReason, livenessSince, upgrade } = status;
   const state = targetState(status);
@@ -115,12 +117,12 @@ export type ReleaseCount =
   | "awaitingUpdater"
   | "updaterTooOld"
   | `updater ${string}`
-  /** Bytes, summed over the targets whose latest attempt was for this release and for the version that follows. */
+  /** Bytes downloaded by the targets whose latest attempt was for this release, and for the version in the key. */
   | `downloaded ${string}`
   /** Devices for which the release is tied with others. They are not its targets. */
   | "ties";
 
-/** Where a device stands with a release; undefined if they have nothing to do with each other. */
+/** What a device adds to a release's tally. Undefined if the release neither targets the device nor is tied for it. */
 export function releaseStanding(device: Device | undefined, release: string): Standing<ReleaseCount> | undefined {
   if (device?.status === undefined) return undefined;
   const { spec, status, status: { desiredReason, liveness, updaterVersion, upgrade } } = device;
@@ -177,10 +179,10 @@ class Tallies<Count extends string = never> {
 
 /** The tally of every release. */
 export class ReleaseCounts {
-  /** By the release that caused each, which may have been deleted since; "" if none did. */
+  /** Quarantined devices, keyed by the release that caused it, which may have been deleted since; "" if none did. */
   readonly quarantines = new Tallies();
   readonly #tallies = new Tallies<ReleaseCount>();
-  /** Each as it was counted. */
+  /** Each device as it was last counted, so that the count can be reversed. */
   readonly #devices = new Map<string, Device>();
 
   /** Replaces a device; undefined removes it. @returns the releases whose counts changed */

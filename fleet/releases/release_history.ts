@@ -10,7 +10,7 @@ import { Tally } from "../rollout/tally.ts";
 import { type ReleaseTarget, releaseTarget } from "./desired_release.ts";
 import { type ReleaseCount, releaseStanding, targetState } from "./release_counts.ts";
 
-/** Counts these releases in one walk over the fleet. One without targets gets no snapshot. */
+/** Counts the targets of these releases in one walk over the fleet. A release without targets is left out. */
 export function releaseRolloutCounts(
   releases: readonly AgentRelease[],
   devices: Iterable<Device>,
@@ -31,7 +31,7 @@ export function releaseRolloutCounts(
   return snapshots.filter(({ tally }) => tally.size > 0);
 }
 
-/** Just after a release is edited, its devices still show how the previous version or revision went. */
+/** Whether a device's result belongs to the previous version or revision, as it does just after a release is edited. */
 function isOfEarlierSpec(status: DeviceStatus, { spec }: AgentRelease, target: ReleaseTarget | undefined): boolean {
   const { agentVersion, desiredReason, failedIdentities, notRetried = [], upgrade } = status;
   if (targetState(status) === "current") return agentVersion !== spec.version;

@@ -21,10 +21,12 @@ import type { AttemptContent } from "./attempt.ts";
 import { failureOf } from "./release_counts.ts";
 import { releaseTarget } from "./desired_release.ts";
 
-/** See `TakenChange`. A device has one agent, whichever release it comes from. */
+/** The `subject` of every release's `TakenChange`. A device has one agent, whichever release it comes from. */
 const SUBJECT = "agent";
 
-/** Leaves out the URLs: renewing a signed one must not restart the canaries or release the brake. */
+/**
+ * Identifies a release's binaries without their URLs: renewing a signed URL must not restart a rollout or end a hold.
+ */
 function binariesOf(artifacts: AgentReleaseSpec["artifacts"]): string[] {
   return artifacts.map(({ arch, form, sha256 }) => `${arch} ${form} ${sha256}`).sort();
 }
@@ -33,7 +35,7 @@ export function rolloutIdentity({ artifacts, revision, version }: AgentReleaseSp
   return canonicalDigest({ version, revision, binaries: binariesOf(artifacts) });
 }
 
-/** A release's spec, as the list of stable versions would hold it. */
+/** Converts a release's spec into an item for the list of stable versions. */
 export function releaseVersion(
   { artifacts, revision, version }: Pick<AgentReleaseSpec, "artifacts" | "revision" | "version">,
   generation: number,
@@ -42,7 +44,7 @@ export function releaseVersion(
   return { digest, generation, revision, release: { version, artifacts } };
 }
 
-/** Every device's plan asks for the change, and its digests are costly. */
+/** Describes a release to the rollout rules. It is cached, because every device's plan needs its costly digests. */
 export const releaseChange = memoized(({ metadata, spec, spec: { version }, status }: AgentRelease): Change => ({
   noun: "release",
   attemptNoun: "upgrade",
@@ -70,7 +72,7 @@ export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReas
 /** What the operator knows about a device. */
 export interface DeviceView extends Pick<Target, "heartbeatAtMs" | "process" | "reportRevision"> {
   readonly metadata: Device["metadata"];
-  /** The status that it would have if no rollout held it back: `Pending` means that it needs an attempt. */
+  /** The status that the device would have if no rollout made it wait. `Pending` means that it needs an attempt. */
   readonly status: DeviceStatus;
   readonly intent?: { readonly identity: string | undefined; readonly receivedAtMs: number } | undefined;
 }
@@ -109,7 +111,7 @@ export function rolloutTargetOf(
     cohort: candidate.cohort,
     labels: metadata.labels ?? {},
     isOnline: status.liveness === "Online",
-    // The reason of a device that is up to date does not show its hold.
+    // `desiredReason` does not show that an up-to-date device is on hold, but the condition does.
     isOnHold: conditionOf({ status }, "OnHold") !== undefined,
     toldAtMs: toldAt(release, view, stage),
     tookAtMs,
@@ -129,7 +131,7 @@ function stageOf(
   status: DeviceStatus,
 ): Pick<Target, "stage"> & Partial<Pick<Target, "problem">> {
   const { desiredReason, liveness, step, upgrade } = status;
-  // A retry or a pause frees no place of a device in the middle of its attempt: it may install the version all the same.
+  // A device in mid-attempt stays in its wave through a retry or a pause, because it may still install the version.
   const isAtWork = upgrade?.targetVersion === spec.version && !isTerminalPhase(upgrade.phase) &&
     (liveness !== "Online" || conditionOf({ status }, "UpgradeDeferred") === undefined);
   if (desiredReason === "UpToDate") return { stage: "done" };
@@ -146,7 +148,10 @@ function stageOf(
   return { stage: "incapable", problem: `cannot be upgraded: ${desiredReason}` };
 }
 
-/** A device that puts its attempt off downloads nothing, perhaps for weeks, even if it has announced the attempt. */
+/**
+ * Whether a device uses or wants a `maxInFlight` slot. A device that defers its attempt needs none: it downloads
+ * nothing, perhaps for weeks, even if it has announced the attempt.
+ */
 function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
   if (!isAvailable(status)) return undefined;
   const isDue = status.desiredReason === "Pending";
@@ -154,7 +159,10 @@ function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
   return isDue && !isDeferring ? "wants" : undefined;
 }
 
-/** A restore loses the intent, but the status still shows the attempt. A renewed URL gives it another identity. */
+/**
+ * When the device's attempt at this release last made progress, if it has been sent one. Without a matching intent, the
+ * status decides: a restore loses the intent, and a renewed URL changes the release's identity.
+ */
 function toldAt(release: AgentRelease, { intent, status }: DeviceView, stage: Target["stage"]): number | undefined {
   const { arch = "", form = "", livenessSince, upgrade } = status;
   const identity = releaseTarget(release, arch, form)?.identity;
@@ -168,7 +176,7 @@ function toldAt(release: AgentRelease, { intent, status }: DeviceView, stage: Ta
 
 function tookAt({ spec }: AgentRelease, status: DeviceStatus, stage: Target["stage"]): number | undefined {
   const { agentVersion, desiredReason, sharedIdSince, upgrade } = status;
-  // Two machines that take turns look like one that restarts.
+  // Two machines that share an id look like one that keeps restarting, which must not count against the release.
   if (sharedIdSince !== undefined) return undefined;
   const isOwn = upgrade?.targetVersion === spec.version;
   if (stage !== "failed") {
@@ -176,7 +184,7 @@ function tookAt({ spec }: AgentRelease, status: DeviceStatus, stage: Target["sta
       ? agentChangedAtMs(status)
       : undefined;
   }
-  // A device that has tried something else since remembers no more than that it rolled back.
+  // If the device has tried another version since, its status shows only whether this one was rolled back.
   const isToBlame = isOwn && upgrade.failureClass !== undefined
     ? upgrade.failureClass === "version"
     : desiredReason === "RolledBack";
@@ -198,7 +206,8 @@ function restartsSince(view: DeviceView, atMs: number): boolean {
 function priorOf({ spec }: AgentRelease, stable: readonly StableVersion[], view: DeviceView): Target["prior"] {
   const { status } = view;
   const { agentVersion, binarySha256, earlierFailures = [], restartingSince, upgrade } = status;
-  // A device compares only the version. If it has that from another binary, it proves nothing about this one.
+  // A device compares only version numbers. If it runs this version from another binary, it proves nothing about the
+  // release's binary.
   const installed = upgrade?.phase === "complete" && upgrade.targetVersion === spec.version && upgrade.artifactSha256;
   const binary = agentVersion === spec.version ? installed || binarySha256 : undefined;
   if (binary !== undefined && !spec.artifacts.some(({ sha256 }) => sha256 === binary)) return "unfit";
@@ -219,8 +228,9 @@ function priorOf({ spec }: AgentRelease, stable: readonly StableVersion[], view:
 }
 
 /**
- * The same UUID until the spec changes or the device reports another attempt. If a hold withdraws an intent just as the
- * device picks it up, and it is written again later, the device recognizes it and does not run it twice.
+ * Derives an attempt's UUID, which stays the same until the spec changes or the device reports another attempt. If a
+ * hold withdraws an intent just as the device picks it up, and the intent is written again later, the device recognizes
+ * the attempt and does not run it twice.
  */
 export function attemptIdOf({ metadata }: AgentRelease, attempt: AttemptContent, reportedId = ""): string {
   const { generation, uid } = resourceIdentity(metadata);

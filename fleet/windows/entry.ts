@@ -48,11 +48,11 @@ import {
 
 /** Devices start within this time after their window opens, in ms, so that they do not all stop in the same second. */
 export const SPREAD_MAX_MS = 120_000;
-/** The spread takes at most one part in this many of a short window. */
+/** In a short window, the devices' starts are spread over at most the window's length divided by this number. */
 const SPREAD_ONE_IN = 10;
 
 export interface WindowAssignment extends Assignment {
-  /** How soon time alone changes it. */
+  /** How soon the assignment must be decided again, because the window opens or closes or the device's start is due. */
   readonly recheckMs?: number | undefined;
 }
 
@@ -64,7 +64,7 @@ interface Situation {
   readonly standing: WindowStanding;
   /** The end of the device's window, if it may start a change now. */
   readonly openUntil: string | undefined;
-  /** See `missedPart`. */
+  /** The part of the entry that the device was too late to start. See `missedPart`. */
   readonly missed: Part | undefined;
   readonly nowMs: number;
 }
@@ -108,34 +108,34 @@ function delayMs(deviceId: string, { closesMs, opensMs }: Opening): number {
   return Math.floor(share * Math.min(SPREAD_MAX_MS, (closesMs - opensMs) / SPREAD_ONE_IN));
 }
 
-/** The assignment, if it gives the device other content and may do so now. */
+/** Returns the assignment with its deadline, if it changes what the device runs and the window allows that now. */
 function changed(given: Assignment, { deployment, missed, openUntil, view }: Situation): Assignment | undefined {
   const { entry } = view;
   if (given.put === undefined) return given.withdraw && given;
   const content = entryContent(given.put);
   const isSame = entry?.version === content.version && entry.values === content.values;
-  // New values must not start a workload that has lost its place.
+  // If the device missed its window for the workload, new values must not start that workload outside a wave.
   if (entry?.identity === content.identity && (isSame || missed === "version")) return undefined;
-  // A retry leaves a device that is still downloading with the time that it was given.
+  // A retry does not change the deadline of a device that is still downloading.
   if (isSame && missed === undefined && view.report?.phase !== "failed") {
     return { ...given, put: defined({ ...given.put, startBy: entry.document.startBy }) };
   }
   const mustWait = needsWindow(deployment, view, content);
   if (mustWait && openUntil === undefined) return undefined;
-  // An agent ignores the deadline if it has no containers, and an expired one also if its containers fail.
+  // An agent without containers ignores the deadline. An agent whose containers fail ignores an expired deadline.
   const { skipWindowFor, window } = deployment.resource.spec;
   const mayReplace = mayStillServe(view) && window !== undefined && skipWindowFor !== content.version;
   const startBy = mustWait || mayReplace ? openUntil ?? EXPIRED_START_BY : undefined;
   return { ...given, put: defined({ ...given.put, startBy }) };
 }
 
-/** The device keeps the content of its entry. Only its settings and the time by which it must start may change. */
+/** The assignment for a device that keeps its workload and values. Only its settings and deadline may change. */
 function kept({ put: offered }: Assignment, situation: Situation): Assignment {
   const { missed, view: { device, entry, source, unknown } } = situation;
   if (entry === undefined || unknown !== undefined) return {};
   const { identity, values } = offered === undefined ? { identity: undefined } : entryContent(offered);
   const settings = identity === entry.identity && values === entry.values ? offered : undefined;
-  // A rewritten entry would look as if the device had gone before it could take it.
+  // If an offline device's entry were rewritten, the device would seem to have left before the change was sent.
   if (device.status?.liveness !== "Online") return defined({ put: settings });
   const { document } = entry;
   // A registry login restarts nothing, so it does not wait with the change that was withheld.
@@ -155,7 +155,7 @@ function deadlineState(entry: DeviceEntry, { missed, nowMs, view: { report } }: 
   return state === "pending" && Date.parse(startBy) <= nowMs ? "expired" : "open";
 }
 
-/** See the table at the top. */
+/** The next `startBy` of an entry whose content stays the same. See the table at the top of this file. */
 function nextDeadline(entry: DeviceEntry, situation: Situation): string | undefined {
   const { deployment, deployment: { resource: { spec } }, nowMs, openUntil, view } = situation;
   const { startBy } = entry.document;
@@ -183,7 +183,10 @@ function hasTurnAgain({ deployment, missed: part = "version", standing, view }: 
   return gateOf(records[part], spec, view.device.metadata.name, target) === "open";
 }
 
-/** Inside the window a download would race with the device's turn, so one begins only while the window is closed. */
+/**
+ * Adds the images to download ahead of the window to an entry. A download begins only while the window is closed,
+ * because inside the window it would race with the change itself.
+ */
 function withDownload(put: StagedEntry, situation: Situation, mayDownload: boolean): StagedEntry {
   const { deployment: { resource, resource: { spec } }, nowMs, standing: { wait }, view: { entry, source } } =
     situation;
@@ -206,8 +209,8 @@ function withDownload(put: StagedEntry, situation: Situation, mayDownload: boole
 }
 
 /**
- * A download, a deadline, a registry login or a setting changes no container. So that write must neither be blamed for
- * trouble on the device, nor make a rollout forget its crashes.
+ * Preserves `changedAtMs` if a write changes only a download, a deadline, a registry login or a setting. Such a write
+ * changes no container, so it must neither be blamed for trouble on the device, nor make a rollout forget its crashes.
  */
 function withTimeOfChange(
   given: WindowAssignment,
@@ -216,7 +219,7 @@ function withTimeOfChange(
 ): WindowAssignment {
   const { put } = given;
   if (put === undefined || entry === undefined || !hasAnswered(entry, report)) return given;
-  // Once nothing is being judged, the time would only keep the devices from sharing the same bytes.
+  // Once no rollout is being judged, `changedAtMs` would only keep the devices' entries from being identical.
   const isJudged = resource.spec.window !== undefined || !hasSucceeded(records.version) ||
     !hasSucceeded(records.values ?? records.version);
   if (!isJudged || entryState(entry, report) === "pending" || sameJson(put, entry.stored)) return given;

@@ -24,7 +24,7 @@ export function waitsOf(devices: ReadonlyMap<string, { readonly wait?: Wait | un
   return new Map(devices.entries().flatMap(([id, { wait }]) => wait === undefined ? [] : [[id, wait] as const]));
 }
 
-/** Undefined if no device waits. */
+/** Summarizes the devices that wait for their window, for the status. Undefined if no device waits. */
 export function windowStatusOf(waits: Waits): WindowStatus | undefined {
   if (waits.size === 0) return undefined;
   const named = (matches: (wait: Wait) => boolean): NamedDevices | undefined => {
@@ -73,21 +73,21 @@ export interface ForecastFacts {
   readonly spec: FleetDeploymentSpec;
   readonly soakMs: number;
   readonly nowMs: number;
-  /** How far the rollout is. By default it has yet to begin. */
+  /** The rollout's progress so far. By default the rollout has yet to begin. */
   readonly record?: Pick<RolloutRecord, "cohorts" | "openedAt"> | undefined;
 }
 
-/** The devices of one architecture on their way through the waves. */
+/** The simulated progress of one architecture's devices through the waves. */
 interface Course {
   started: number;
   size: number;
-  /** From when its next devices may start. */
+  /** When the next devices of this architecture may start. */
   atMs: number;
 }
 
 /**
- * Plays the canaries and the waves through, for devices that are online and all succeed. Undefined if no device would
- * start, as when no canary is there in its window.
+ * Simulates the canaries and the waves, assuming that all online devices succeed. Undefined if no device would start,
+ * as when no canary is online during its window.
  */
 export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: ForecastFacts): Forecast | undefined {
   const { maxInFlight = Infinity, window } = spec;
@@ -130,7 +130,7 @@ export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: Forecast
   for (const { course, members } of courses) play(course, members.filter(isFirst));
   const openedMs = canaries.length === 0 ? nowMs : Math.max(...courses.map(({ course }) => course.atMs)) + soakMs;
   for (const { course, members } of courses) {
-    // If the canaries fill the first wave, their soak is the wave's.
+    // If the canaries fill the first wave, their soak also counts as that wave's soak.
     const isSoaked = canaries.length > 0 && course.started === FIRST_WAVE_SIZE;
     course.atMs = isSoaked ? openedMs - soakMs : openedMs;
     play(course, members.filter((wait) => !isFirst(wait)));

@@ -1,5 +1,5 @@
 /**
- * What `skip-window` lets through: one workload, and the secrets and labels that were edited before it was run.
+ * What `skip-window` exempts from the window: one workload, and the secrets and labels edited before the command ran.
  *
  * @module
  */
@@ -9,7 +9,11 @@ import type { StagedDeployment, WorkloadView } from "../deployments/staged_deplo
 import { valuesFor } from "../deployments/values.ts";
 import { changesBetween, memberOf, type ValueSource } from "../secrets/device_values.ts";
 
-/** @param values The digest of the values that the device would switch to */
+/**
+ * Whether a device may get these values outside its window, because they were edited before `skip-window` ran.
+ *
+ * @param values The digest of the values that the device would switch to
+ */
 export function skipsWindowForValues(
   deployment: StagedDeployment,
   { entry, source }: WorkloadView,
@@ -27,7 +31,10 @@ export function skipsWindowForValues(
   return changes.every(({ name, version }) => (setAtMs(entry, source, name, version) ?? roundMs) <= Date.parse(before));
 }
 
-/** Undefined for a label or a removal, and if the device gets this version because it has joined another group. */
+/**
+ * When a secret was last set. Undefined for a label or a removal, and if the device gets this version because it has
+ * joined another group.
+ */
 function setAtMs({ document }: DeviceEntry, { catalog }: ValueSource, name: string, version = ""): number | undefined {
   const record = catalog.ofVersion(version);
   const held = catalog.ofVersion(memberOf(document.values?.secrets, name) ?? "");

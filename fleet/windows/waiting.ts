@@ -26,18 +26,21 @@ import { cohortName, isCanary, SITE_LABEL, type Target } from "../rollout/target
 import { isTimeZone, type Opening, openingAt, openingBefore } from "../../lib/window_times.ts";
 import { skipsWindowForValues } from "./skipping.ts";
 
-/** A device that may take a change only in its window. */
+/** A device that is waiting for its window to install a change. */
 export interface Wait {
-  /** Undefined if its time zone is unknown. */
+  /** The device's present or next window. Undefined if the device's time zone is unknown. */
   readonly window: (Opening & { readonly timeZone: string }) | undefined;
   readonly cohort: string;
   readonly site: string | undefined;
   readonly isCanary: boolean;
   readonly isOnline: boolean;
-  /** Whether it was offline throughout its last window. */
+  /** Whether the device was offline throughout its last window. */
   readonly wasAbsent: boolean;
   readonly isTooOld: boolean;
-  /** `due` if it has yet to be told of the images. Undefined if it downloads nothing beforehand. */
+  /**
+   * The state of the download ahead of the window. `due` means that the device has yet to be told of the images.
+   * Undefined if the device downloads nothing beforehand.
+   */
   readonly download: "due" | NonNullable<Report["download"]>["state"] | undefined;
   readonly downloadError: string | undefined;
 }
@@ -60,7 +63,10 @@ export function windowOf({ window }: FleetDeploymentSpec, { status }: Device, no
   return opening && { ...opening, timeZone };
 }
 
-/** A restore loses the `startBy` of each entry. A rebuilt one must not let the device finish a change at any hour. */
+/**
+ * Like {@link recover}, but gives a rebuilt entry a deadline. A restore loses each entry's `startBy`, without which the
+ * device could finish a change at any hour.
+ */
 export function recoverInWindow(deployment: StagedDeployment, stored: WorkloadView): WorkloadView {
   const view = recover(deployment, stored);
   const { entry, report } = view;
@@ -71,7 +77,10 @@ export function recoverInWindow(deployment: StagedDeployment, stored: WorkloadVi
   return { ...view, entry: { ...entry, ...limited } };
 }
 
-/** The part of its entry that the device was too late for. Only the device can tell: a silent one may have switched. */
+/**
+ * The part of its entry that the device reports it was too late to start. Only the report can tell, because a silent
+ * device may have switched in time.
+ */
 export function missedPart(deployment: StagedDeployment, { entry, report }: WorkloadView): Part | undefined {
   if (entry === undefined || report?.missed === undefined || report.missed !== entry.document.startBy) return undefined;
   return suspectOf(deployment, entry) === "values" ? "values" : "version";
@@ -82,14 +91,15 @@ function isFirstInstall({ entry, unknown }: WorkloadView): boolean {
 }
 
 /**
- * Whether the device needs a fix at once: a change that is not stable has broken it, or it could not even try to run its
- * containers. Trouble with a stable version does not count, or one spell of ill health would bring a change at noon.
+ * Whether the device needs a fix at once: a change that is not stable has broken it, or it could not even try to run
+ * its containers. Trouble with a stable version does not count, or one brief failure would let a change bypass the
+ * window.
  */
 function needsFix(deployment: StagedDeployment, view: WorkloadView): boolean {
   return couldNotTry(view) || isBrokenByChange(deployment, view);
 }
 
-/** Such as for want of an image or a secret. */
+/** Whether the device failed before it could run its containers, as when an image or a secret is missing. */
 function couldNotTry({ report }: WorkloadView): boolean {
   return report?.phase === "failed" && !isBroken(report);
 }
@@ -122,7 +132,10 @@ export function needsWindow(
   return !skipsWindowForValues(deployment, view, values);
 }
 
-/** A version that has become stable in another time zone is still new to the devices that run an earlier one. */
+/**
+ * Whether a stable version is a rollback for this device. Being stable is not enough: a version that has become stable
+ * in another time zone is still new to the devices that run an earlier one.
+ */
 function isReturn(deployment: StagedDeployment, view: WorkloadView, version: string): boolean {
   const { resource, stable, workloadGeneration } = deployment;
   const { entry } = view;
@@ -134,7 +147,10 @@ function isReturn(deployment: StagedDeployment, view: WorkloadView, version: str
   return hasRunIt || known.generation < Math.min(entry.generation, workloadGeneration);
 }
 
-/** Whether the device can be given a change that needs its window. One that is still downloading would only block a place. */
+/**
+ * Whether the device can now be sent a change that needs its window. A device that is still downloading cannot, because
+ * it would only block a place in the wave.
+ */
 export function canStart(deployment: StagedDeployment, view: WorkloadView, nowMs: number): boolean {
   const window = windowOf(deployment.resource.spec, view.device, nowMs);
   const isOpen = window !== undefined && window.opensMs <= nowMs;
@@ -157,7 +173,7 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
   const needs = partsNeedingWindow(deployment, view, standing);
   const isInside = canStart(deployment, view, nowMs);
   const wait = needs.version || needs.values ? waitOf(deployment, view, nowMs) : undefined;
-  // Closing the gate takes back an entry that an offline device never got. An older agent would start it at any hour.
+  // `isOutsideWindow` withdraws an entry that an offline device never got. An older agent would start it at any hour.
   const hasDeadline = (view.entry?.document.startBy ?? EXPIRED_START_BY) !== EXPIRED_START_BY;
 
   const restated = (part: Part): Target | undefined => {
