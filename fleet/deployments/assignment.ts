@@ -182,7 +182,8 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
   // An offline device keeps an unstable change in its entry, so that its silence still counts against that change.
   if (!isOnline && isSuspectUnstable(deployment, view)) return undefined;
   const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
-  // This needs no turn. `reliesOn` only makes the operator check that the record which calls the values stable is current.
+  // This needs no turn. `reliesOn` only makes the operator check that the record which calls the values stable is
+  // current.
   return { put: withPast(deployment, view, withValues(entry, values), suspect), reliesOn: ["values", "open"] };
 }
 

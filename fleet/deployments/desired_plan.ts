@@ -40,14 +40,14 @@ export interface DeploymentFacts<D extends PlacedDeployment = PlacedDeployment> 
 /** A stored entry. */
 export interface EntryFacts {
   readonly revision: number;
-  /** Null for one that cannot be read. */
+  /** The name of the entry's deployment. Null if the entry cannot be read. */
   readonly name: string | null;
 }
 
 /** A stored generation. */
 export interface GenerationFacts {
   readonly revision: number;
-  /** Null for one that cannot be read. */
+  /** The generation's content. Null if it cannot be read. */
   readonly value: NextGeneration | null;
 }
 

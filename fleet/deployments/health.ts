@@ -1,7 +1,7 @@
 /**
- * A device is *healthy* for a deployment if the containers that it has run and pass their checks, whichever version they
- * are. That is independent of progress: a device that waits for a fix may be unhealthy, and a device on which a change
- * has failed may still serve with its previous containers.
+ * A device is *healthy* for a deployment if the containers that it has run and pass their checks, whichever version
+ * they are. That is independent of progress: a device that waits for a fix may be unhealthy, and a device on which a
+ * change has failed may still serve with its previous containers.
  *
  * @module
  */
@@ -33,8 +33,8 @@ export function isUnhealthy(
   const { healthy, serving } = serviceOf(report);
   if (healthy !== undefined) return !healthy;
   if (report.phase === "ready") return false;
-  // From here on, the report does not tell how the containers in service are. The device is in the middle of a change, has
-  // refused its entry, or has an older agent.
+  // From here on, the report does not tell how the containers in service are. The device is in the middle of a change,
+  // has refused its entry, or has an older agent.
   if (entry?.wasUnhealthy) return true;
   if (report.phase !== "failed" || serving === "restored") return false;
   // A failed download or a refusal leaves the previous containers running, if there were any.

@@ -1,8 +1,8 @@
 /**
  * Recognizes a container that can read the device's login through `/proc`.
  *
- * Podman's own processes run in the containers' user namespace, but see the device's files. With `SYS_PTRACE`, a container
- * may follow their links `/proc/PID/root` to every file of the agent's user, even through a read-only mount.
+ * Podman's own processes run in the containers' user namespace, but see the device's files. With `SYS_PTRACE`, a
+ * container may follow their links `/proc/PID/root` to every file of the agent's user, even through a read-only mount.
  *
  * @module
  */

@@ -28,7 +28,9 @@ export interface RemovalVerdict {
    */
   readonly placement: AppliedPlacement | undefined;
   readonly retained?: RetainedDevices | undefined;
-  /** Why the spec's own placement is not in force. `undecided` means that some devices' groups are yet to be looked up. */
+  /**
+   * Why the spec's own placement is not in force. `undecided` means that some devices' groups are yet to be looked up.
+   */
   readonly reason?: "notAccepted" | "unconfirmed" | "undecided";
 }
 
@@ -91,7 +93,9 @@ export function addedGroups({ allowedGroups }: PlacementRule, earlier: AppliedPl
   return allowedGroups.filter((group) => !earlier?.allowedGroups.includes(group));
 }
 
-/** Whether a device that the spec does not target keeps the deployment, if it has it. A retired device has no groups. */
+/**
+ * Whether a device that the spec does not target keeps the deployment, if it has it. A retired device has no groups.
+ */
 export function retains({ placement, reason }: RemovalVerdict, { groups, labels }: PlacementSubject): boolean {
   if (reason === undefined) return false;
   if (placement === undefined) return groups.length > 0;

@@ -32,7 +32,9 @@ export interface Report extends Pick<DeploymentStatus, "download" | "healthy" | 
   readonly isStarting?: true;
   /** When the device entered this phase, by its own clock. */
   readonly spell?: number;
-  /** How long a failure had lasted when the device wrote this report. Each restart of a container brings a new report. */
+  /**
+   * How long a failure had lasted when the device wrote this report. Each restart of a container brings a new report.
+   */
   readonly failedForMs?: number;
   /** When the broker received the report. */
   readonly receivedAtMs: number;

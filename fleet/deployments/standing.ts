@@ -146,7 +146,8 @@ function valuesProgress(
   entry: DeviceEntry,
   { digest, edit, isSent }: LatestValues,
 ): Progress {
-  // A device gets new values only after it has finished a new workload. Otherwise nobody could tell which change has failed.
+  // A device gets new values only after it has finished a new workload. Otherwise nobody could tell which change has
+  // failed.
   const isChangingWorkload = status?.liveness === "Online" && entryState(entry, report) === "pending" &&
     suspectOf(deployment, entry) === "version";
   const isPaused = deployment.resource.spec.paused === true;
@@ -188,7 +189,8 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
   // A crash that no unstable change explains may be part of an outage, which the analysis looks for.
   const crashesOnStable = hasCrashed(report) && !isSuspectUnstable(deployment, view);
-  // A device may be at work on the same entry again long after it got it, as after a reboot. A failed device only repeats its report.
+  // A device may be at work on the same entry again long after it got it, as after a reboot. A failed device only
+  // repeats its report.
   const workedAtMs = stage === "failed" ? 0 : report?.receivedAtMs ?? 0;
   return {
     stage,
@@ -235,7 +237,8 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
   const state = entryState(entry, report);
   if (state !== "pending") return state === "ready" ? "done" : "failed";
   if (progress.isAnswered) return "underWay";
-  // An online device reports when it starts. An offline device may have started, unless its entry can still be withdrawn.
+  // An online device reports when it starts. An offline device may have started, unless its entry can still be
+  // withdrawn.
   if (device.status?.liveness === "Online") return "due";
   return isUntaken(view) && canTakeBack(deployment, view) ? "due" : "underWay";
 }

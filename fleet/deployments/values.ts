@@ -90,12 +90,14 @@ export function unstagedEdit(
   isDue: boolean,
 ): ValueChange | undefined {
   const changes = changesBetween(entry.document.values, latest, source);
-  // Even a secret's version that the device has already must be listed in a round, or it could not become a stable value.
+  // Even a secret's version that the device has already must be listed in a round, or it could not become a stable
+  // value.
   const unlisted = [...changes, ...changesBetween(undefined, latest, source)].find(({ group, version = "" }) =>
     group !== undefined && !setOf(record?.round?.versions ?? []).has(version) &&
     source.catalog.ofVersion(version)?.versions[0]?.version === version
   );
-  // If the device has taken part in this round, it needs a new one. Otherwise its pass would count for values that it has never run.
+  // If the device has taken part in this round, it needs a new one. Otherwise its pass would count for values that it
+  // has never run.
   const mayJoin = record !== undefined && !isStable(record) && entry.round !== record.round?.id &&
     !listedIn(record).taken.has(source.id);
   const edit = unlisted ?? (isDue && !mayJoin ? changes[0] ?? lostValue(entry, source) : undefined);

@@ -36,8 +36,8 @@ type Absence = NonNullable<DeviceStatus["absences"]>[number];
  * The time by which a device should be back, if it is off at its *usual hours*. From that time on, the device is silent
  * like any other.
  *
- * The device may stay off as long as in the shortest of its last three absences that began at about this hour, or of its
- * last two at this hour and weekday, whichever is longer.
+ * The device may stay off as long as in the shortest of its last three absences that began at about this hour, or of
+ * its last two at this hour and weekday, whichever is longer.
  *
  * @returns undefined if the device is online, or has gone offline at an unusual time
  */

@@ -1,5 +1,6 @@
 /**
- * The label for devices that come and go at no usual hours, such as vehicles. Their silence alone is no sign of trouble.
+ * The label for devices that come and go at no usual hours, such as vehicles. Their silence alone is no sign of
+ * trouble.
  *
  * @module
  */
@@ -9,7 +10,9 @@ export const INTERMITTENT_LABEL = "intermittent";
 /** Value of {@link INTERMITTENT_LABEL}. */
 export const INTERMITTENT_VALUE = "true";
 
-/** Whether a device has the label `intermittent=true`. The argument is its metadata, or anything else with its labels. */
+/**
+ * Whether a device has the label `intermittent=true`. The argument is its metadata, or anything else with its labels.
+ */
 export function isIntermittent({ labels = {} }: { readonly labels?: Readonly<Record<string, string>> }): boolean {
   return labels[INTERMITTENT_LABEL] === INTERMITTENT_VALUE;
 }

@@ -236,7 +236,9 @@ function isOfSameBytes(upgrade: PastAttempt, { spec, artifact }: Target): boolea
   return upgrade.targetVersion === spec.version && artifact !== undefined && upgrade.artifactSha256 === artifact.sha256;
 }
 
-/** Whether a failure counts against the release. A withdrawn attempt never ran, and a damaged file is the disk's fault. */
+/**
+ * Whether a failure counts against the release. A withdrawn attempt never ran, and a damaged file is the disk's fault.
+ */
 export function countsAsFailure(reason: string | undefined): boolean {
   return reason !== "Withdrawn" && reason !== "AgentDamaged";
 }

@@ -1,6 +1,6 @@
 /**
- * Compares the devices that have a change with the *baseline*, which are those that do not. Devices also fail because of
- * power cuts, carriers and closing time, and people switch off a guard that raises false alarms.
+ * Compares the devices that have a change with the *baseline*, which are those that do not. Devices also fail because
+ * of power cuts, carriers and closing time, and people switch off a guard that raises false alarms.
  *
  * @module
  */
@@ -133,8 +133,8 @@ function judgeCrashes(
 }
 
 /**
- * The devices that fell silent soon after they took the change, outside their usual hours. During a hold for silence, the
- * devices on probation count too. Otherwise a power cycle would let the change spread until they fell silent again.
+ * The devices that fell silent soon after they took the change, outside their usual hours. During a hold for silence,
+ * the devices on probation count too. Otherwise a power cycle would let the change spread until they fell silent again.
  */
 function silentAmong(changed: readonly Member[], { hold }: RolloutRecord, { nowMs }: RolloutFacts): Member[] {
   const isHeld = hold?.reason === "DevicesSilent";

@@ -41,7 +41,8 @@ export function gateOf(
   if (prior === "ranWell") {
     if (stops === "all") return "ReleaseHeld";
   } else {
-    // This is checked before the hold, so that a canary that comes and goes does not rewrite the status of every device.
+    // This is checked before the hold, so that a canary that comes and goes does not rewrite the status of every
+    // device.
     if (!isTurnOf(record, deviceId, skipsCanaries)) return "WaitingForCanaries";
     if (stops === "all" || stops === "waves") return "ReleaseHeld";
     if (!isPastWaves(record, cohort) && !admitted.has(deviceId)) return "WaitingForWave";

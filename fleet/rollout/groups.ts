@@ -1,6 +1,6 @@
 /**
- * Finds the devices on which a change is to blame for trouble. They are judged in groups, so that healthy devices of one
- * kind cannot hide the failures of another.
+ * Finds the devices on which a change is to blame for trouble. They are judged in groups, so that healthy devices of
+ * one kind cannot hide the failures of another.
  *
  * @module
  */
@@ -90,8 +90,8 @@ export function* blamedGroups(
 type Cause = (member: Member) => boolean;
 
 /**
- * Leaves out the site with the most silent devices, if it is *dark* and the change runs well elsewhere. A site is dark if
- * most of its targets are silent, and so are at least half of those without the change.
+ * Leaves out the site with the most silent devices, if it is *dark* and the change runs well elsewhere. A site is dark
+ * if most of its targets are silent, and so are at least half of those without the change.
  */
 function withoutDarkSite(devices: Judged, facts: RolloutFacts): Judged {
   const [{ hit, members }, { targets }] = [devices, facts];
@@ -118,8 +118,8 @@ function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
     (last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs),
     facts.nowMs - UNNOTICED_MS,
   );
-  // If the whole group has both changes, only the other devices can tell them apart. That is weaker evidence, so it counts
-  // only when no device of the group is left that this change could harm.
+  // If the whole group has both changes, only the other devices can tell them apart. That is weaker evidence, so it
+  // counts only when no device of the group is left that this change could harm.
   const isComplete = () => !facts.targets.values().some((one) => group.includes(one) && one.tookAtMs === undefined);
   return otherChanges(group, facts).some((cause) => {
     const compared = group.members.every(cause) && isComplete() ? all : group;

@@ -66,7 +66,10 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
   });
 }
 
-/** Whether a device has installed the change and not yet soaked. It may be down already, because silence takes minutes to show. */
+/**
+ * Whether a device has installed the change and not yet soaked. It may be down already, because silence takes minutes
+ * to show.
+ */
 function isUnsoaked(target: Target, { nowMs, soakMs }: WaveFacts): boolean {
   const { heartbeatAtMs = nowMs - UNNOTICED_MS, isOnline, prior, process, stage, tookAtMs } = target;
   const hasInstalled = stage === "done" && tookAtMs !== undefined && prior !== "unfit";
@@ -125,7 +128,10 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
   };
 }
 
-/** Whether a device cannot take part now. A deferring device counts as present for a while, which spaces out its attempts. */
+/**
+ * Whether a device cannot take part now. A deferring device counts as present for a while, which spaces out its
+ * attempts.
+ */
 export function isAway(target: Target, { nowMs, overdueMs }: RolloutFacts): boolean {
   const { deferral } = target;
   return !isPresent(target) || (deferral !== undefined && nowMs - deferral.sinceMs >= overdueMs);

@@ -7,7 +7,10 @@ import { spreadOverSites } from "./sites.ts";
 import { PRIOR_STATES, SITE_LABEL, type Target } from "./target.ts";
 import { addCount } from "./timeline.ts";
 
-/** A label with at most this many values tells kinds of devices apart, such as hardware models. A first wave can cover them. */
+/**
+ * A label with at most this many values tells kinds of devices apart, such as hardware models. A first wave can cover
+ * them.
+ */
 const LABEL_VALUES_MAX = 8;
 
 export type Member = readonly [id: string, target: Target];

@@ -36,7 +36,8 @@ export function nextStableVersions(
   const older = versions.slice(at + 1);
   const isFinal = record.phase === "Succeeded" || (known !== undefined && !known.isObserved);
   const verdict = verdictOn(record);
-  // Devices compare only an agent's version number, so earlier artifacts of the same number cannot be a rollback target.
+  // Devices compare only an agent's version number, so earlier artifacts of the same number cannot be a rollback
+  // target.
   const others = older.filter(({ release }) => release === undefined || release.version !== present.release?.version);
   if (verdict === "good") return trimmed([defined({ ...present, isObserved: !isFinal || undefined }), ...others]);
   if (known === undefined || (verdict === "bad" && !isFinal)) return older;

@@ -1,6 +1,6 @@
 /**
- * The one counter of how a release, deployment or run is going on its devices. A kind says where each device stands, and
- * statuses, metrics, findings and history all read the sums from here.
+ * The one counter of how a release, deployment or run is going on its devices. A kind says where each device stands,
+ * and statuses, metrics, findings and history all read the sums from here.
  *
  * A device's change costs the same in any fleet. No result depends on the order of events, so every operator and client
  * gets the same one.

@@ -122,7 +122,8 @@ export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<st
  */
 export function silenceOf({ creationTimestamp }: StoredMetadata, status: DeviceStatus | undefined): Silence {
   const sinceMs = status?.liveness === "Online" ? NaN : Date.parse(status?.livenessSince ?? "");
-  // A device without a first heartbeat counts as always silent. Otherwise enrolling many devices would look like an outage.
+  // A device without a first heartbeat counts as always silent. Otherwise enrolling many devices would look like an
+  // outage.
   const isNew = status?.liveness === "Unknown" && sinceMs - Date.parse(creationTimestamp) < HEARTBEAT_INTERVAL_MS;
   const silentSinceMs = isNew ? 0 : sinceMs || undefined;
   return { silentSinceMs, backByMs: usuallyBackByMs(status), extraSilenceMs: extraSilenceMs(status) };
@@ -172,8 +173,8 @@ export function fellSilent(target: Target, sinceMs: number): boolean {
 }
 
 /**
- * Whether the device has come back from silence, and has not stayed online for long enough since. A device that returns to
- * content that it has run well needs no probation, so an undo never waits for one.
+ * Whether the device has come back from silence, and has not stayed online for long enough since. A device that returns
+ * to content that it has run well needs no probation, so an undo never waits for one.
  */
 export function isOnProbation({ comeback, prior, silentSinceMs }: Target, nowMs: number): boolean {
   return comeback !== undefined && prior !== "ranWell" && (silentSinceMs ?? nowMs) < comeback.probationEndsMs;

@@ -55,7 +55,9 @@ function blockageIn(wave: Wave): Problem | undefined {
   return problemIn(wave, "WaveStuck", stuck, "have made no progress for an hour");
 }
 
-/** Finds a wave in which every device that could try the change has failed, even if those devices were failing before. */
+/**
+ * Finds a wave in which every device that could try the change has failed, even if those devices were failing before.
+ */
 function totalFailureIn(wave: Wave, facts: WaveFacts): Problem | undefined {
   const tried = [...wave.places, ...wave.spared].filter(({ role, target }) =>
     role === "passed" || !isIdle(target, facts)

@@ -2,8 +2,8 @@
  * Waves: a change reaches ten devices, and ten times as many once those have passed. A device needs a *place* in the
  * wave to start, and a wave includes the waves before it.
  *
- * A *cohort* is the devices of one architecture, and for an agent also of one build type. Each cohort widens on its own,
- * but the cohorts of one architecture share the first wave.
+ * A *cohort* is the devices of one architecture, and for an agent also of one build type. Each cohort widens on its
+ * own, but the cohorts of one architecture share the first wave.
  *
  * A device is *spared* if its attempt says nothing about the change, so that another device gets its place. It is
  * *excused* if a person has accepted its failure with `proceed`.
@@ -27,7 +27,9 @@ import { hasPassed, having, judgePlaces, type Place, roomIn, SLOW_ONE_IN, type W
 
 /** How many times as large as the wave before it a wave is. */
 export const WAVE_GROWTH = 10;
-/** How many devices of one kind the first wave tries. If the change fails on that many, the analysis holds the rollout. */
+/**
+ * How many devices of one kind the first wave tries. If the change fails on that many, the analysis holds the rollout.
+ */
 const TRIES_PER_KIND = BRAKE_FAILURES_MIN;
 
 /** Widens each full wave that has passed, and gives the free places to the devices that wait. */
@@ -120,11 +122,11 @@ function widen(wave: Wave, facts: WaveFacts): Cohort[] {
 }
 
 /**
- * Devices that cannot start give their places to those that can. A device that has been sent the change is *leaving*: its
- * place is free only once the operator has withdrawn the change.
+ * Devices that cannot start give their places to those that can. A device that has been sent the change is *leaving*:
+ * its place is free only once the operator has withdrawn the change.
  *
- * A canary that defers its upgrade keeps its place. Such canaries would otherwise take each other's places, so that none
- * ever became late and the rollout stood still without a hold.
+ * A canary that defers its upgrade keeps its place. Such canaries would otherwise take each other's places, so that
+ * none ever became late and the rollout stood still without a hold.
  */
 function displace(wave: Wave, facts: WaveFacts, { phase }: RolloutRecord): Cohort[] {
   const leaving = wave.cohorts.flatMap(({ leaving = [] }) => leaving);

@@ -1,6 +1,6 @@
 /**
- * Reads what silent and crashing devices installed shortly before. Each device takes two requests, so only a few devices
- * of each finding are read, however large the fleet and its trouble are.
+ * Reads what silent and crashing devices installed shortly before. Each device takes two requests, so only a few
+ * devices of each finding are read, however large the fleet and its trouble are.
  *
  * @module
  */

@@ -1,5 +1,6 @@
 /**
- * Counts the fleet by liveness, health and site. Counts are updated when a device changes, so reading them never walks the fleet.
+ * Counts the fleet by liveness, health and site. Counts are updated when a device changes, so reading them never walks
+ * the fleet.
  *
  * @module
  */

@@ -128,7 +128,9 @@ export class FleetView {
     return this.#expiring.get(this.counts.credentialsExpireAtMs ?? NaN)?.values().next().value;
   }
 
-  /** The devices whose silence counts from a time in this period, latest first. The caller takes as many as it needs. */
+  /**
+   * The devices whose silence counts from a time in this period, latest first. The caller takes as many as it needs.
+   */
   *silentBetween(fromMs: number, toMs: number): Generator<Device> {
     const times = this.#silent.keys().filter((atMs) => atMs >= fromMs && atMs <= toMs).toArray();
     yield* this.#listedAt(this.#silent, times.sort((a, b) => b - a));

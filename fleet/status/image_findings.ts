@@ -70,8 +70,8 @@ function subjectOf(affected: readonly { readonly deployment: string | undefined 
 }
 
 /**
- * One finding for each tag that someone has pushed again, however many architectures it affects. A device keeps the image
- * that it has, and one that pulls later gets the new one.
+ * One finding for each tag that someone has pushed again, however many architectures it affects. A device keeps the
+ * image that it has, and one that pulls later gets the new one.
  */
 function movedTagFindings(groups: readonly ImageGroup[], devices: ReadonlyMap<string, Device>): Finding[] {
   const uses = groups.flatMap((group) => usesIn(group, devices));

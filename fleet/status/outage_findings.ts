@@ -150,7 +150,10 @@ function downSitesFinding(sites: readonly DownSite[], view: FleetView): Finding 
   };
 }
 
-/** Lists the devices that are down if their deployments do not count them all, as when a device on hold has lost its group. */
+/**
+ * Lists the devices that are down if their deployments do not count them all, as when a device on hold has lost its
+ * group.
+ */
 function otherDownFinding(view: FleetView, nowMs: number): Finding | undefined {
   const { counts, deployments, down } = view;
   const reported = deployments.values().reduce((sum, { status }) => sum + (status?.unhealthy ?? 0), 0);

@@ -1,6 +1,6 @@
 /**
- * Decides what is an outage, from the states of devices alone. No rollout or task is an input, so none can hide an outage.
- * Findings and metrics both ask here, and `docs/troubleshooting/status.md` lists the thresholds.
+ * Decides what is an outage, from the states of devices alone. No rollout or task is an input, so none can hide an
+ * outage. Findings and metrics both ask here, and `docs/troubleshooting/status.md` lists the thresholds.
  *
  * @module
  */

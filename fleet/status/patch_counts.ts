@@ -41,7 +41,10 @@ export class PatchCounts {
     if (device.status?.keptPackages !== undefined) this.#withKeptPackages += by;
   }
 
-  /** How many devices are behind. In a fleet that uses no system upgrades none is, because its owner patches another way. */
+  /**
+   * How many devices are behind. In a fleet that uses no system upgrades none is, because its owner patches another
+   * way.
+   */
   behind(tasks: Tasks, nowMs: number): number {
     if (this.#everPatched === 0 && !hasSystemUpgrade(tasks)) return 0;
     return this.#behindFrom.size - this.#behindFrom.countFrom(nowMs + 1);

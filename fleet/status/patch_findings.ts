@@ -1,5 +1,6 @@
 /**
- * The finding about devices that are behind with their patches. Unlike a failed task, it is reported for as long as it lasts.
+ * The finding about devices that are behind with their patches. Unlike a failed task, it is reported for as long as it
+ * lasts.
  *
  * @module
  */

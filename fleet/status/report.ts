@@ -1,6 +1,6 @@
 /**
- * The state of a fleet in one look: what needs a person, what is under way, and what comes next. It is plain data, which
- * `fleetctl status -o json` prints as it is.
+ * The state of a fleet in one look: what needs a person, what is under way, and what comes next. It is plain data,
+ * which `fleetctl status -o json` prints as it is.
  *
  * @module
  */

@@ -52,7 +52,10 @@ function oldOperatorFinding(resource: TaskRun | TaskSchedule): Finding {
   };
 }
 
-/** Active runs, and those that recently failed or left devices out, unless a later one of the same kind for the same devices has succeeded. */
+/**
+ * Active runs, and those that recently failed or left devices out, unless a later one of the same kind for the same
+ * devices has succeeded.
+ */
 export function reportedRuns(view: { readonly runs: ReadonlyMap<string, TaskRun> }, nowMs: number): TaskRun[] {
   const placement = ({ spec }: TaskRun) => [spec.allowedGroups, spec.targetSelector, workloadOf(spec).specMember];
   // One restore can bring back many copies of runs, which are all refused. One finding covers them all.
