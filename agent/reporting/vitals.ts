@@ -41,7 +41,7 @@ interface VitalsSource {
   /** Whether the NATS login crosses the network unencrypted. */
   readonly loginInClear: boolean;
   readonly machine?: MachineReadings & Pick<Vitals, "diskPct" | "diskUse">;
-  /** The machine's; null if it has no kernel of its own. */
+  /** The machine's uptime, in ms; null if the device has no kernel of its own. */
   readonly uptimeMs?: number | null;
 }
 
@@ -55,7 +55,7 @@ export function freeBytes(path: string): number | null {
   return free.inodes <= STEP_ROOM.inodes ? 0 : free.bytes;
 }
 
-/** Names a folder within the limits that a heartbeat has for a mount point. */
+/** Turns a folder's path into a name that a heartbeat accepts as a mount point. */
 function asMountPoint(folder: string): string {
   return folder.replaceAll(/[^\w./-]/g, "_").slice(0, MOUNT_PATH_MAX_CHARS);
 }
@@ -96,7 +96,7 @@ export async function diskProblem(
   }
 }
 
-/** Omits whatever cannot be read: a missing number must never cost a heartbeat. */
+/** Gathers the vitals for a heartbeat. Whatever cannot be read is omitted, so that the heartbeat is still sent. */
 export function gatherVitals(source: VitalsSource): Vitals {
   const { clockSkewMs, credentialsExpireAt, loginInClear, machine, paths, restarts, root, uptimeMs = null } = source;
   const free: Record<string, number> = {};
@@ -119,7 +119,10 @@ export function gatherVitals(source: VitalsSource): Vitals {
   });
 }
 
-/** Anchored at a word start: otherwise a long text without a dot would take quadratic time. */
+/**
+ * Matches a JWT and captures its payload. The pattern is anchored at a word start, or a long text without a dot would
+ * take quadratic time.
+ */
 const JWT_REGEXP = /(?<![A-Za-z0-9_-])[A-Za-z0-9_-]+\.([A-Za-z0-9_-]+)\.[A-Za-z0-9_-]+/;
 
 /** Earliest expiry of the certificates in a PEM text, in ms since the epoch; null if there are none. */
@@ -169,7 +172,7 @@ async function expiryOf(
  * Earliest expiry of the configured certificates and credentials, if any. Heartbeats report it so that it is noticed
  * weeks before the device drops off.
  *
- * @param lockoutMs Expiry of an access token that cannot be renewed. One that can is no cause for a warning
+ * @param lockoutMs Expiry of an access token that cannot be renewed. A renewable token needs no warning
  * @param trust The CAs of NATS, if a move may have changed them
  */
 export async function credentialsExpireAt(

@@ -14,9 +14,9 @@ import { type Clock, systemClock, withDeadline } from "../../lib/deadline.ts";
 import type { AgentConfig } from "../config.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 
-/** Linux reserves no port from this one up. */
+/** The lowest port that Linux does not reserve for root by default. */
 const FIRST_FREE_PORT = 1_024;
-/** How long a heartbeat waits for Podman's answers, in ms. A later answer serves the next one. */
+/** How long a heartbeat waits for Podman's answers, in ms. A later answer is used for the next heartbeat. */
 const PODMAN_WAIT_MS = 2_000;
 /** Where Podman finds its helper programs. `install.sh` looks in the same places. */
 const PROGRAM_FOLDERS = ["bin", "sbin", "lib/podman", "libexec/podman", "lib/cni", "libexec/cni"]
@@ -46,7 +46,10 @@ export class SupportProbe {
     this.#clock = clock;
   }
 
-  /** Cheap enough for every heartbeat, so a grant needs no restart. It never fails, and wakes no other thread. */
+  /**
+   * Reads what this device supports. Never fails, and wakes no other thread. The call is cheap enough for every
+   * heartbeat, so a grant by root needs no restart.
+   */
   async read(): Promise<WorkloadSupport> {
     const support = { enabled: this.#engine !== null, schema: DESIRED_ENTRY_SCHEMA_NEWEST };
     if (!support.enabled) return support;
@@ -74,9 +77,9 @@ export class SupportProbe {
   }
 
   /**
-   * The agent's unit hides `/proc/sys`, and root may have set the limit by hand, so this finds the limit by trying to
-   * listen. While the limit stays the same, the kernel refuses the only try, so the agent never occupies a port that a
-   * container needs.
+   * Finds the lowest port that the agent's user may use, by trying to listen: the agent's unit hides `/proc/sys`, and
+   * root may have set the limit by hand. While the limit stays the same, the kernel refuses the only try, so the agent
+   * never occupies a port that a container needs.
    */
   #findLowestPort(): number {
     if (this.#lowestPort === 1 || !this.#mayListen(this.#lowestPort - 1)) return this.#lowestPort;
@@ -107,8 +110,9 @@ export class SupportProbe {
   }
 
   /**
-   * The answers last until the agent restarts, since a new kernel or system comes with a reboot. Never aborted: Podman
-   * would go on working, and a new request at every heartbeat would swamp a slow device.
+   * Asks Podman for its version, and whether it lacks the memory controller. The answers last until the agent restarts,
+   * since a new kernel or system comes with a reboot. Never aborted: Podman would go on working, and a new request at
+   * every heartbeat would swamp a slow device.
    */
   async #askPodman(): Promise<void> {
     this.#isAsking = true;
@@ -127,7 +131,10 @@ function nonEmpty(items: string[]): string[] | undefined {
   return items.length === 0 ? undefined : items;
 }
 
-/** The kernel checks the right to a port before it checks whether the port is free. */
+/**
+ * Whether this user may listen on a port. A port that is in use counts as allowed, because the kernel checks the
+ * permission first.
+ */
 function tryListening(port: number): boolean {
   try {
     Deno.listen({ hostname: "127.0.0.1", port }).close();

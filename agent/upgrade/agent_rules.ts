@@ -58,7 +58,7 @@ function attemptIdOf(document: unknown): string | undefined {
   return accepts(uuid, document.attemptId) ? document.attemptId : undefined;
 }
 
-/** Never throws: an unreadable value becomes an invalid intent. */
+/** Decodes an agent upgrade intent. Never throws: an unreadable value becomes an invalid intent. */
 export function readIntent(value: Uint8Array, revision: number): AgentIntent {
   let digest: string | undefined;
   let attemptId: string | undefined;
@@ -88,7 +88,7 @@ export interface IntentFacts {
   readonly nowMs: number;
   readonly deviceId: string;
   readonly arch: Architecture;
-  /** Null while the updater is unreachable. */
+  /** The updater's state. Null while the updater is unreachable. */
   readonly updater: UpdaterState | null;
   /** The status in NATS; null if it is missing or unreadable. */
   readonly published: AgentUpgradeStatus | null;
@@ -97,8 +97,8 @@ export interface IntentFacts {
 }
 
 /**
- * The first check that applies decides. There is only one status key, and it must keep showing an active or quarantined
- * attempt, so even a rejection waits until the updater is idle.
+ * Decides whether to forward, defer or reject an intent. The first check that applies decides. There is only one status
+ * key, and it must keep showing an active or quarantined attempt, so even a rejection waits until the updater is idle.
  */
 export function decideIntent(intent: AgentIntent, facts: IntentFacts): IntentDecision {
   const { freeBytes, published, updater } = facts;
@@ -143,7 +143,10 @@ function mismatch({ attempt, digest }: ValidAgentIntent, facts: IntentFacts): Ag
   return undefined;
 }
 
-/** The updater accepted this attempt but has since lost its journal. Sending it again could run it twice. */
+/**
+ * Returns a rejection if the updater accepted this attempt but has since lost its journal. Sending the attempt again
+ * could run it twice.
+ */
 function lostTransaction(
   { identity }: ValidAgentIntent,
   { published, updater }: IntentFacts,
@@ -243,7 +246,7 @@ function statusAt(
   };
 }
 
-/** Published before the attempt goes to the updater. */
+/** The status that is published before the attempt is sent to the updater. */
 export function preparingStatus(intent: ValidAgentIntent, author: StatusAuthor): AgentUpgradeStatus {
   return statusAt("preparing", intent, author, {});
 }
@@ -267,7 +270,7 @@ export function replayedStatus(
   return statusAt(outcome.phase, intent, author, defined({ detail, reason: outcome.reason }));
 }
 
-/** Published by an agent that the updater is stopping for a switch. */
+/** The status that an agent publishes when the updater stops it to switch to another version. */
 export function stoppingStatus(status: AgentUpgradeStatus, nowMs: number): AgentUpgradeStatus {
   const reason: UpgradeReason = "Updater";
   return { ...status, phase: "stopping", reason, updatedAt: new Date(nowMs).toISOString() };
@@ -280,7 +283,7 @@ export const lastDrain = object({
   schema: integer(1, LAST_DRAIN_SCHEMA),
   /** The attempt whose switch stopped the agent. */
   attemptId: uuid,
-  /** From SIGTERM until mutations had finished and `stopping` was published or had failed. */
+  /** The time from SIGTERM until mutations had finished and `stopping` was published or had failed. */
   drainMs: integer(0),
   at: instant,
 });

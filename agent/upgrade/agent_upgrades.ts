@@ -58,7 +58,10 @@ interface AgentUpgradesOptions extends ReconcilerOptions {
   readonly blockers: Blockers;
 }
 
-/** The updater responds only when the attempt has finished, so the request runs in the background. */
+/**
+ * An attempt that was sent to the updater, with its answer once there is one. The updater responds only when the
+ * attempt has finished, so the request runs in the background.
+ */
 interface UpgradeRequest {
   readonly intent: ValidAgentIntent;
   readonly answer?: UpdaterAnswer;
@@ -147,9 +150,9 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
   }
 
   /**
-   * A download may last for hours. If its intent is replaced meanwhile, the download must neither delay an undo nor
-   * install the release that was undone. A download that ends within {@link HTTPS_REQUEST_TIMEOUT_MS} is left to
-   * finish.
+   * Asks the updater to cancel a long download whose intent has been replaced. A download may last for hours. If its
+   * intent is replaced meanwhile, the download must neither delay an undo nor install the release that was undone. A
+   * download that ends within {@link HTTPS_REQUEST_TIMEOUT_MS} is left to finish.
    */
   async #withdrawIfReplaced({ transaction }: UpdaterState, signal: AbortSignal): Promise<void> {
     if (transaction?.phase !== "preparing") return;
@@ -167,7 +170,11 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
     log.info("asked the updater to end a replaced download", { attemptId, replacedBy: intent.attemptId });
   }
 
-  /** @returns false if the answer has yet to be published */
+  /**
+   * Handles the updater's answer to an attempt.
+   *
+   * @returns false if the answer has yet to be published
+   */
   async #settle(intent: ValidAgentIntent, answer: UpdaterAnswer, state: UpdaterState | null): Promise<boolean> {
     if (answer.kind === "accepted" || this.intents.all[0]?.identity !== intent.identity) return true;
     if (answer.kind === "defer") {
@@ -233,7 +240,10 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
   }
 }
 
-/** A device has one intent key, so only its newest intent counts. */
+/**
+ * Describes where a device's agent upgrade intent is stored. A device has one intent key, so only its newest intent
+ * counts.
+ */
 export function agentIntentSource(deviceId: string, bucket: KvBucket): IntentSource<AgentIntent> {
   return {
     bucket: bucket.name,
@@ -259,7 +269,8 @@ export class InstallSpace {
   }
 
   /**
-   * Null if unknown, or if the binary is already installed: returning to an earlier version must work on a full disk.
+   * The free space for an attempt's binary, in bytes. Null if unknown, or if the binary is already installed: returning
+   * to an earlier version must work on a full disk.
    */
   async freeFor(attempt: AgentUpgradeAttempt): Promise<number | null> {
     const free = this.#free(this.#paths.binariesDirectory);

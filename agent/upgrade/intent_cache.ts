@@ -12,7 +12,7 @@ import type { Logger } from "../../lib/log.ts";
 import { NATS_RETRY } from "../config.ts";
 
 export interface IntentHeader {
-  /** Equal for intents that stand for the same attempt. */
+  /** Identifies the attempt. Two intents for the same attempt have the same identity. */
   readonly identity: string;
   readonly attemptId: string | undefined;
   readonly revision: number;
@@ -32,11 +32,15 @@ export interface IntentSource<I> {
   readonly bucket: BucketName;
   readonly bind: () => Promise<KvBucket>;
   readonly filter: string;
-  /** Further intents are skipped until there is room. */
+  /** Maximum number of cached intents. Additional intents are skipped until there is room. */
   readonly maxIntents: number;
-  /** Returns null for a key that cannot hold an intent. */
+  /** Decodes an entry. Returns null for a key that cannot hold an intent. */
   readonly read: (entry: BusEntry) => I | null;
-  /** Takes an entry that shares the bucket with the intents. @returns false for any other */
+  /**
+   * Handles an entry of the same bucket that is not an intent.
+   *
+   * @returns whether the entry was handled
+   */
   readonly divert?: (entry: BusEntry) => boolean;
 }
 
@@ -75,7 +79,7 @@ export class IntentCache<I extends IntentHeader> {
     }, { retry: NATS_RETRY, clock, log });
   }
 
-  /** Oldest first. */
+  /** All cached intents, oldest first. */
   get all(): I[] {
     return [...this.#intents.values()].sort((one, other) => one.revision - other.revision);
   }
@@ -93,8 +97,9 @@ export class IntentCache<I extends IntentHeader> {
   }
 
   /**
-   * The second read before sending: after an outage, the informer is the last to learn that an intent was withdrawn.
-   * The cache is left alone, so that a lagging replica cannot undo what the informer delivered.
+   * Checks with a direct read that an intent is still current, before it is sent. After an outage, the informer is the
+   * last to learn that an intent was withdrawn. The cache is left alone, so that a lagging replica cannot undo what the
+   * informer delivered.
    *
    * @throws {FleetError} `E_BUS_*`
    */

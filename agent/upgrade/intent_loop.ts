@@ -19,13 +19,16 @@ import type { Rereads } from "../reporting/rereads.ts";
 import { IntentCache, type IntentCacheOptions, type IntentHeader, type IntentSource } from "./intent_cache.ts";
 import { type Deferral, DEFERRALS, type UpdaterClient, type UpdaterMonitor } from "./updater_client.ts";
 
-/** At rest the loop polls this many times less often: once a minute, for faults that nothing announces. */
+/**
+ * How many times longer the poll interval is while the updater announces its changes. That leaves one poll a minute,
+ * for faults that are not announced.
+ */
 const REST_FACTOR = 12;
 
 export interface ValidIntent<Attempt> extends IntentHeader {
   readonly kind: "attempt";
   readonly attempt: Attempt;
-  /** As received, including unknown fields: this is what is hashed and forwarded. */
+  /** The document as received, including unknown fields: this is what is hashed and forwarded. */
   readonly document: unknown;
   readonly digest: string;
 }
@@ -34,7 +37,7 @@ interface InvalidIntent<Reason> extends IntentHeader {
   readonly kind: "invalid";
   readonly reason: Reason;
   readonly error: string;
-  /** Undefined if the value is not JSON. */
+  /** The digest of the document. Undefined if the value is not JSON. */
   readonly digest: string | undefined;
 }
 
@@ -51,14 +54,14 @@ export interface Rejection<Reason> {
 export type Decision<Attempt, Reason> =
   /** The updater already has the attempt. */
   | { readonly kind: "known" }
-  /** Its final status is already in NATS. */
+  /** The attempt's final status is already in NATS. */
   | { readonly kind: "answered" }
   | { readonly kind: "reject"; readonly rejection: Rejection<Reason> }
   | Deferral
   | { readonly kind: "forward"; readonly intent: ValidIntent<Attempt> };
 
 interface IntentLoopOptions {
-  /** In order of priority: a heartbeat has room for only one deferred intent. */
+  /** The reconcilers, in order of priority: a heartbeat has room for only one deferred intent. */
   readonly reconcilers: readonly IntentReconciler<unknown, string>[];
   readonly updater: UpdaterMonitor;
   readonly bounds: AgentBounds;
@@ -71,7 +74,7 @@ interface IntentLoopOptions {
 export class IntentLoop {
   readonly #options: IntentLoopOptions;
   readonly #wakeUp: WakeUp;
-  /** Kept while the updater is unreachable. */
+  /** Whether the updater is busy. The last value is kept while the updater is unreachable. */
   #isBusy = false;
   #isWatching = false;
   #nextWatchMs = -Infinity;
@@ -94,7 +97,7 @@ export class IntentLoop {
     this.#wakeUp.wake();
   }
 
-  /** The server has lost data, so statuses are reread and intents listed again. */
+  /** Makes the loop reread the statuses and list the intents again, after the server has lost data. */
   invalidate(): void {
     for (const reconciler of this.#options.reconcilers) {
       reconciler.invalidate();
@@ -103,7 +106,9 @@ export class IntentLoop {
     this.wake();
   }
 
-  /** Aborting abandons a request in flight; the updater carries on with it. */
+  /**
+   * Runs the loop until the signal aborts. A request in flight is then abandoned, but the updater carries on with it.
+   */
   async run(signal: AbortSignal): Promise<void> {
     const { reconcilers } = this.#options;
     const polling = this.#poll(signal).catch((error) => {
@@ -162,7 +167,7 @@ export interface ReconcilerOptions extends IntentCacheOptions {
   readonly bus: Pick<Bus, "bucket" | "connected" | "clockSkewMs">;
   readonly client: UpdaterClient;
   readonly rereads: Rereads;
-  /** False before READY: the loop also runs while the agent waits for Podman. Default true. */
+  /** Whether the agent is READY. The loop also runs earlier, while the agent waits for Podman. Default true. */
   readonly isReady?: () => boolean;
 }
 
@@ -170,9 +175,9 @@ export interface ReconcilerOptions extends IntentCacheOptions {
 export abstract class IntentReconciler<Attempt, Reason> {
   readonly intents: IntentCache<Intent<Attempt, Reason>>;
   readonly #options: ReconcilerOptions;
-  /** By identity: why each intent was last deferred. */
+  /** Why each intent was last deferred, keyed by the intent's identity. */
   readonly #deferrals = new Map<string, Deferral>();
-  /** By identity: attempts that the updater turned down for now. */
+  /** The attempts that the updater has refused for now, keyed by identity, with the time of their next try. */
   readonly #holdOffs = new Map<string, Deferral & { readonly untilMs: number }>();
   #deferred: DeferredIntent | undefined;
   #pausedUntilMs = -Infinity;
@@ -206,13 +211,14 @@ export abstract class IntentReconciler<Attempt, Reason> {
     return this.#options.isReady?.() ?? true;
   }
 
-  /** The updater has finished an attempt, so whatever it turned down is worth sending again. */
+  /** Called when the updater has finished an attempt. The attempts that the updater refused may then be sent again. */
   onUpdaterIdle(): void {
     this.#holdOffs.clear();
   }
 
   /**
-   * One pass. A NATS error pauses this kind of upgrade only. `state` is null while the updater is unreachable.
+   * Publishes the updater's state, and handles each intent once. A NATS error pauses this kind of upgrade only. `state`
+   * is null while the updater is unreachable.
    *
    * @returns whether nothing is left to do until an intent or the updater's state changes
    */
@@ -243,7 +249,11 @@ export abstract class IntentReconciler<Attempt, Reason> {
     return holdOff !== undefined && this.#options.clock.monotonicMs() < holdOff.untilMs ? holdOff : undefined;
   }
 
-  /** @returns whether every intent had been dealt with before */
+  /**
+   * Rejects, defers or sends each intent.
+   *
+   * @returns whether every intent was already known to the updater or answered
+   */
   async #handleIntents(state: UpdaterState | null, signal: AbortSignal): Promise<boolean> {
     const intents = this.intents.all;
     const present = new Set(intents.map(({ identity }) => identity));

@@ -23,7 +23,7 @@ export interface RebootFacts extends Omit<SystemIntentFacts, "freeBytes"> {
   readonly uptimeMs: number | null;
 }
 
-/** Where a reboot stands that needs no further request to the updater. */
+/** The state of a reboot that needs no additional request to the updater. */
 type RebootProgress =
   /** The device has booted since the run was created. That is a success, once a heartbeat has followed. */
   | { readonly kind: "booted" }
@@ -49,20 +49,26 @@ function bootToEnd(attempt: RebootAttempt, published: SystemUpgradeStatus | null
   return published?.summary?.bootIdBefore ?? attempt.bootId;
 }
 
-/** If the intent names another boot, this one may be its result. Doubt must then not lead to a second reboot. */
+/**
+ * Whether the device has booted since the attempt was created. If the intent names another boot, the current boot may
+ * be the requested one, so a close call counts as yes, to avoid a second reboot.
+ */
 function hasBootedSince(attempt: RebootAttempt, bootId: string, bootedAtMs: number): boolean {
   const doubtMs = attempt.bootId === bootId ? 0 : BOOT_TIME_ERROR_MS;
   return bootedAtMs + doubtMs > Date.parse(attempt.createdAt);
 }
 
-/** Undefined unless the running updater has accepted this reboot. */
+/** The progress of a reboot according to the updater. Undefined unless the running updater has accepted this reboot. */
 function progressAtUpdater(attemptId: string, updater: UpdaterState | null): RebootProgress | undefined {
   if (updater?.reboot?.attemptId !== attemptId) return undefined;
   const { error } = updater.reboot;
   return error === undefined ? { kind: "rebooting" } : reject("RebootRefused", error, { failureClass: "environment" });
 }
 
-/** The first check that applies decides. Times are the broker's, so a device with a wrong clock can be rebooted too. */
+/**
+ * Decides what to do about a reboot intent. The first check that applies decides. Times are the broker's, so a device
+ * with a wrong clock can be rebooted too.
+ */
 export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): RebootDecision {
   const { bootId, clockSkewMs, deviceId, lastDeferral, nowMs, published, updater, uptimeMs } = facts;
   if (published !== null && isTerminalSystemPhase(published.phase)) return { kind: "answered" };
@@ -114,7 +120,7 @@ export function decideWithoutIntent(
 type AttemptIds = Pick<RebootAttempt, "attemptId" | "runId" | "deviceId">;
 type Moment = Pick<RebootFacts, "bootId" | "nowMs">;
 
-/** It names the boot that really ends, which the intent may not. */
+/** Builds the `rebooting` status. It records the current boot ID, which may differ from the one in the intent. */
 export function rebootingStatus(
   { attemptId, deviceId, runId }: AttemptIds,
   { bootId, nowMs }: Moment,
@@ -135,15 +141,15 @@ export function rebootingStatus(
 }
 
 /**
- * A success is published only after its heartbeat, and has no `firstHeartbeat`: an older operator would take that for a
- * system upgrade, and mark the device as patched.
+ * Builds the status of a successful reboot. A success is published only after its heartbeat, and has no
+ * `firstHeartbeat`: an older operator would take that for a system upgrade, and mark the device as patched.
  */
 export function rebootedStatus(rebooting: SystemUpgradeStatus, { bootId, nowMs }: Moment): SystemUpgradeStatus {
   const summary = { ...rebooting.summary, bootIdAfter: bootId };
   return { ...ended(rebooting, "succeeded", "Rebooted", nowMs), summary };
 }
 
-/** The success of a device that had not reported `rebooting`. */
+/** Builds the success status for a device that has booted without first reporting `rebooting`. */
 export function bootedSinceStatus(attempt: RebootAttempt, { bootId, nowMs }: Moment): SystemUpgradeStatus {
   const unreported = { ...rebootingStatus(attempt, { bootId, nowMs }), transitions: [] };
   const summary = { bootIdBefore: attempt.bootId, bootIdAfter: bootId };

@@ -33,15 +33,15 @@ import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Decision, Intent, Rejection, ValidIntent } from "./intent_loop.ts";
 import { clockDeferral, defer, type Deferral, DEFERRALS, type DeviceTime } from "./updater_client.ts";
 
-/** Its identity is the run's UID, which is the last token of its key. */
+/** An intent for a system upgrade or a reboot. Its identity is the run's UID, which is the last token of its key. */
 export type SystemIntent = Intent<TaskAttempt, SystemUpgradeReason>;
 export type ValidSystemIntent = ValidIntent<TaskAttempt>;
 export type SystemRejection = Rejection<SystemUpgradeReason>;
 export type SystemIntentDecision = Decision<TaskAttempt, SystemUpgradeReason>;
 
 /**
- * Never throws: an unreadable value becomes an invalid intent. Returns null if the key names no run, because there is
- * then no status key to answer at.
+ * Decodes an intent for a system upgrade or a reboot. Never throws: an unreadable value becomes an invalid intent.
+ * Returns null if the key names no run, because there is then no status key to answer at.
  */
 export function readSystemIntent({ key, value, revision }: BusEntry): SystemIntent | null {
   const runId = splitSystemUpgradeKey(key)?.runId;
@@ -70,11 +70,11 @@ export function readSystemIntent({ key, value, revision }: BusEntry): SystemInte
 
 export interface SystemIntentFacts extends DeviceTime {
   readonly deviceId: string;
-  /** Null while the updater is unreachable. */
+  /** The updater's state. Null while the updater is unreachable. */
   readonly updater: UpdaterState | null;
   /** The run's status in NATS; null if it is missing or unreadable. */
   readonly published: SystemUpgradeStatus | null;
-  /** In `/usr` and `/var`; null if unknown, which leaves the check to the updater. */
+  /** The free space in `/usr` and `/var`; null if unknown, which leaves the check to the updater. */
   readonly freeBytes: { readonly usr: number | null; readonly var: number | null };
   readonly lastDeferral: Deferral | undefined;
 }
@@ -93,7 +93,10 @@ function isLost(published: SystemUpgradeStatus | null, updater: UpdaterState): b
   return systemUpgrade === undefined || Date.parse(systemUpgrade.startedAt) < Date.parse(published.startedAt);
 }
 
-/** The first check that applies decides. An intent that cannot run yet is deferred until it expires. */
+/**
+ * Decides whether to forward, defer or reject an intent. The first check that applies decides. An intent that cannot
+ * run yet is deferred until it expires.
+ */
 export function decideSystemIntent(intent: SystemIntent, facts: SystemIntentFacts): SystemIntentDecision {
   const { deviceId, published, updater } = facts;
   if (updater?.systemUpgrade?.attemptId === intent.identity) return { kind: "known" };
@@ -154,7 +157,7 @@ function decideByUpdater(intent: ValidSystemIntent, facts: SystemIntentFacts): S
 }
 
 export type SystemAnswer =
-  /** The attempt as the ledger has it. */
+  /** The attempt's status, as recorded in the updater's ledger. */
   | { readonly kind: "status"; readonly status: SystemUpgradeStatus }
   | { readonly kind: "reject"; readonly rejection: SystemRejection }
   | Deferral;
@@ -257,7 +260,8 @@ export function mirroredSystemStatus(
   }
   const kept = published !== null && isSameAttempt(published, status) ? published.firstHeartbeat : undefined;
   const first = needsHeartbeat(status) ? kept ?? heartbeat ?? undefined : undefined;
-  // The operator takes the first failure that it sees as final, so this one must come with its heartbeat.
+  // The operator takes the first failure that it sees as final, so a partial upgrade is published only together with
+  // its heartbeat.
   if (first === undefined && isPartialUpgrade(status)) return null;
   const wanted = first === undefined ? status : { ...status, firstHeartbeat: first };
   return published !== null && canonicalJson(published) === canonicalJson(wanted) ? null : wanted;

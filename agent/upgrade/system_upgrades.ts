@@ -106,8 +106,9 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   }
 
   /**
-   * A restore can lose an intent, and the operator can withdraw one just as the device accepts it. The updater has no
-   * record of a reboot to mirror, so the status would read `rebooting` for good.
+   * Publishes the outcome of a reboot whose intent has disappeared. A restore can lose an intent, and the operator can
+   * withdraw one just as the device accepts it. The updater has no record of a reboot to mirror, so the status would
+   * read `rebooting` for good.
    */
   async #endRebootWithoutIntent(updater: UpdaterState | null): Promise<void> {
     const { bootId, clock } = this.#options;
@@ -126,7 +127,10 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     if (decision.kind === "reject") await this.#write(failedRebootStatus(published, decision.rejection, nowMs));
   }
 
-  /** A device may not list its statuses, but it may ask for the one that it wrote last. */
+  /**
+   * The ID of the run whose status this device wrote last, or null. A device may not list its statuses, but may ask for
+   * the latest one.
+   */
   async #lastReportedRun(): Promise<string | null> {
     const bucket = await this.#statusBucket();
     const entry = await bucket.last?.(systemUpgradeFilter(this.#options.deviceId));
@@ -141,7 +145,11 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     if (!isPublished) this.#isFollowing = true;
   }
 
-  /** @returns whether nothing more will have to be published for this run soon */
+  /**
+   * Copies a run's status from the updater's ledger to NATS.
+   *
+   * @returns whether nothing more will have to be published for this run soon
+   */
   async #mirror(status: SystemUpgradeStatus): Promise<boolean> {
     const { clock, deviceId, log } = this.#options;
     if (status.deviceId !== deviceId) {
@@ -159,13 +167,17 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   }
 
   /**
-   * Only a READY agent confirms a success. If the upgrade broke a canary's Podman, the other devices must not start.
+   * Whether a status still needs a heartbeat to confirm it. Only a READY agent confirms a success. If the upgrade broke
+   * a canary's Podman, the other devices must not start.
    */
   #awaitsHeartbeat(status: SystemUpgradeStatus | null): boolean {
     return status !== null && needsHeartbeat(status) && status.firstHeartbeat === undefined && this.isReady;
   }
 
-  /** The heartbeat that a success still lacks. Requests one until the broker has acknowledged it. */
+  /**
+   * Returns the heartbeat that confirms a success, or null if none is needed or acknowledged yet. Triggers a heartbeat
+   * while one is missing.
+   */
   #firstHeartbeat(run: Run, status: SystemUpgradeStatus): FirstHeartbeat | null {
     return this.#awaitsHeartbeat(status) ? this.#heartbeatAfterSuccess(run) : null;
   }
@@ -217,7 +229,8 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     if (decision.kind === "defer") decision = decideReboot(attempt, { ...facts, clockSkewMs: await bus.clockSkewMs() });
     switch (decision.kind) {
       case "forward": {
-        // If the intent names another boot, only the status can tell the next boot that this one has been ended for it.
+        // If the intent names another boot, the status must be written first: nothing else would tell the agent after
+        // the reboot that the reboot has happened.
         const isRecorded = attempt.bootId === bootId || published !== null ||
           await this.#write(rebootingStatus(attempt, facts));
         if (!isRecorded) this.#isFollowing = true;
@@ -271,7 +284,11 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     }
   }
 
-  /** @returns false on a write conflict; the next pass tries again */
+  /**
+   * Publishes a run's status.
+   *
+   * @returns false on a write conflict; the next pass tries again
+   */
   async #write(status: SystemUpgradeStatus): Promise<boolean> {
     const { runId, phase, reason, error } = status;
     if (isReboot(status) && phase === "rebooting") this.#rebootRunId = runId;
@@ -306,7 +323,10 @@ function isRebootAttempt(attempt: TaskAttempt): attempt is RebootAttempt {
   return isReboot(attempt);
 }
 
-/** A device has one intent key per run. Metering orders use the same bucket, so they need no watch of their own. */
+/**
+ * Describes where a device's system upgrade and reboot intents are stored. A device has one intent key per run.
+ * Metering orders use the same bucket, so they need no watch of their own.
+ */
 export function systemIntentSource(
   deviceId: string,
   bus: Pick<Bus, "bucket">,

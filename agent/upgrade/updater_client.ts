@@ -28,9 +28,13 @@ import type { Blockers } from "../reporting/heartbeat.ts";
 type Exchange = (document: unknown, timeoutMs: number, signal: AbortSignal) => Promise<unknown>;
 
 export interface UpdaterClient {
-  /** What came with the last {@link status}. Undefined with an older updater. */
+  /** The machine readings that came with the last {@link status}. Undefined with an older updater. */
   readonly machine?: MachineReadings | undefined;
-  /** @throws {FleetError} transient if the updater is unreachable or refuses; `E_DECODE` if the response is invalid */
+  /**
+   * Reads the updater's state.
+   *
+   * @throws {FleetError} transient if the updater is unreachable or refuses; `E_DECODE` if the response is invalid
+   */
   status(timeoutMs: number, signal: AbortSignal): Promise<UpdaterState>;
   /**
    * Resolves when the state may differ from the last {@link status}, or the updater has gone. An older updater does not
@@ -38,22 +42,25 @@ export interface UpdaterClient {
    */
   untilChange(signal: AbortSignal): Promise<void>;
   /**
-   * Resolves when the attempt has finished, or immediately if it is refused or has run before. Closing the connection
-   * cancels nothing.
+   * Sends an agent upgrade attempt to the updater. Resolves when the attempt has finished, or immediately if it is
+   * refused or has run before. Closing the connection cancels nothing.
    *
    * @throws {FleetError} like {@link status}; the attempt may still run
    */
   upgrade(document: unknown, timeoutMs: number, signal: AbortSignal): Promise<UpdaterResponse>;
   /**
-   * Asks the updater to end an attempt that is still downloading. An older updater ignores that. It is sent as a field
-   * of the `status` request, because older updaters ignore an unknown field, but refuse an unknown request.
+   * Asks the updater to end an attempt that is still downloading. An older updater ignores that. The withdrawal is sent
+   * as a field of the `status` request, because older updaters ignore an unknown field, but refuse an unknown request.
    *
    * @throws {FleetError} like {@link status}
    */
   withdraw(attemptId: string, signal: AbortSignal): Promise<void>;
   /** Like {@link upgrade}, but resolves as soon as the attempt is durably accepted. */
   systemUpgrade(document: unknown, timeoutMs: number, signal: AbortSignal): Promise<UpdaterResponse>;
-  /** Like {@link systemUpgrade}. The state in the response names the reboot. */
+  /**
+   * Asks for a reboot, and resolves once the updater has accepted or refused. The state in the response names the
+   * reboot.
+   */
   reboot(attempt: RebootAttempt, signal: AbortSignal): Promise<UpdaterResponse>;
 }
 
@@ -65,9 +72,13 @@ function refusalError({ code, message }: UpdaterRefusal): FleetError {
   });
 }
 
-/** @param agentVersion Sent with each attempt, to tell the updater which version is READY */
+/**
+ * Creates a client for the updater's socket.
+ *
+ * @param agentVersion Sent with each attempt, to tell the updater which version is READY
+ */
 export function updaterClient(exchange: Exchange, agentVersion?: string): UpdaterClient {
-  /** As received, since a newer updater may have added fields. */
+  /** The last state exactly as received, since a newer updater may have added fields that count in its digest. */
   let known: unknown = null;
   let machine: MachineReadings | undefined;
   return {
@@ -144,12 +155,18 @@ export class UpdaterMonitor {
     this.#answeredMs = options.clock.monotonicMs();
   }
 
-  /** For the device info; undefined once the updater has been unreachable for `awayAfterMs`. */
+  /**
+   * The updater's version and capabilities, for the device info. Undefined once the updater has been unreachable for
+   * `awayAfterMs`.
+   */
   get summary(): UpdaterSummary | undefined {
     return this.#summary;
   }
 
-  /** Kept while the updater is unreachable: whoever set the hold may have stopped it. */
+  /**
+   * The device's maintenance hold. It is kept while the updater is unreachable, because whoever set the hold may have
+   * stopped the updater.
+   */
   get hold(): DeviceHold | undefined {
     return this.#hold;
   }
@@ -158,12 +175,19 @@ export class UpdaterMonitor {
     return this.#inventory;
   }
 
-  /** Undefined once the updater is unreachable, because nothing would renew the readings. */
+  /**
+   * The updater's latest readings of the machine. Undefined once the updater is unreachable, because nothing would
+   * renew the readings.
+   */
   get machine(): MachineReadings | undefined {
     return this.#summary && this.#options.client.machine;
   }
 
-  /** @throws {FleetError} like {@link UpdaterClient.status} */
+  /**
+   * Reads the updater's state, and updates the summary and the blockers from it.
+   *
+   * @throws {FleetError} like {@link UpdaterClient.status}
+   */
   async ask(signal: AbortSignal): Promise<UpdaterState> {
     const { blockers, client, clock, log } = this.#options;
     const state = await client.status(SOCKET_STATUS_TIMEOUT_MS, signal);
@@ -193,13 +217,13 @@ export class UpdaterMonitor {
     }
   }
 
-  /** See {@link UpdaterClient.untilChange}. An updater that holds the request does not count as silent. */
+  /** See {@link UpdaterClient.untilChange}. The time spent waiting does not count as the updater being unreachable. */
   async untilChange(signal: AbortSignal): Promise<void> {
     await this.#options.client.untilChange(signal);
     this.#answeredMs = this.#options.clock.monotonicMs();
   }
 
-  /** A mere restart of the updater is too short to be reported. */
+  /** Reports the updater as unreachable, but only after `awayAfterMs`, so that a mere restart is not reported. */
   #reportUnreachable(why: string): void {
     const { awayAfterMs, blockers, clock, log } = this.#options;
     if (clock.monotonicMs() - this.#answeredMs < awayAfterMs) return;
@@ -229,7 +253,10 @@ export const DEFERRALS = {
   wrongAnswer: defer("UpdaterRefused", "the updater answered for another attempt"),
 };
 
-/** For a request that failed. The updater may still have accepted the attempt, which the next poll will show. */
+/**
+ * The deferral for a request that failed. The updater may still have accepted the attempt, which the next poll will
+ * show.
+ */
 export function errorDeferral(error: unknown): Deferral {
   return defer(isFleetError(error, "E_DECODE") ? "UpdaterRefused" : "UpdaterUnavailable", errorText(error));
 }

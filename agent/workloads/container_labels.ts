@@ -31,12 +31,12 @@ export const LABELS = {
 } as const;
 
 /**
- * The names of a container's dependencies, separated by commas, by which `stop-containers.sh` orders a shutdown. It is
- * never empty, so that the script can tell it from a missing label.
+ * The label with the names of a container's dependencies, separated by commas, by which `stop-containers.sh` orders a
+ * shutdown. It is never empty, so that the script can tell it from a missing label.
  */
 const DEPENDS_ON_LABEL = `${OWN_LABEL_PREFIX}depends-on`;
 
-/** Followed by the version of the digest algorithm. */
+/** The prefix of the label with the content digest. The version of the digest algorithm follows it. */
 const SPEC_LABEL_PREFIX = `${OWN_LABEL_PREFIX}spec-`;
 
 export interface Ownership {
@@ -61,7 +61,8 @@ export function successorName(owner: Pick<Ownership, "container" | "deployment">
 }
 
 /**
- * Replaces the digests of a container that is created only to test its creation, so that no agent keeps that container.
+ * The placeholder digest of a container that is created only to test its creation. It matches no workload, so no agent
+ * keeps the container.
  */
 const REHEARSAL = "rehearsal";
 
@@ -113,12 +114,12 @@ export function ownershipOf(
   }
 }
 
-/** Must never change: add a new version instead. */
+/** Version 1 of the content digest. It must never change: add a new version instead. */
 function digestV1(container: WorkloadContainer): string {
   return canonicalDigest(containerContent(container));
 }
 
-/** Every pass compares each container with its workload several times. */
+/** Caches the digests, because every pass compares each container with its workload several times. */
 const DIGESTS = new WeakMap<WorkloadContainer, Readonly<Record<string, string>>>();
 
 /** Content digests by algorithm version, newest last. */
@@ -147,12 +148,18 @@ export function containerSpec(container: WorkloadContainer, owner: Ownership, na
   };
 }
 
-/** `unless-stopped` differs from `always` only in that `fleet-containers-start.service` leaves its start to the agent. */
+/**
+ * The restart policy that Podman gets. A container with dependencies gets `unless-stopped` instead of `always`. The
+ * only difference is that `fleet-containers-start.service` leaves such a container for the agent to start.
+ */
 export function enginePolicyOf({ dependsOn = [], restartPolicy = "always" }: WorkloadContainer): RestartPolicy {
   return restartPolicy === "always" && dependsOn.length > 0 ? "unless-stopped" : restartPolicy;
 }
 
-/** A container answers to these names from its first start, whatever Podman calls it, and only while it runs. */
+/**
+ * The deployment's shared network, with the container's DNS names on it. The names resolve whenever the container runs,
+ * whatever its name in Podman.
+ */
 function networkOf({ aliases = [], hostname, name }: WorkloadContainer, owner: Ownership): ContainerNetwork {
   const { deployment, deploymentId, deviceId } = owner;
   return {

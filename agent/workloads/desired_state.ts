@@ -54,7 +54,7 @@ export interface HeldState {
 
 export interface DesiredChange {
   readonly held: HeldState;
-  /** Last tokens of the keys. */
+  /** The entries that are new. This list and the next ones name each entry by the last token of its key. */
   readonly added: readonly string[];
   readonly changed: readonly string[];
   readonly removed: readonly string[];
@@ -66,7 +66,11 @@ export interface DesiredChange {
 
 export const NOTHING_HELD: HeldState = { generation: 0, entries: new Map(), unreadable: new Map(), whole: false };
 
-/** @throws {FleetError} `E_DESIRED_TOO_MANY` above {@link DESIRED_ENTRIES_MAX} entries */
+/**
+ * Decodes the values of a snapshot. An entry that cannot be decoded is listed as unreadable.
+ *
+ * @throws {FleetError} `E_DESIRED_TOO_MANY` above {@link DESIRED_ENTRIES_MAX} entries
+ */
 export function readSnapshot(deviceId: string, values: readonly SnapshotValue[]): DesiredSnapshot {
   const prefix = desiredStateFilter(deviceId).slice(0, -1);
   const own = generationKey(deviceId);
@@ -101,7 +105,10 @@ function generationIn(value: SnapshotValue | undefined): DesiredSnapshot["genera
   }
 }
 
-/** Read even if the workload is unusable, because the status must say which values it is about. */
+/**
+ * Decodes an entry's device values and logins. They are read even if the workload is unusable, because the status must
+ * say which values it refers to.
+ */
 const delivered = object({ values: optional(deviceValues), logins: optional(registryLogins) });
 
 function entryAt(token: string, value: Uint8Array): HeldEntry {
@@ -156,7 +163,10 @@ export function applySnapshot(held: HeldState, snapshot: DesiredSnapshot): Desir
   };
 }
 
-/** An unusable entry does not fail the snapshot: its deployment reports the error and its containers are left alone. */
+/**
+ * An entry's containers, or why they cannot be used. An unusable entry does not fail the snapshot: its deployment
+ * reports the error and its containers are left alone.
+ */
 type DesiredWorkload =
   | { readonly kind: "containers"; readonly containers: readonly WorkloadContainer[] }
   | { readonly kind: "unusable"; readonly reason: DeploymentReason; readonly error: string };

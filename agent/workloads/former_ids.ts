@@ -18,7 +18,9 @@ import { LABELS, ownershipOf } from "./container_labels.ts";
 const IDS_MAX = 16;
 const FILE_MAX_BYTES = 4_096;
 
-/** Oldest first. It includes the current ID, so that the agent knows it as a former ID after the next change. */
+/**
+ * The stored IDs, oldest first. The current ID is included, so that it is known as a former ID after the next change.
+ */
 const storedIds = object({ ids: list(deviceId, IDS_MAX) });
 
 interface FormerIdsOptions {
@@ -46,7 +48,7 @@ export class FormerIds {
     this.#ids = new Set(stored.filter((id) => id !== options.deviceId));
   }
 
-  /** Writes nothing. A file that cannot be read counts as empty. */
+  /** Loads the stored IDs without writing anything. An unreadable file counts as empty. */
   static async open(options: FormerIdsOptions): Promise<FormerIds> {
     const { fileSystem, log, path } = options;
     try {
@@ -69,7 +71,10 @@ export class FormerIds {
     return { ...found, labels: { ...found.labels, [LABELS.device]: this.#options.deviceId } };
   }
 
-  /** Learns from a listing of all agents' containers, and saves what is new. A failed write waits for the next call. */
+  /**
+   * Finds former IDs in a listing of all agents' containers, and saves new IDs. A failed write is retried in the next
+   * call.
+   */
   async notice(containers: readonly Labelled[]): Promise<void> {
     const { deviceId: today, fileSystem, isOnlyAgent, log, path } = this.#options;
     for (const found of isOnlyAgent ? containers : []) {

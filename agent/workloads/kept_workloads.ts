@@ -63,7 +63,7 @@ export type KeptRollback = Decoded<typeof keptRollback>;
 
 const fetchedImage = object({
   id: text({ what: "the id of an image", maxChars: 128 }),
-  /** The reference it was pulled by; empty once that points to another image. */
+  /** The reference by which the image was pulled; empty once that reference points to another image. */
   image: text({ what: "an image", maxChars: IMAGE_MAX_CHARS, minChars: 0 }),
 });
 export type FetchedImage = Decoded<typeof fetchedImage>;
@@ -73,7 +73,7 @@ const unfitImage = object({
   image: text({ what: "an image", maxChars: IMAGE_MAX_CHARS }),
   /** The deployment's generation. */
   generation: integer(1),
-  /** What was free after the failure. */
+  /** The free disk space after the failure, in bytes. */
   freeBytes: integer(0),
 });
 export type UnfitImage = Decoded<typeof unfitImage>;
@@ -82,21 +82,27 @@ export type UnfitImage = Decoded<typeof unfitImage>;
 export const keptVolume = object({
   /** The slot's key. */
   slot: text({ what: "text", maxChars: 128 }),
-  /** Absent if an older agent has saved it. */
+  /** The deployment's name. Absent if an older agent saved the volume. */
   deployment: optional(resourceName),
   name: text({ what: "the name of a volume", maxChars: 128 }),
   target: text({ what: "a path", maxChars: 512 }),
-  /** Set once its deployment has left the device. An older agent remembers such a volume too, but never deletes it. */
+  /**
+   * Set once the volume's deployment has left the device. An older agent remembers such a volume too, but never deletes
+   * it.
+   */
   isSpared: optional(flag),
   /** How much longer a spared volume is kept. Whole hours limit the writes to the disk. */
   leftHours: optional(integer(0)),
 });
 export type KeptVolume = Decoded<typeof keptVolume>;
 
-/** By default Podman has locks for no more volumes than this. */
+/** Maximum number of remembered volumes. By default, Podman has no locks for more volumes. */
 export const KEPT_VOLUMES_MAX = 2_048;
 
-/** A damaged container that has exited. If it is a job, this stands in for it once a repair has removed it. */
+/**
+ * A damaged container that has exited. For a job, this record preserves the result after a repair has removed the
+ * container.
+ */
 export const endedJob = object({
   name: slotText,
   /** The agent's own labels. */
@@ -120,9 +126,9 @@ export type KeptRestarts = Decoded<typeof keptRestarts>;
 /** When the last agent process stopped, which may have been for a shutdown. */
 const lastStop = object({
   bootId: slotText,
-  /** In s since the epoch. */
+  /** The time of the stop, in s since the epoch. */
   atS: integer(0),
-  /** The runs that it had seen end. */
+  /** The container runs that had already ended when the agent last listed them. */
   finishedRuns: list(slotText, DEVICE_CONTAINERS_MAX),
 });
 export type LastStop = Decoded<typeof lastStop>;
@@ -141,14 +147,16 @@ const keptWorkload = object({
    */
   awaitsMigration: optional(flag),
   containers: list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1),
-  /** By container name: the images that it has run. */
+  /** The ID of the image that each container has run, keyed by container name. */
   imageIds: optional(map(containerName, slotText, DEPLOYMENT_CONTAINERS_MAX)),
-  /** Whether it was healthy when last seen in service. */
+  /** Whether the workload was healthy when last seen in service. */
   wasHealthy: optional(flag),
 });
 export type Workload = Decoded<typeof keptWorkload>;
 
-/** The old containers of a switch, and the new ones of each time that it was interrupted. */
+/**
+ * Maximum number of stopped runs in a switch's record: the old containers, plus the new ones of each interrupted try.
+ */
 export const STOPPED_MAX = 4 * DEPLOYMENT_CONTAINERS_MAX;
 
 const deploymentRecord = object({
@@ -156,11 +164,11 @@ const deploymentRecord = object({
   name: resourceName,
   /** The workload in service. Unknown if its containers were made without a record and are no longer desired. */
   current: optional(keptWorkload),
-  /** The last healthy workload before it. */
+  /** The last healthy workload before `current`. */
   previous: optional(keptWorkload),
   /** Set from the start of a switch until only one workload has containers. */
   switching: optional(object({
-    /** Absent once the switch has been decided, either way. */
+    /** The workload being switched to. Absent once the switch has been committed or abandoned. */
     next: optional(keptWorkload),
     /**
      * The runs that the switch has stopped. If the switch is undone, they start again, whatever their restart policy.
@@ -169,7 +177,7 @@ const deploymentRecord = object({
   })),
   /** Set while repeated crashes would roll `current` back. */
   watch: optional(object({
-    /** On the monotonic clock. In the file that clock starts with the next agent process. */
+    /** When the watch ends, on the monotonic clock. The file stores the remaining time instead. */
     endsMs: integer(0),
     containers: map(
       containerName,
@@ -190,7 +198,10 @@ const deploymentRecord = object({
 });
 export type DeploymentRecord = Decoded<typeof deploymentRecord>;
 
-/** Leaves out records that a later agent wrote and this one cannot use, rather than losing the file. */
+/**
+ * Decodes the deployment records. A record that this agent cannot read, such as a newer agent's, is skipped, so that
+ * the rest of the file is not lost.
+ */
 const deploymentRecords: Decoder<DeploymentRecord[]> = (value, path) =>
   (Array.isArray(value) ? value : []).filter((one) => accepts(deploymentRecord, one))
     .map((one) => deploymentRecord(one, path));
@@ -221,7 +232,7 @@ function withWatchEnd(record: DeploymentRecord, convert: (endsMs: number) => num
 export const keptWorkloads = object({
   schema: integer(1, KEPT_WORKLOADS_SCHEMA),
   refusals: list(keptRollback, DEVICE_CONTAINERS_MAX),
-  /** Most recently used last. */
+  /** The images that the agent has pulled, most recently used last. */
   images: list(fetchedImage, FETCHED_IMAGES_MAX),
   unfitImages: optional(list(unfitImage, DEVICE_CONTAINERS_MAX)),
   volumes: optional(list(keptVolume, KEPT_VOLUMES_MAX)),
@@ -236,14 +247,18 @@ export type KeptWorkloads = Decoded<typeof keptWorkloads>;
 
 export const NOTHING_KEPT: KeptWorkloads = { schema: KEPT_WORKLOADS_SCHEMA, refusals: [], images: [] };
 
-/** Neither method fails: the device's disk may be full or read-only. */
+/** Stores the workload state. Neither method fails, even if the device's disk is full or read-only. */
 export interface KeptWorkloadsStore {
   read(): Promise<KeptWorkloads>;
-  /** @returns whether it is on the disk */
+  /**
+   * Saves the state.
+   *
+   * @returns whether the state is on disk
+   */
   write(kept: KeptWorkloads): Promise<boolean>;
 }
 
-/** Writes only when the content changes. */
+/** Stores the workload state in `workloads.json`, and writes only when the content changes. */
 export class KeptWorkloadsFile implements KeptWorkloadsStore {
   readonly #fs: FileSystem;
   readonly #path: string;

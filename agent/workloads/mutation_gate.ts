@@ -6,7 +6,7 @@
 
 type Mutation<T> = { readonly admitted: true; readonly value: T } | { readonly admitted: false };
 
-/** Starts closed. */
+/** Admits mutations while it is open, and tracks those in progress. The gate starts closed. */
 export class MutationGate {
   #open = false;
   #running = 0;
@@ -24,7 +24,7 @@ export class MutationGate {
     this.#open = true;
   }
 
-  /** Mutations in progress continue. */
+  /** Stops admitting mutations. Mutations in progress continue. */
   close(): void {
     this.#open = false;
   }

@@ -31,7 +31,7 @@ import {
 
 /** Interval between checks of new containers during their trial, in ms. */
 const CONTAINER_LOOK_MS = 1_000;
-/** How long a trial waits for a job or a migration, in ms. One that hangs must not keep the service down for ever. */
+/** How long a trial waits for a job or a migration, in ms. A hung job must not keep the service down for ever. */
 const MIGRATION_WAIT_MS = 60 * 60_000;
 /** How often a container is stopped before its removal counts as failed: Podman may be restarting it just then. */
 const REMOVE_TRIES_MAX = 3;
@@ -39,7 +39,7 @@ const REMOVE_TRIES_MAX = 3;
  * How many plans it takes to finish or undo a switch: one to remove, one to restore, and one in case a removal fails.
  */
 const SETTLE_PLANS_MAX = 3;
-/** Admits the steps that are part of a switch, which the real gate has admitted as a whole. */
+/** A gate that admits everything. It is used inside a switch, which the real gate has already admitted as a whole. */
 const ADMITTED: ApplyOptions["gate"] = { run: async (mutation) => ({ admitted: true, value: await mutation() }) };
 
 export interface ChangeOptions extends ApplyOptions {
@@ -48,7 +48,7 @@ export interface ChangeOptions extends ApplyOptions {
   readonly clock: Clock;
   /** How long the new containers must run. */
   readonly provenMs: number;
-  /** Whether the change window has closed. It is asked once the images are there, which may take hours. */
+  /** Whether the change window has closed. Checked once the images are pulled, which may take hours. */
   readonly isTooLate?: () => boolean;
   /** Records that the switch begins. @returns whether the next agent would know what to restore */
   begin(): Promise<boolean>;
@@ -60,9 +60,12 @@ export interface ChangeOptions extends ApplyOptions {
   replan(containers: readonly EngineContainer[]): readonly SlotPlan[];
   /** Called when the new containers have started and only have to be verified. */
   readonly onStarted: () => void;
-  /** Undoes a switch whose new containers have not started yet or are waiting for a health check or a job. */
+  /**
+   * Aborts when the change is no longer desired. That undoes a switch whose new containers have not started yet or are
+   * waiting for a health check or a job.
+   */
   readonly cancelled: AbortSignal;
-  /** Aborts when the loop ends. It undoes such a switch too, or leaves it to the next loop. */
+  /** Aborts when the workload loop ends. An unfinished switch is then undone, or left for the next loop to resume. */
   readonly signal: AbortSignal;
 }
 
@@ -102,6 +105,8 @@ export async function rehearse(slot: SlotPlan, options: ApplyOptions): Promise<v
 }
 
 /**
+ * Replaces the old containers with the new ones, and then commits the switch or undoes it.
+ *
  * @param spared Old containers that could not be created again
  * @throws {FleetError} if the engine is unreachable; the next pass resumes from what it finds
  */
@@ -127,8 +132,8 @@ async function switchWorkload(
   } catch (error) {
     if (!(error instanceof StepFailure)) throw error;
     const { key, problem } = error;
-    // A failure to stop or remove an old container is not the new workload's fault, so it gets a quick retry. A
-    // rollback waits long.
+    // A failure to stop or remove an old container is not the new workload's fault, so it gets a quick retry. After a
+    // rollback, the retry comes much later.
     outcome = problem.reason === "StopFailed" || problem.reason === "RemoveFailed"
       ? { kind: "failed", key, failure: problem }
       : {
@@ -148,7 +153,8 @@ async function switchWorkload(
     return outcome;
   }
   await options.abandon(outcome);
-  // All at once, to fit in a drain. Podman 3 fails to stop a container that never ran.
+  // The new containers are stopped in parallel, to finish within a drain. Failures are ignored, because Podman 3 fails
+  // to stop a container that never ran.
   await all([...created.values()].map((id) => succeeds(() => during("stop", () => options.engine.stop(id)))));
   const isDown = !await settle(change, options);
   return isDown && outcome.kind === "rolled-back" ? { ...outcome, isDown } : outcome;
@@ -181,10 +187,11 @@ async function settle({ slots }: ChangePlan, options: ChangeOptions): Promise<bo
 }
 
 /**
- * Stops all old containers before it starts a new one, so that ports and volumes can move between them.
+ * Stops the old containers, creates the new ones, and runs their trial. All old containers stop before a new one
+ * starts, so that ports and volumes can move between them.
  *
  * @param created Receives the IDs of the new containers
- * @returns false if it is to be undone, or the loop has ended before a health check had a result
+ * @returns false if the switch is to be undone, or the loop has ended before a health check had a result
  */
 async function tryOut(
   change: ChangePlan,
@@ -212,14 +219,18 @@ async function tryOut(
   return await areProven(change, created, undone, options);
 }
 
-/** A container that has exited is stopped too. Otherwise Podman would restart it by its restart policy. */
+/** Stops a container, even one that has exited, which Podman would otherwise restart by its restart policy. */
 async function stop({ id, phase }: EngineContainer, { engine, onProgress }: ApplyOptions): Promise<void> {
   const stopping = () => during("stop", () => engine.stop(id));
   await (phase === "running" ? stopping() : succeeds(stopping));
   onProgress();
 }
 
-/** @throws {StepFailure} */
+/**
+ * Removes a stopped container. If that fails, stops the container again and retries.
+ *
+ * @throws {StepFailure}
+ */
 export async function removeStopped(container: EngineContainer, options: ApplyOptions): Promise<void> {
   const removing = () => during("remove", () => options.engine.remove(container.id));
   for (let tries = 1; tries < REMOVE_TRIES_MAX; tries++) {
@@ -232,7 +243,7 @@ export async function removeStopped(container: EngineContainer, options: ApplyOp
 
 /** A new container that has been started. */
 interface Run {
-  /** When it was first listed, and how. */
+  /** When the container's trial began, on the monotonic clock. `first` is the container as it was first listed. */
   readonly sinceMs: number;
   readonly first: EngineContainer | undefined;
 }
@@ -241,7 +252,7 @@ interface Run {
  * Starts each new container once its dependencies allow it, and waits until each has run for `provenMs` and passed its
  * health check, if any, or has completed its job.
  *
- * @returns false if it is to be undone, or a signal aborted while it waited for a health check or a job
+ * @returns false if the switch is to be undone, or a signal aborted during the wait for a health check or a job
  * @throws {StepFailure} if a container has failed, once no other container may be migrating data
  */
 async function areProven(
@@ -314,8 +325,8 @@ async function areProven(
 }
 
 /**
- * Whether a change may migrate data before its health checks pass. Stopping it then would start the old program on data
- * that is half migrated.
+ * Whether a change may migrate data before its health checks pass. Stopping such a change would start the old program
+ * on data that is half migrated.
  */
 function mayMigrate({ incoming, isGoingBack, workload }: ChangePlan): boolean {
   if (!workload.awaitsMigration || isGoingBack) return false;
@@ -335,7 +346,11 @@ function isStillStarting(
   return isFirstRun && container.health !== "healthy" && nowMs - run.sinceMs <= MIGRATION_WAIT_MS;
 }
 
-/** @returns whether a new container has passed its trial, or its problem */
+/**
+ * Judges a new container during its trial.
+ *
+ * @returns true if the container has passed, false if it needs more time, or its problem if it has failed
+ */
 function verdictOn(
   { wanted }: Incoming,
   first: EngineContainer | undefined,
@@ -366,7 +381,7 @@ function longestStartMs({ intervalS, retries, startPeriodS, timeoutS }: ContentH
   return (startPeriodS + (retries + 1) * (intervalS + timeoutS)) * 1_000;
 }
 
-/** Like `Promise.all`, but leaves no call running behind a failed one. */
+/** Like `Promise.all`, but waits for every call to end before it throws. */
 async function all(calls: readonly Promise<unknown>[]): Promise<void> {
   await Promise.allSettled(calls);
   await Promise.all(calls);

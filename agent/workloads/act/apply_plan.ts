@@ -30,11 +30,14 @@ interface PlanOptions extends ApplyOptions, Pick<ChangeOptions, "provenMs" | "re
   readonly changes: DeploymentChanges;
   readonly clock: Clock;
   readonly log: Logger;
-  /** Told of the result of each slot and change. */
+  /** Called with the result of each slot and change. */
   readonly onApplied: (applied: Applied) => void;
 }
 
-/** `stale`: the rest of the plan was dropped, because it is out of date or nothing can be changed now. */
+/**
+ * The result of applying a plan. `stale`: the rest of the plan was dropped, because it is out of date or nothing can be
+ * changed now.
+ */
 type PlanOutcome = "changed" | "unchanged" | "stale";
 
 export async function applyPlan(plan: PassPlan, options: PlanOptions): Promise<PlanOutcome> {
@@ -46,7 +49,10 @@ export async function applyPlan(plan: PassPlan, options: PlanOptions): Promise<P
   return upkeep.hasChanged ? "changed" : changes;
 }
 
-/** It is asked before each slot and change, since the one before may have taken minutes. */
+/**
+ * Whether the rest of a plan must be dropped. Checked before each slot and change, since the previous one may have
+ * taken minutes.
+ */
 function isStale({ desired }: PassPlan, { gate, held, outage, signal }: PlanOptions): boolean {
   return !gate.isOpen || signal.aborted || held() !== desired || outage.isOngoing;
 }
@@ -61,7 +67,7 @@ async function applyUpkeep(plan: PassPlan, options: PlanOptions): Promise<Upkeep
   const { changes, clock, onApplied, restarts, upkeepAttempts } = options;
   const waits = (slot: SlotPlan) => restarts.isBackingOff(slot) || changes.awaitsPort(slot);
   const due = plan.upkeep.filter((slot) => slot.steps.length > 0 && !waits(slot));
-  /** By the ID of a new deployment, which gets its first container only once it has all its images. */
+  /** Whether each new deployment has all its images, keyed by ID. No container of it is created until then. */
   const hasImages = new Map<string, boolean>();
   const touched = new Set<string>();
   let hasChanged = false;
@@ -81,7 +87,11 @@ async function applyUpkeep(plan: PassPlan, options: PlanOptions): Promise<Upkeep
   return { hasChanged, touched };
 }
 
-/** @returns whether a deployment has all its images */
+/**
+ * Starts or checks the pulls of a deployment's images.
+ *
+ * @returns whether all the images are on the device
+ */
 async function fetchAll(deploymentId: string, { upkeep }: PassPlan, options: PlanOptions): Promise<boolean> {
   const { clock, onApplied, upkeepAttempts } = options;
   const slots = upkeep.filter(({ owner }) => owner.deploymentId === deploymentId);
@@ -113,7 +123,7 @@ async function applyChanges(plan: PassPlan, touched: ReadonlySet<string>, option
   const { changes, onApplied } = options;
   let outcome: PlanOutcome = "unchanged";
   for (const change of plan.pendingChanges) {
-    // It is asked for each change, since the one before may have begun a trial that holds a port.
+    // This is checked for each change in turn, since the previous change may have begun a trial that reserves a port.
     if (!changes.isDue(change)) continue;
     if (isStale(plan, options)) return "stale";
     // The change was planned from containers that the upkeep has touched since, so it waits for the next listing.

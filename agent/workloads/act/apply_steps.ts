@@ -42,7 +42,7 @@ export interface ApplyOptions {
 
 interface Failure {
   readonly failure: Problem;
-  /** Among several slots, the one that failed. */
+  /** The key of the slot that failed, if the operation covered several slots. */
   readonly key: string | undefined;
 }
 
@@ -110,7 +110,11 @@ export async function fetchImages(
   return areThere;
 }
 
-/** @returns whether the image is on the device */
+/**
+ * Executes a pull step without waiting for the download.
+ *
+ * @returns whether the image is on the device
+ */
 async function fetchImage(slot: SlotPlan, step: Extract<Step, { kind: "pull" }>, options: ApplyOptions) {
   let isThere = false;
   try {
@@ -256,7 +260,7 @@ const CODE_REASONS: Readonly<Record<string, DeploymentReason>> = {
 /** A failure that affects only one deployment. */
 export class StepFailure extends Error {
   readonly problem: Problem;
-  /** Among several slots, the one that failed. */
+  /** The key of the slot that failed, if the operation covered several slots. */
   key: string | undefined;
 
   constructor(problem: Problem, key?: string) {
@@ -266,7 +270,7 @@ export class StepFailure extends Error {
   }
 }
 
-/** Names the slot in the failure of its step. */
+/** Runs a step, and attaches the slot's key to a {@link StepFailure} that the step throws. */
 export async function blaming<T>(key: string, step: () => Promise<T>): Promise<T> {
   try {
     return await step();

@@ -1,6 +1,7 @@
 /**
- * Frees the disk once a pass has no container to change: it limits logs, and removes what no workload needs. A failure
- * waits for the next pass. It is not an outage, which would retry, log and send a heartbeat every few seconds.
+ * Frees the disk once a pass has no container to change: it limits logs, and removes what no workload needs. A failed
+ * cleanup is retried in the next pass. It is not treated as a Podman outage, which would retry, log and send a
+ * heartbeat every few seconds.
  *
  * @module
  */
@@ -71,7 +72,7 @@ export class Cleanup {
         // Unused networks can be removed, because a workload that comes back gets a new network.
         for (const id of [deviceId, ...formerIds?.ids ?? []]) await engine.networking.prune({ [LABELS.device]: id });
       }
-      // These come last, so that their failure does not prevent the pruning of images.
+      // These steps come last, so that their failure does not prevent the pruning of images.
       if (puller.isIdle) await images.discardDownloads();
       await volumes.prune();
       await engine.reserveSpace();

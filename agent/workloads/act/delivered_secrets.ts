@@ -26,7 +26,7 @@ interface DeliveredSecretsOptions {
   readonly deviceId: string;
   readonly formerIds?: { readonly ids: readonly string[] } | undefined;
   readonly engine: { readonly secretStore: SecretStore };
-  /** Absent without NATS. */
+  /** Fetches a delivered secret or login. Absent without NATS. */
   readonly readDelivered?: ReadDelivered;
   readonly held: () => HeldState;
   readonly log: Logger;
@@ -35,9 +35,12 @@ interface DeliveredSecretsOptions {
 
 export class DeliveredSecrets {
   readonly #options: DeliveredSecretsOptions;
-  /** The delivered secrets in Podman, so that a pass with nothing to remove asks nothing. Undefined until listed. */
+  /**
+   * The names of the delivered secrets in Podman, cached so that a pass with nothing to remove sends no request.
+   * Undefined until first listed.
+   */
   #stored: Set<string> | undefined;
-  /** By version. */
+  /** The fetched registry logins, keyed by version. */
   readonly #logins = new Map<string, RegistryLogin>();
   #seen: HeldState["entries"] = new Map();
 
@@ -46,7 +49,7 @@ export class DeliveredSecrets {
   }
 
   /**
-   * What has arrived since the last call with the same containers, and may cure a failure.
+   * Finds the changes since the last call that may fix a failure even though the containers stay the same.
    *
    * @returns the IDs of the deployments with new values or a new revision, and whether any login is new
    */
@@ -92,7 +95,10 @@ export class DeliveredSecrets {
     return Buffer.from(secret.base64, "base64");
   }
 
-  /** The delivered login to an image's registry. One that cannot be fetched is left out: the pull may not need it. */
+  /**
+   * Fetches the delivered login for an image's registry. Returns undefined on failure, since the pull may not need a
+   * login.
+   */
   async loginFor(image: string): Promise<RegistryLogin | undefined> {
     const { held, log } = this.#options;
     const named = [...held().entries.values()].flatMap(({ logins = {} }) => Object.entries(logins));
@@ -111,7 +117,10 @@ export class DeliveredSecrets {
     return this.#logins.get(version);
   }
 
-  /** Undefined if it is missing or unreadable. A decoder's message could quote the value. */
+  /**
+   * Reads and decodes a delivered document. Returns undefined if it is missing or invalid. The decoder's error is
+   * dropped, because it could quote the secret.
+   */
   async #read<T>(version: string, decoder: Decoder<T>): Promise<T | undefined> {
     const bytes = await this.#options.readDelivered?.(version);
     try {
@@ -122,7 +131,10 @@ export class DeliveredSecrets {
     }
   }
 
-  /** Removes the delivered secrets that no desired, running or retained workload names. A failure waits for the next call. */
+  /**
+   * Removes the delivered secrets that no desired, running or retained workload names. A failed removal is retried in
+   * the next call.
+   */
   async prune(held: HeldState, records: Iterable<DeploymentRecord>, containers: readonly EngineContainer[]) {
     const { deviceId, engine, log } = this.#options;
     if (!held.whole || this.#stored?.size === 0) return;
@@ -149,8 +161,9 @@ export class DeliveredSecrets {
 }
 
 /**
- * Undefined while a container belongs to no known workload, as after the loss of `workloads.json`. Podman would remove
- * a secret that it uses, and looks up a variable's secret at every start.
+ * The names of the secrets that known workloads use. Undefined while a container belongs to no known workload, as after
+ * the loss of `workloads.json`: Podman would remove a secret that such a container uses, and looks up a variable's
+ * secret at every start.
  */
 function neededSecrets(
   deviceId: string,

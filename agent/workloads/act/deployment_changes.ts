@@ -26,25 +26,29 @@ const WATCH_LOOK_MS = 10_000;
 
 interface DeploymentChangesOptions {
   readonly clock: Clock;
-  /** Change windows end by the server's clock. Default: the device's. */
+  /** The server's time, by which change windows end. Defaults to the device's time. */
   readonly serverNowMs?: () => number;
   readonly log: Logger;
   readonly backoff: SlotAttemptsOptions;
   readonly restarts: Pick<RestartCounts, "excuse">;
-  /** Saves {@link DeploymentChanges.kept}. @returns whether it is on the disk */
+  /**
+   * Saves {@link DeploymentChanges.kept}.
+   *
+   * @returns whether the state is on disk
+   */
   readonly save: () => Promise<boolean>;
-  /** Called when a trial in the background has ended. Rejects if it met a defect. */
+  /** Called when a trial moves to the background. `ended` resolves with the trial's result, or rejects on a bug. */
   readonly onEnd: (ended: Promise<Applied>) => void;
 }
 
 interface RunningTrial extends Trial {
   readonly ended: Promise<unknown>;
-  /** Restores the old workload. */
+  /** Cancels the trial, which restores the old workload. */
   readonly cancel: () => void;
 }
 
 export class DeploymentChanges {
-  /** Failures of the slots that changes bring or drop. */
+  /** The failures of the slots that changes add, replace or remove. */
   readonly attempts: SlotAttempts;
   readonly #options: DeploymentChangesOptions;
   #records = new Map<string, DeploymentRecord>();
@@ -68,12 +72,12 @@ export class DeploymentChanges {
     return { refusals: this.attempts.rollbacks, ...deployments.length > 0 && { deployments } };
   }
 
-  /** By deployment ID. */
+  /** The record of each deployment, keyed by deployment ID. */
   get records(): ReadonlyMap<string, DeploymentRecord> {
     return this.#records;
   }
 
-  /** By deployment ID. */
+  /** The trials that are running in the background, keyed by deployment ID. */
   get trials(): ReadonlyMap<string, RunningTrial> {
     return this.#trials;
   }
@@ -116,7 +120,11 @@ export class DeploymentChanges {
     return [...this.#trials].some(([id, { change }]) => id !== slot.owner.deploymentId && wantsFreedPort(slot, change));
   }
 
-  /** @returns null if its trial continues in the background */
+  /**
+   * Runs a change, and keeps the deployment's record up to date.
+   *
+   * @returns the result, or null if the change's trial continues in the background
+   */
   async apply(
     change: ChangePlan,
     options: Omit<ChangeOptions, "begin" | "commit" | "abandon" | "onStarted" | "cancelled">,
@@ -168,7 +176,11 @@ export class DeploymentChanges {
     await this.#update(deploymentId, (record) => stopping(record, containers));
   }
 
-  /** @returns whether the record is on the disk */
+  /**
+   * Changes a deployment's record and saves it.
+   *
+   * @returns whether the record is on the disk
+   */
   async #update(deploymentId: string, change: (record: DeploymentRecord) => DeploymentRecord): Promise<boolean> {
     const record = this.#records.get(deploymentId);
     if (record === undefined) throw new Error("a deployment without a record is being changed");

@@ -1,6 +1,6 @@
 /**
- * Checks that a repair can succeed before it removes a container. A damaged layer only goes with the last container
- * that holds it, so each of them must be under repair too, with a registry that answers.
+ * Checks that a repair can succeed before it removes a container. A damaged layer can be removed only after every
+ * container that uses it, so each such container must be under repair too, with a registry that answers.
  *
  * @module
  */
@@ -11,6 +11,8 @@ import type { ImagePuller } from "../images/image_puller.ts";
 import type { SlotPlan } from "../plan/plan_slots.ts";
 
 /**
+ * Whether every container that shares the image's damaged layer can be repaired now.
+ *
  * @param key The slot to repair, whose own registry has answered
  * @returns false while another slot's registry has yet to answer
  * @throws `E_ENGINE_*` if the repair cannot succeed now

@@ -138,7 +138,10 @@ export class SlotAttempts {
     this.#pause(attempts, nowMs, attempts.tries++ - 1);
   }
 
-  /** A removed container may have freed a port that another one needs. */
+  /**
+   * Makes the changes that were rolled back after a failed start due at once, because a removed container may have
+   * freed a port that they need.
+   */
   retryStarts(nowMs: number): void {
     for (const { rollback } of this.#slots.values()) {
       if (rollback?.problem.reason === "StartFailed") rollback.notBeforeMs = Math.min(rollback.notBeforeMs, nowMs);
@@ -158,7 +161,10 @@ export class SlotAttempts {
     }
   }
 
-  /** A pull that has made progress no longer counts as failed. If it breaks again, it gets the shortest pause. */
+  /**
+   * Clears the failures of the slots whose pull has made progress. If such a pull fails again, it gets the shortest
+   * pause.
+   */
   pullsProgressed(slots: readonly SlotPlan[], images: ReadonlySet<string>): void {
     for (const slot of slots.filter(({ wanted }) => wanted !== undefined && images.has(wanted.image))) {
       const attempts = this.#of(slot);

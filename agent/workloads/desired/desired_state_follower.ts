@@ -79,14 +79,14 @@ export class DesiredStateFollower {
     return this.#held;
   }
 
-  /** The server has lost data, so the keys are listed again. */
+  /** Lists the keys again, after the server has lost data. */
   invalidate(): void {
     this.#informer?.relist();
   }
 
   /**
-   * Takes one complete snapshot. Invalid content is reported and leaves the held state alone: a workload must never
-   * keep the agent from becoming READY.
+   * Takes one complete snapshot. Invalid content is reported and leaves the current desired state unchanged: a workload
+   * must never keep the agent from becoming READY.
    *
    * @returns what changed, or undefined if the content is invalid
    * @throws {FleetError} `E_BUS_*` if the snapshot is incomplete
@@ -110,8 +110,9 @@ export class DesiredStateFollower {
   }
 
   /**
-   * A key can be written again between the listing and its download. The keys are then listed anew, so that the result is
-   * always the bucket's state at one revision. What has been downloaded by then is in the cache.
+   * Reads all the device's entries with their values. A key can be written again between the listing and its download.
+   * The keys are then listed anew, so that the result is always the bucket's state at one revision. What has been
+   * downloaded by then is in the cache.
    */
   async #snapshot(): Promise<BusEntry[]> {
     for (let listings = 0; listings < LISTINGS_MAX; listings++) {
@@ -126,7 +127,10 @@ export class DesiredStateFollower {
     throw busError("E_BUS_SNAPSHOT_INCOMPLETE", "Cannot read the desired state: it keeps changing, or a server lags");
   }
 
-  /** Keeps at most one entry more than a device may have, so that a broken bucket cannot exhaust memory. */
+  /**
+   * Lists the device's keys. Keeps at most one entry more than a device may have, so that a broken bucket cannot
+   * exhaust memory.
+   */
   async #list(): Promise<{ listed: Map<string, BusEntry>; lastRevision: number }> {
     const { deviceId, onProgress } = this.#options;
     const listed = new Map<string, BusEntry>();
@@ -139,7 +143,11 @@ export class DesiredStateFollower {
     return { listed, lastRevision };
   }
 
-  /** @returns null if a key no longer holds the listed write */
+  /**
+   * Adds the values to listed entries, from the cache or by downloading them.
+   *
+   * @returns null if a key no longer holds the listed write
+   */
   async #withValues(listed: Iterable<BusEntry>, downloadsBefore: number): Promise<BusEntry[] | null> {
     const entries: BusEntry[] = [];
     for (const write of listed) {

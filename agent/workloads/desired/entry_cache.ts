@@ -4,9 +4,9 @@
  * The entries are also kept on disk for the next agent. The files are not synced: each starts with the digest of its
  * content, and one that is torn or missing only costs another download.
  *
- * Each listing ends with a direct get of the newest write, which is normally the small generation. In two cases the
- * newest write is an entry, which is then downloaded again: in the moment between the operator's two writes, and while
- * the operator withholds the generation after a loss of data.
+ * Each listing ends with a direct get of the newest write, which is normally the small document with the device's
+ * generation. In two cases the newest write is an entry, which is then downloaded again: in the moment between the
+ * operator's two writes, and while the operator withholds the generation after a loss of data.
  *
  * @module
  */
@@ -19,7 +19,7 @@ import type { FileSystem } from "../../../lib/durable/file_system.ts";
 import type { Logger } from "../../../lib/log.ts";
 import { Mutex } from "../../../lib/mutex.ts";
 
-/** A digest in hexadecimal and a line feed. */
+/** The length of a file's first line: a hexadecimal digest and a line feed. */
 const DIGEST_LINE_BYTES = 65;
 
 export interface EntryFolder {
@@ -35,7 +35,7 @@ interface EntryCacheOptions extends EntryFolder {
 
 interface Cached {
   readonly entry: BusEntry;
-  /** The number of its download, counted from 1; 0 if it came from the disk. */
+  /** The sequence number of the entry's download, from 1; 0 if the entry was read from disk. */
   readonly download: number;
 }
 
@@ -45,8 +45,8 @@ export class EntryCache {
   readonly #options: EntryCacheOptions;
   readonly #entries = new Map<string, Cached>();
   /**
-   * Two readers that want the same write share one download. And with one download at a time, the answers to heartbeats
-   * and statuses wait behind a single entry at most.
+   * Runs one job at a time, so that two readers of the same write share one download. And with one download at a time,
+   * the answers to heartbeats and statuses wait behind a single entry at most.
    */
   readonly #jobs = new Mutex();
 
@@ -126,8 +126,8 @@ export class EntryCache {
   }
 
   /**
-   * Ignores disk errors: a full or failing disk must not block the desired state, and the heartbeat reports the disk
-   * anyway.
+   * Runs a disk operation, and returns null if it fails. A full or failing disk must not block the desired state, and
+   * the heartbeat reports the disk anyway.
    */
   async #onDisk<T>(work: () => Promise<T>): Promise<T | null> {
     try {

@@ -24,7 +24,12 @@ const NAME_KEPT_CHARS = 32;
 /** The end of a delivered secret's name: the device's mark, and the version. */
 const DELIVERED = /(\.fleet-[0-9a-f]{6}-)([0-9a-f]+)$/;
 
-/** @param support Undefined while it is unknown */
+/**
+ * Resolves the device's variables and secrets in every workload, and marks those that the device cannot run as
+ * unusable.
+ *
+ * @param support What the device supports; undefined while that is unknown
+ */
 export function plainState(held: HeldState, deviceId: string, support?: WorkloadSupport): HeldState {
   const entries = [...held.entries].map(([token, entry]) =>
     [token, { ...entry, workload: plainWorkload(entry, deviceId, support) }] as const
@@ -81,7 +86,9 @@ export function hasFormerSecret({ secrets = [] }: WorkloadContainer, deviceId: s
   return secrets.some(({ name }) => DELIVERED.test(name) && deliveredVersion(name, deviceId) === undefined);
 }
 
-/** As with containers, an agent leaves alone what was made for another device. */
+/**
+ * The part of a secret's name that identifies the device, so that an agent leaves the secrets of other devices alone.
+ */
 function markOf(deviceId: string): string {
   return `.fleet-${sha256Hex(new TextEncoder().encode(deviceId)).slice(0, 6)}-`;
 }

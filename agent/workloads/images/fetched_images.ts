@@ -18,9 +18,12 @@ import type { PullReports } from "./pull_reports.ts";
 const FULL_RETRY_MIN_MS = 60 * 60_000;
 /** The first wait after a download that broke and cannot be resumed, in ms. It grows by {@link LOST_RETRY_FACTOR}. */
 const LOST_RETRY_MIN_MS = 60_000;
-/** At this rate a download that always breaks is tried seven times on the first day. */
+/**
+ * The factor by which the wait after a lost download grows. A download that always breaks is thus tried seven times on
+ * the first day.
+ */
 const LOST_RETRY_FACTOR = 4;
-/** The longest wait of either kind, in ms. */
+/** The longest wait after a full disk or a lost download, in ms. */
 const DOWNLOAD_RETRY_MAX_MS = 24 * 60 * 60_000;
 /** Freed space that ends the wait, in bytes: more than a rotated log gives back. */
 const FULL_RETRY_FREED_BYTES = 64 * 1_024 * 1_024;
@@ -45,21 +48,28 @@ interface Reserved {
 
 /** A failed pull that is costly to repeat: it lost its download, or ran out of space with nothing left to remove. */
 interface Setback {
-  /** Undefined once the wait is over. The setback is then kept only so that the next wait is longer. */
+  /**
+   * The error of the failed pull. Undefined once the wait is over. The setback is then kept only so that the next wait
+   * is longer.
+   */
   readonly error: unknown;
   readonly generation: number | undefined;
-  /** Null unless the disk was full. */
+  /** The free space after the failure, in bytes. Null unless the disk was full. */
   readonly freeBytes: number | null;
   readonly waitMs: number;
   readonly untilMs: number;
 }
 
-/** Whether Podman has had the layers and has run out of space, so that another try downloads them again. */
+/** Whether Podman ran out of space while unpacking the layers, so that another try must download them again. */
 function wasUnfit({ error }: Setback): boolean {
   return error instanceof DiskFullError && error.missingBytes === 0;
 }
 
-/** @param freeBytes Null if unknown */
+/**
+ * Whether the wait after a setback has ended, because enough time has passed or enough space was freed.
+ *
+ * @param freeBytes The current free space; null if unknown
+ */
 function isOver(setback: Setback, nowMs: number, freeBytes: number | null): boolean {
   const isDue = nowMs >= setback.untilMs;
   if (setback.freeBytes === null || freeBytes === null) return isDue;
@@ -76,17 +86,19 @@ export class FetchedImages {
   readonly #loginFor: LoginFor;
   readonly #reports: PullReports;
   readonly #save: () => Promise<unknown>;
-  /** By image reference. */
+  /** The last setback of each image, keyed by image reference. */
   readonly #setbacks = new Map<string, Setback>();
   /** The images whose pull has begun and has not succeeded. */
   readonly #unfinished = new Set<string>();
-  /** By image reference: the registry that has refused its last try because of a limit. */
+  /** The registry whose rate limit stopped an image's last pull, keyed by image reference. */
   readonly #limitedBy = new Map<string, string>();
   #reserved: Reserved = { wanted: new Map(), isAllKnown: false, kept: { needed: new Set(), spare: new Set() } };
-  /** Most recently used last. */
+  /** The images that the agent has pulled, most recently used last. */
   #images: readonly FetchedImage[] = [];
 
   /**
+   * Creates a tracker with no images.
+   *
    * @param keep How many unused images to keep
    * @param save Writes {@link images} to the disk
    */
@@ -123,7 +135,7 @@ export class FetchedImages {
     }).slice(0, DEVICE_CONTAINERS_MAX);
   }
 
-  /** The registry whose limit keeps one of these images from arriving. */
+  /** The registry whose rate limit blocks the pull of one of these images, if any. */
   limitOn(images: readonly string[]): string | undefined {
     return images.map((image) => this.#limitedBy.get(image)).find((registry) => registry !== undefined);
   }
@@ -154,8 +166,8 @@ export class FetchedImages {
   }
 
   /**
-   * Removes what pulls have left of images that are no longer wanted. It leaves that to an unfinished pull, which may
-   * share their layers. No pull may be running.
+   * Removes what pulls have left of images that are no longer wanted. They are kept while any pull is unfinished,
+   * because that pull may share their layers. No pull may be running.
    *
    * @throws `E_ENGINE_*`, `E_FS_*`
    */
@@ -164,7 +176,7 @@ export class FetchedImages {
     await this.#engine.discardDownloads(isKept, (id, image) => this.#adopt(id, image));
   }
 
-  /** Saves at once, because an image that the agent forgets is never removed. */
+  /** Starts tracking an image, and saves the list at once, because an image that the agent forgets is never removed. */
   async #adopt(id: string, image: string): Promise<void> {
     if (this.#images.some((one) => one.id === id)) return;
     this.#track(id, image);
@@ -237,7 +249,12 @@ export class FetchedImages {
     this.#setbacks.set(image, { error, generation: this.#reserved.wanted.get(image), freeBytes, waitMs, untilMs });
   }
 
-  /** The containers need the space more than a pull that has to wait for hours. @returns the free bytes */
+  /**
+   * Removes the unpacked layers of a failed pull, because the containers need the space more than a pull that must wait
+   * for hours.
+   *
+   * @returns the free bytes
+   */
   async #giveSpaceBack(image: string): Promise<number | null> {
     await this.#engine.discardLayers(image).catch((error) => {
       if (!isFleetError(error)) throw error;
@@ -245,7 +262,10 @@ export class FetchedImages {
     return await this.#engine.freeBytes();
   }
 
-  /** A wait that is over stays over, because the download now takes the space whose release has ended it. */
+  /**
+   * Throws the last error if an image's pull must still wait. A wait that has ended is marked as over for good, because
+   * the new download will use up the freed space that ended the wait.
+   */
   async #throwIfWaiting(image: string): Promise<void> {
     const last = this.#setbacks.get(image);
     if (last === undefined) return;
@@ -260,16 +280,24 @@ export class FetchedImages {
     return !isOver(setback, this.#clock.monotonicMs(), isFull ? await this.#engine.freeBytes() : null);
   }
 
-  /** Removes every unused image, or if there is none, the spare ones. @returns whether any has gone */
+  /**
+   * Removes every unused image, or if there is none, the spare ones.
+   *
+   * @returns whether any image was removed
+   */
   async #makeRoom(): Promise<boolean> {
     return await this.#removeUnneeded(false) || await this.#removeUnneeded(true);
   }
 
-  /** @returns whether any image has gone */
+  /**
+   * Removes the images that no workload needs: the spare images if `isSpare` is set, and otherwise the others.
+   *
+   * @returns whether any image was removed
+   */
   async #removeUnneeded(isSpare: boolean): Promise<boolean> {
     const before = this.#images.length;
     for (const { id, image } of this.#images) {
-      // Read for each image, since the workload loop goes on meanwhile.
+      // The reservations are read again for each image, since the workload loop may change them meanwhile.
       const { kept, wanted } = this.#reserved;
       if (wanted.has(image) || kept.needed.has(id) || kept.spare.has(id) !== isSpare) continue;
       await this.#remove(id).catch((error) => {
@@ -296,7 +324,10 @@ export class FetchedImages {
     for (const { id } of others.slice(0, Math.max(0, unused.length - this.#keep))) await this.#remove(id);
   }
 
-  /** Removal is refused if a container uses the image or it has another tag. */
+  /**
+   * Removes an image and stops tracking it. The engine refuses if a container uses the image, or the image has another
+   * tag.
+   */
   async #remove(id: string): Promise<void> {
     if (await this.#engine.removeImage(id)) this.#images = this.#images.filter((one) => one.id !== id);
   }

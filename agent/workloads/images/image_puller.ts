@@ -14,7 +14,7 @@ type PullState =
 
 interface PullRequest {
   readonly image: string;
-  /** Whether no container waits for it yet. */
+  /** Whether this is a prefetch, which no container is waiting for yet. */
   readonly isBackground: boolean;
   state: PullState;
 }
@@ -26,13 +26,17 @@ export class ImagePuller {
   #requested = Promise.withResolvers<void>();
   #running: { readonly image: string; readonly stop: AbortController } | null = null;
 
-  /** @param onEnd Called when a pull succeeds or fails */
+  /**
+   * Creates a puller with no requests.
+   *
+   * @param onEnd Called when a pull succeeds or fails
+   */
   constructor(images: Pick<FetchedImages, "pull">, onEnd: () => void) {
     this.#images = images;
     this.#onEnd = onEnd;
   }
 
-  /** Undefined unless this image was requested for this slot. */
+  /** The state of a slot's pull. Undefined unless this image was requested for this slot. */
   state(key: string, image: string): PullState | undefined {
     const request = this.#requests.get(key);
     return request?.image === image ? request.state : undefined;
@@ -55,7 +59,7 @@ export class ImagePuller {
     return this.#running === null && [...this.#requests.values()].every(({ state }) => state.kind !== "pulling");
   }
 
-  /** Forgets all other slots. */
+  /** Drops the requests of all slots except those in `keys`. */
   keep(keys: ReadonlySet<string>): void {
     for (const key of this.#requests.keys()) if (!keys.has(key)) this.#requests.delete(key);
     this.#abortUnwanted();
@@ -65,7 +69,7 @@ export class ImagePuller {
     if (!this.#due().some(({ image }) => image === this.#running?.image)) this.#running?.stop.abort();
   }
 
-  /** A background pull is interrupted by any other pull, and continues afterwards. */
+  /** The requests that may run now. A background pull gives way to any other pull, and continues afterwards. */
   #due(): PullRequest[] {
     const open = [...this.#requests.values()].filter(({ state }) => state.kind === "pulling");
     const urgent = open.filter(({ isBackground }) => !isBackground);

@@ -20,7 +20,7 @@ const RETRY_MAX_MS = 60 * 60_000;
 interface Download {
   readonly image: string;
   readonly generation: number;
-  /** Whether a tag that the device has already may have moved. */
+  /** Whether to pull even if the device has the image, because its tag may have moved. */
   readonly isAlwaysPulled: boolean;
   isDone: boolean;
   error: string | undefined;
@@ -32,7 +32,7 @@ export class Prefetch {
   readonly #engine: Pick<ContainerEngine, "imageId">;
   readonly #puller: ImagePuller;
   readonly #clock: Clock;
-  /** By the key that the puller knows them by. */
+  /** The downloads, keyed as in the puller. */
   #downloads = new Map<string, Download>();
 
   constructor(engine: Pick<ContainerEngine, "imageId">, puller: ImagePuller, clock: Clock) {
@@ -50,7 +50,7 @@ export class Prefetch {
     return Array.from(this.#downloads.values(), ({ generation, image }) => [image, generation]);
   }
 
-  /** Takes over the images that the entries name, and forgets all others. */
+  /** Tracks the images of each entry's next workload, and forgets all other images. */
   follow({ entries }: HeldState): void {
     const before = this.#downloads;
     this.#downloads = new Map();
@@ -89,7 +89,10 @@ export class Prefetch {
     return false;
   }
 
-  /** A failure stays in the report during the retries, so that each retry does not publish a new status. */
+  /**
+   * The state of an entry's prefetch, for its status. A failure stays in the report during the retries, so that each
+   * retry does not publish a new status.
+   */
   reportOn(entry: HeldEntry | undefined): DeploymentStatus["download"] {
     if (entry?.next === undefined) return undefined;
     const { images, version } = entry.next;

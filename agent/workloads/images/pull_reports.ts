@@ -1,6 +1,6 @@
 /**
- * Decides when a deployment's status shows new figures of a pull. Each report costs about a kilobyte on the link that
- * the pull needs, so they become rarer as it goes on.
+ * Decides when a deployment's status shows a pull's progress. Each report costs about a kilobyte on the link that the
+ * pull needs, so reports become rarer as the pull goes on.
  *
  * @module
  */
@@ -25,7 +25,7 @@ interface Report {
 export class PullReports {
   readonly #clock: Clock;
   readonly #onReport: () => void;
-  /** By image reference. */
+  /** The progress of each pull, keyed by image reference. */
   readonly #reports = new Map<string, Report>();
   #news = new Set<string>();
 
@@ -56,7 +56,7 @@ export class PullReports {
     this.#onReport();
   }
 
-  /** The images that have got new figures since the last call. */
+  /** The images whose reported progress has changed since the last call. */
   takeNews(): ReadonlySet<string> {
     const news = this.#news;
     this.#news = new Set();
@@ -64,8 +64,8 @@ export class PullReports {
   }
 
   /**
-   * A failure is reported anyway, so its report gets the latest figures. The first bytes of the next try are reported
-   * at once, and the pauses between reports start again from their minimum.
+   * Records that a pull has failed. A failure is reported anyway, so its report gets the latest figures. The first
+   * bytes of the next try are reported at once, and the pauses between reports start again from their minimum.
    */
   failed(image: string): void {
     const report = this.#reports.get(image);

@@ -44,7 +44,7 @@ export interface WorkloadLoopOptions {
   readonly gate: MutationGate;
   readonly held: () => HeldState;
   readonly readDelivered?: ReadDelivered;
-  /** Change windows end by the server's clock. Default: the device's. */
+  /** The server's time, by which change windows end. Defaults to the device's time. */
   readonly serverNowMs?: () => number;
   readonly statuses: Pick<StatusPublisher, "show">;
   readonly blockers: Blockers;
@@ -67,13 +67,20 @@ interface LoopHooks {
   readonly wake: () => void;
   /** Asks for a pass after a delay, in place of the one that an earlier call has asked for. */
   readonly lookAgainIn: (delayMs: number) => void;
-  /** Writes `workloads.json`. @returns whether it is on the disk */
+  /**
+   * Writes `workloads.json`.
+   *
+   * @returns whether the state is on disk
+   */
   readonly save: () => Promise<boolean>;
-  /** Called when a trial in the background has ended. Rejects if it met a defect. */
+  /** Called when a trial moves to the background. `ended` resolves with the trial's result, or rejects on a bug. */
   readonly onTrialEnd: (ended: Promise<Applied>) => void;
 }
 
-/** The loop's options, hooks and objects together. Each user names the few that it needs in its own parameter type. */
+/**
+ * The loop's options, hooks and objects together. Each consumer declares the parts that it needs in its own parameter
+ * type.
+ */
 export type LoopParts = Readonly<ReturnType<typeof createParts>>;
 
 export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {

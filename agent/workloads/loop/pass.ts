@@ -46,8 +46,8 @@ export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<Ne
 /** Gathers everything that the plan is made from. @returns null if the containers cannot be listed */
 async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed | null> {
   const { changes, held, save, secrets, upkeepAttempts } = parts;
-  // The trials are copied before the listing. One that ends meanwhile may leave half of its work in that listing, so
-  // the plan must still keep away from its containers.
+  // The trials are copied before the listing. A trial that ends meanwhile may leave half of its work in that listing,
+  // so the plan must still keep away from its containers.
   const trials = new Map(changes.trials);
   const containers = await listContainers(parts, signal);
   if (containers === null) return null;
@@ -55,7 +55,8 @@ async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed 
   const isSaved = await save();
   // The desired state is read after the last wait, so that the plan starts from the newest one.
   const desired = held();
-  // A new secret, login or revision may cure a failure. The failure is forgotten before the plan, which asks for it.
+  // A new secret, login or revision may fix a failure. Such failures are cleared before planning, which depends on
+  // them.
   const news = secrets.news(desired);
   upkeepAttempts.renew(news);
   changes.attempts.renew(news);
@@ -72,7 +73,7 @@ function damageFacts({ changes, survey }: LoopParts): DamageFacts {
 }
 
 /**
- * Updates what the loop knows across passes: backoffs, restart counts and the deployments' records. Nothing waits
+ * Updates what the loop knows across passes: backoffs, restart counts and the deployments' records. There is no `await`
  * between {@link planPass} and the end of this function, so no trial can write a record that this would overwrite.
  */
 function remember(plan: PassPlan, { changes, clock, restarts, upkeepAttempts }: LoopParts): { mustReplan: boolean } {
@@ -90,13 +91,14 @@ function remember(plan: PassPlan, { changes, clock, restarts, upkeepAttempts }: 
 }
 
 async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promise<"changed" | "unchanged" | "stale"> {
-  // Images are reserved before any step asks for a pull, because a pull on a full disk removes those that are not.
+  // Images are reserved before any step asks for a pull, because a pull on a full disk removes unreserved images.
   await steerPulls(plan, parts);
   releaseUnwanted(plan, parts);
-  // Room is made before the status is shown, so that a lack of space which the agent can fix holds no rollout.
+  // Disk space is freed before the status is reported, so that a shortage that the agent can fix does not stop a
+  // rollout.
   if (await parts.fullLayers.tend(plan, parts)) return "changed";
-  // What was found is shown before it is changed. The steps below may take minutes, and a device whose every pass
-  // changes something would otherwise never report. A restart also needs to know whether its deployment was ready.
+  // The status is reported before any container is changed. The steps below may take minutes, and a device whose every
+  // pass changes something would otherwise never report. A restart also needs to know whether its deployment was ready.
   report(plan, parts);
   // Remedies come before the plan's steps, which could otherwise keep them waiting for many passes.
   if (await applyRemedy(plan, parts)) return "changed";
@@ -126,15 +128,18 @@ async function steerPulls(plan: PassPlan, parts: LoopParts): Promise<void> {
   await prefetch.advance();
 }
 
-/** Starts the wait of the volumes whose deployment has left, and forgets the ended jobs of slots that are gone. */
+/**
+ * Starts the retention period of the volumes whose deployment has left, and forgets the ended jobs of slots that are
+ * gone.
+ */
 function releaseUnwanted(plan: PassPlan, { survey, volumes }: LoopParts): void {
   if (plan.isAllKnown) volumes.follow(plan.desired.entries);
   if (plan.mayPrune) survey.keep([...plan.upkeep, ...plan.changes.flatMap(({ slots }) => slots)]);
 }
 
 /**
- * Restarts containers that match their workload, and still need help. The first remedy that acts ends the pass. A
- * person's request goes first, because it is refused unless it begins in time.
+ * Restarts containers that match their workload, but do not work properly or were asked to restart. The first remedy
+ * that acts ends the pass. A person's request goes first, because it is refused unless it begins in time.
  *
  * @returns whether a container may have changed
  */
@@ -146,7 +151,10 @@ async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
   return await outdated.tend(plan, parts);
 }
 
-/** Plans from a listing that a change has made itself. Nothing was saved since that listing, so it plans no repair. */
+/**
+ * Plans the upkeep from a listing that was taken during a change. It plans no repairs, because the state has not been
+ * saved since that listing.
+ */
 function upkeepDuringChange(listed: readonly EngineContainer[], parts: LoopParts): readonly SlotPlan[] {
   const { changes, deviceId, held, interrupted } = parts;
   const damage = withoutRepairs(damageFacts(parts));

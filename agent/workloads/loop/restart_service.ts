@@ -27,7 +27,7 @@ interface RestartServiceOptions {
   readonly log: Logger;
 }
 
-/** Serves until the signal aborts. Never fails, because a device works without it. */
+/** Serves restart requests until the signal aborts. Never fails, because a device works without this service. */
 export async function serveRestarts(options: RestartServiceOptions, signal: AbortSignal): Promise<void> {
   const { bus, deviceId, log } = options;
   const answering = new Set<Promise<void>>();

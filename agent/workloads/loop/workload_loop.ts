@@ -21,10 +21,12 @@ export class WorkloadLoop {
   readonly #wakeUp: WakeUp;
   /** When the next pass begins, on the monotonic clock. */
   #dueMs = 0;
-  /** When the loop was last asked to look again, on the monotonic clock. */
+  /** The time of the pass that `lookAgainIn` last requested, on the monotonic clock. */
   #recheckMs = Number.POSITIVE_INFINITY;
   #saved = Promise.resolve(true);
-  /** Brought up to date only when the loop ends: a crash loop must not wear the disk. */
+  /**
+   * The restart counts to save. They are updated only when the loop ends, so that a crash loop does not wear the disk.
+   */
   #keptRestarts: KeptRestarts[] = [];
   /** A bug that a trial has met in the background. The loop throws it, so that the agent exits. */
   #defect: { readonly error: unknown } | null = null;
@@ -53,7 +55,9 @@ export class WorkloadLoop {
     this.#wakeUp.wake();
   }
 
-  /** When the signal aborts, mutations in progress finish or roll back, and no new ones start. */
+  /**
+   * Runs the workload loop. When the signal aborts, mutations in progress finish or roll back, and no new ones start.
+   */
   async run(signal: AbortSignal): Promise<void> {
     const { changes, kept, puller, restarts } = this.#parts;
     this.#restore(await kept.read());
@@ -83,7 +87,7 @@ export class WorkloadLoop {
       const next = await runPass(this.#parts, signal);
       // However the pass has ended, its records are saved before the next pass acts on them.
       await this.#save();
-      // A wake-up during the pass stays due.
+      // A wake-up during the pass has set `#dueMs` to 0, which must not be overwritten.
       if (this.#dueMs > 0) this.#dueMs = next === "at-once" ? 0 : this.#nextPassMs(startedMs);
     }
   }
@@ -133,10 +137,10 @@ export class WorkloadLoop {
   }
 
   /**
-   * Writes one at a time, since trials save too. Unlike a `Mutex`, the chain keeps an unexpected error, so that `run`
-   * throws it even if nobody waited for that write.
+   * Saves `workloads.json`, one write at a time, since trials save too. Unlike a `Mutex`, the promise chain keeps an
+   * unexpected error, so that `run` throws it even if nobody waited for that write.
    *
-   * @returns whether it is on the disk
+   * @returns whether the state is on disk
    */
   #save(): Promise<boolean> {
     return this.#saved = this.#saved.then(() => this.#write());

@@ -23,11 +23,14 @@ const VOLUMES_WAIT_HOURS = 30 * 24;
 const HOUR_MS = 60 * 60_000;
 
 interface Remembered extends Omit<KeptVolume, "isSpared" | "leftHours"> {
-  /** When it is deleted, on the monotonic clock. Undefined while its deployment is on the device. */
+  /** When the volume is to be deleted, on the monotonic clock. Undefined while its deployment is on the device. */
   readonly endsMs?: number | undefined;
 }
 
-/** Older agents saved no deployment's name, so their volumes are known by the deployment's ID alone. */
+/**
+ * Whether a volume belongs to a deployment. Older agents saved no deployment's name, so their volumes are known by the
+ * deployment's ID alone.
+ */
 function isOfDeployment(volume: Remembered, deploymentId: string, name: string): boolean {
   return volume.deployment === name || volume.slot.startsWith(slotKey(deploymentId, ""));
 }
@@ -40,7 +43,7 @@ export class AnonymousVolumes {
   readonly #engine: Pick<ContainerEngine, "removeVolume">;
   readonly #clock: Clock;
   readonly #log: Logger;
-  /** Newest last. */
+  /** The remembered volumes, newest last. */
   #volumes: readonly Remembered[] = [];
 
   constructor(engine: Pick<ContainerEngine, "removeVolume">, clock: Clock, log: Logger) {
@@ -79,7 +82,7 @@ export class AnonymousVolumes {
     }
   }
 
-  /** The volumes that the next container of these names inherits. */
+  /** The volumes that the next container with the same deployment name and container name inherits. */
   of(owner: Ownership): AnonymousVolume[] {
     const own = this.#volumes.filter((volume) => isOfContainer(volume, owner));
     return [...new Map(own.map(({ name, target }) => [target, { name, target }])).values()];

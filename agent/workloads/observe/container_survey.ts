@@ -22,12 +22,12 @@ type Engine = Pick<ContainerEngine, "imageDigest" | "imageId" | "inspect">;
 export class ContainerSurvey {
   readonly #engine: Engine;
   readonly #deviceId: string;
-  /** By container ID. */
+  /** The result of each container's inspection, keyed by container ID. */
   readonly #inspections = new Map<string, Inspection>();
-  /** By container ID: the digest of its image, or null if Podman has told none. */
+  /** The digest of each container's image, keyed by container ID; null if Podman reported none. */
   readonly #digests = new Map<string, string | null>();
   readonly #volumes: AnonymousVolumes;
-  /** By slot. */
+  /** The damaged containers that have exited, keyed by slot. */
   readonly #endedJobs = new Map<string, EndedJob>();
   /** Why a container of a slot could not be inspected. */
   readonly #failures = new Map<string, unknown>();
@@ -119,7 +119,8 @@ export class ContainerSurvey {
   }
 
   /**
-   * If Podman refuses the check, the image counts as intact. The refusal may last, and must not block a replacement.
+   * Whether an image is damaged or missing. If Podman refuses the check, the image counts as intact. The refusal may
+   * last, and must not block a replacement.
    */
   async #isImageDamaged(imageId: string, signal: AbortSignal): Promise<boolean> {
     try {
@@ -137,7 +138,7 @@ export class ContainerSurvey {
       this.#inspections.set(id, { volumes, damage: null });
       this.#volumes.remember(owner, volumes);
     } catch (error) {
-      // The next update inspects it.
+      // The next `update` inspects the container.
       if (!isFleetError(error)) throw error;
     }
   }
@@ -161,7 +162,7 @@ export class ContainerSurvey {
     return this.#volumes.of(owner);
   }
 
-  /** Forgets the jobs of all other slots. */
+  /** Forgets the ended jobs of all slots except these. */
   keep(slots: readonly SlotPlan[]): void {
     const keys = new Set(slots.map(({ key }) => key));
     for (const key of this.#endedJobs.keys()) if (!keys.has(key)) this.#endedJobs.delete(key);

@@ -17,12 +17,16 @@ interface ListingParts extends ListingOptions {
   readonly onProgress: () => void;
 }
 
-/** @returns null if Podman does not answer, or the signal has aborted */
+/**
+ * Lists the agent's containers, marks interrupted runs, and inspects new containers.
+ *
+ * @returns null if Podman does not answer, or the signal has aborted
+ */
 export async function listContainers(parts: ListingParts, signal: AbortSignal): Promise<EngineContainer[] | null> {
   const { interrupted, onProgress, outage, survey } = parts;
   try {
     const listed = await listOwn(parts, signal);
-    // Interrupted runs are marked before the survey, which would otherwise remember one as a finished job.
+    // Interrupted runs are marked before the survey, which would otherwise remember such a run as a finished job.
     const containers = interrupted.marked(listed);
     await survey.update(containers, onProgress, signal);
     outage.end();

@@ -38,7 +38,9 @@ export class PodmanOutage {
     log.state("podman", "Podman is unreachable", { error: errorText(error) }, "warn");
   }
 
-  /** Only a whole listing ends an outage, because the state of the containers is unknown until then. */
+  /**
+   * Ends the outage. Called only after a complete listing, because the state of the containers is unknown until then.
+   */
   end(): void {
     const { blockers, log } = this.#options;
     this.#failures = 0;

@@ -23,7 +23,7 @@ const BACKOFF_MAX_MS = 5 * 60_000;
 /** The pause that a crashing or unhealthy container gets before its next start or restart. */
 export interface ContainerBackoff {
   readonly id: string;
-  /** False if the container runs, but fails its health check. */
+  /** True for a crash loop; false if the container runs but fails its health check. */
   readonly isLooping: boolean;
   readonly backoffMs: number;
 }
@@ -31,7 +31,7 @@ export interface ContainerBackoff {
 /** A container as one listing shows it. */
 interface Look {
   readonly container: EngineContainer;
-  /** Whether it waits to be started. */
+  /** Whether the container is waiting to be started. */
   readonly isDown: boolean;
 }
 
@@ -43,7 +43,7 @@ interface Watched {
   /** The start time of the last run that the agent has stopped through no fault of the container. */
   excusedRunS?: number;
   total: number;
-  /** Restarts since it was last stable. */
+  /** Restarts since the container was last stable. */
   recent: number;
   /** Restarts in close succession. */
   burst: number;
@@ -52,7 +52,7 @@ interface Watched {
   /** When a restart was last seen. */
   restartedMs: number;
   backoffs: number;
-  /** Until then a container that is down stays down, and an unhealthy one is not restarted. */
+  /** The end of the backoff. Until then a container that is down stays down, and an unhealthy one is not restarted. */
   notBeforeMs: number;
 }
 
@@ -72,9 +72,9 @@ function startsBetween(
 
 export class RestartCounts {
   readonly #clock: Clock;
-  /** By container ID. */
+  /** The restart history of each container in service, keyed by container ID. */
   #watched = new Map<string, Watched>();
-  /** By container ID: the totals of the previous agent process, until this one has taken them over. */
+  /** The totals that the previous agent process saved, keyed by container ID, until they are merged into `#watched`. */
   readonly #earlier = new Map<string, KeptRestarts>();
 
   constructor(clock: Clock) {
@@ -164,7 +164,10 @@ export class RestartCounts {
     return state.kind === "present" ? this.#watched.get(state.container.id) : undefined;
   }
 
-  /** Does not count the next start of a container, which the agent is about to stop through no fault of its own. */
+  /**
+   * Excludes a container's next start from its restart count. Called before the agent stops a container that has not
+   * failed.
+   */
   excuse(id: string): void {
     const watched = this.#watched.get(id);
     if (watched === undefined) return;

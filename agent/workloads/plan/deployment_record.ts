@@ -32,7 +32,7 @@ export interface Owned {
   readonly container: EngineContainer;
 }
 
-/** Undefined if the entry is unusable. */
+/** The workload of a desired entry. Undefined if the entry is unusable. */
 export function workloadOf({ generation, revision = 1, rollBack, schema, workload }: HeldEntry): Workload | undefined {
   if (workload.kind !== "containers") return undefined;
   const containers = [...workload.containers];
@@ -52,7 +52,7 @@ export function belongsTo({ containers, generation }: Workload, { owner }: Pick<
   return wanted !== undefined && matchesSpec(owner, specDigests(wanted), generation);
 }
 
-/** False for a container that still has its temporary name. */
+/** Whether a container has its final name, and not the temporary name of a replacement. */
 export function isNamed({ container, owner }: Owned): boolean {
   return container.name === podmanName(owner);
 }
@@ -190,11 +190,13 @@ export function committed(record: DeploymentRecord, next: Workload, nowMs: numbe
 
 /** What a pass has seen of the workload in service. */
 export interface SeenInService {
-  /** `failedRunS` is the start time of a run that failed, though Podman did not restart it. */
+  /**
+   * The workload's containers. `failedRunS` is the start time of a run that failed, though Podman did not restart it.
+   */
   readonly containers: readonly (Owned & { readonly failedRunS: number | undefined })[];
-  /** Undefined while it is neither, such as just after a boot. */
+  /** Whether the workload is healthy. Undefined while that is not clear yet, such as just after a boot. */
   readonly isHealthy: boolean | undefined;
-  /** Whether its containers, and no others, are in place. */
+  /** Whether the workload's containers, and no others, are in place. */
   readonly isSettled: boolean;
 }
 

@@ -23,7 +23,7 @@ import {
 } from "./plan_slots.ts";
 import { awaitedBy, presentIn } from "./start_order.ts";
 
-/** A container that a change brings. Its steps fetch the image. */
+/** A container that a change creates. The slot's steps only fetch the image. */
 export interface Incoming extends SlotPlan {
   readonly wanted: WorkloadContainer;
   /** The new container, if an interrupted switch has left it running or done. */
@@ -35,12 +35,12 @@ export interface Outgoing {
   readonly key: string;
   readonly container: EngineContainer;
   /**
-   * When it is removed. `first`: it is left from an interrupted switch. `early`: before any new container exists, as a
-   * boot would otherwise start both. `last`: after the trial, as a boot does not start it. `spared`: after the trial too,
-   * though a boot may start it, as it cannot be created again.
+   * When the container is removed. `first`: at once, because an interrupted switch left it behind. `early`: before any
+   * new container exists, because a boot would otherwise start both. `last`: after the trial, because a boot does not
+   * start it. `spared`: also after the trial, although a boot may start it, because it cannot be recreated.
    */
   readonly removal: "first" | "early" | "last" | "spared";
-  /** Set if it can only be created again while the secrets that it names exist. */
+  /** The slot for testing that the container can be recreated. Set if the container uses secrets, which may be gone. */
   readonly rehearsal?: SlotPlan;
 }
 
@@ -51,21 +51,31 @@ export interface ChangePlan {
   readonly revision: string;
   readonly incoming: readonly Incoming[];
   readonly outgoing: readonly Outgoing[];
-  /** Every slot that it touches: those of `incoming`, then those that the new workload drops. */
+  /** Every slot that the change touches: those of `incoming`, then those that the new workload drops. */
   readonly slots: readonly SlotPlan[];
   /** The host ports of the old containers, as `80/tcp`. */
   readonly freedPorts: readonly string[];
-  /** Whether it takes back the desired workload. */
+  /** Whether the change is the device's own rollback from the desired workload to the previous one. */
   readonly isGoingBack: boolean;
   /** Whether the switch has begun, and was interrupted. */
   readonly isResumed: boolean;
-  /** Whether it has to wait for a container that is busy, paused, not ready, or has yet to be renamed or removed. */
+  /**
+   * Whether the change has to wait for a container that is busy, paused, not ready, or has yet to be renamed or
+   * removed.
+   */
   readonly isBlocked: boolean;
-  /** False if there is no service to restore: every container is a finished job or has never run. */
+  /**
+   * Whether the new containers must pass a trial. False if there is no service to restore: every container is a
+   * finished job or has never run.
+   */
   readonly hasTrial: boolean;
 }
 
-/** @param serving The slots of the workload in service */
+/**
+ * Plans which containers a change to `workload` creates, and which it stops.
+ *
+ * @param serving The slots of the workload in service
+ */
 export function planChange(
   deviceId: string,
   record: DeploymentRecord,
@@ -79,7 +89,7 @@ export function planChange(
   const incoming = workload.containers.flatMap((wanted): Incoming[] => {
     const slot = slotOf(deviceId, record, workload, wanted);
     if (staying.some(({ owner }) => owner.container === wanted.name)) return [];
-    // The upkeep sees to a container that is unchanged but missing.
+    // The upkeep creates a container that is unchanged but missing.
     const isMissing = own.every(({ owner }) => owner.container !== wanted.name);
     if (isMissing && current !== undefined && belongsTo(current, slot)) return [];
     const started = own.find((one) =>
@@ -127,8 +137,9 @@ export function planChange(
 }
 
 /**
- * Whether a new container depends on an unchanged one that is not ready. Neither it nor the old one could start then. An
- * unchanged one that is waiting itself does not count: the change may bring what it waits for.
+ * Whether a new container depends on an unchanged container that is not ready. Neither the new container nor its
+ * predecessor could start then. An unchanged container that waits for its own dependencies does not count, because the
+ * change may provide them.
  */
 function awaitsUnchanged(incoming: readonly Incoming[], workload: Workload, serving: readonly SlotPlan[]): boolean {
   const unchanged = serving.filter(({ awaitsOthers, key }) =>

@@ -39,7 +39,7 @@ export interface Problem {
 }
 
 interface DeploymentPlan {
-  /** To be remembered for the next plan. */
+  /** The deployment's updated record, to be remembered for the next plan. */
   readonly record: DeploymentRecord;
   /** Identifies the desired content and revision; undefined while they are unknown. */
   readonly revision: string | undefined;
@@ -51,9 +51,9 @@ interface DeploymentPlan {
 }
 
 export interface ContainerPlan {
-  /** Removals first: they free names and ports. */
+  /** The plan of each slot. Removals come first, because they free names and ports. */
   readonly slots: readonly SlotPlan[];
-  /** By deployment ID; without those that are being removed. */
+  /** The plan of each deployment that is not being removed, keyed by deployment ID. */
   readonly deployments: ReadonlyMap<string, DeploymentPlan>;
   /** Deployments whose entry is not applied, with the reason. */
   readonly leftAlone: ReadonlyMap<string, Problem>;
@@ -67,8 +67,10 @@ export const NO_DAMAGE: DamageFacts = {
 };
 
 /**
+ * Plans the upkeep and the changes of all deployments.
+ *
  * @param containers Every container that may be the agent's
- * @param records By deployment ID
+ * @param records The deployments' records, keyed by deployment ID
  */
 export function planContainers(
   deviceId: string,
@@ -127,7 +129,7 @@ function asUnstarted(job: Own): Own {
   return { ...job, container: { ...job.container, phase: "created" } };
 }
 
-/** Removal needs proof: a complete snapshot without the deployment. */
+/** Whether a deployment was removed from the device. Only a complete snapshot without the deployment proves that. */
 export function isRemoved({ entries, unreadable, whole }: HeldState, deploymentId: string): boolean {
   return whole && !entries.has(deploymentId) && !unreadable.has(deploymentId);
 }

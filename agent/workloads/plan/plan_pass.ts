@@ -28,7 +28,7 @@ export interface Observed {
   readonly containers: readonly EngineContainer[];
   /** By deployment ID: the trials that ran when the listing began. The listing may be stale for their containers. */
   readonly trials: ReadonlyMap<string, Trial>;
-  /** By deployment ID. */
+  /** The deployments' records, keyed by deployment ID. */
   readonly records: ReadonlyMap<string, DeploymentRecord>;
   readonly damage: DamageFacts;
   /** Whether `workloads.json` names the volumes of all these containers. */
@@ -50,7 +50,10 @@ export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "
   readonly wantedImages: ReadonlyMap<string, number>;
   /** Whether every desired workload is known. An entry that is missing or unusable may want any image or volume. */
   readonly isAllKnown: boolean;
-  /** Whether what no workload uses may be removed. A trial may need it again, or use it unseen by the listing. */
+  /**
+   * Whether unused images, networks and volumes may be removed. False during a trial, which may need them for a
+   * rollback, or use them in containers that the listing lacks.
+   */
   readonly mayPrune: boolean;
   /** Whether a container waits for something that Podman will soon finish by itself, such as a first health check. */
   readonly isSettling: boolean;
@@ -102,12 +105,18 @@ export function successorsWith(
     .map(({ wanted }) => wanted.name);
 }
 
-/** A trial that awaits a migration goes on after a failed health check, so only a pass can show that result. */
+/**
+ * Whether a change that awaits a migration has containers without a health result yet. Its trial continues after a
+ * failed check, so only another pass can report that result.
+ */
 function awaitsFirstChecks(change: ChangePlan, listed: readonly EngineContainer[]): boolean {
   return change.workload.awaitsMigration === true && successorsWith("starting", change, listed).length > 0;
 }
 
-/** A trial owns the slots that its change touches. Nothing else of its deployment is removed before it ends either. */
+/**
+ * The slots that no trial owns. A trial owns the slots that its change touches. Nothing else of its deployment is
+ * removed before it ends either.
+ */
 function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPlan[]): SlotPlan[] {
   const owned = new Set([...trials.values()].flatMap(({ change }) => change.slots.map(({ key }) => key)));
   return slots.filter(({ key, owner, wanted }) => {
@@ -116,7 +125,10 @@ function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPl
   });
 }
 
-/** A newer change cancels a trial, unless the planned record keeps its switch, as it does for a migration. */
+/**
+ * Whether a trial must be cancelled. A newer change cancels a trial, unless the planned record keeps its switch, as it
+ * does for a migration.
+ */
 function isUnwanted(onTrial: ChangePlan, desired: HeldState, plan: ContainerPlan): boolean {
   if (isRemoved(desired, onTrial.deploymentId)) return true;
   const { record, revision } = plan.deployments.get(onTrial.deploymentId) ?? {};

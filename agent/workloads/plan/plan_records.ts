@@ -13,7 +13,9 @@ import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
 export interface RestartFacts {
   /** Restarts since the container was last stable. */
   recentOf(slot: SlotPlan): number;
-  /** Whether it has restarted before this agent saw it, and has not been watched for long enough to call it stable. */
+  /**
+   * Whether the container restarted before this agent saw it, and has not been watched long enough to count as stable.
+   */
   isInDoubt(slot: SlotPlan): boolean;
   /** The start time of the last run that failed, though Podman did not restart it. */
   failedRunOf(slot: SlotPlan): number | undefined;
@@ -23,12 +25,12 @@ interface RecordFacts {
   readonly restarts: RestartFacts;
   /** Whether the last attempt at a change has failed. */
   hasFailed(change: ChangePlan): boolean;
-  /** On the monotonic clock. */
+  /** The current time on the monotonic clock. */
   readonly nowMs: number;
 }
 
 export interface RecordsPlan {
-  /** By deployment ID: all records from now on. */
+  /** The complete new set of records, keyed by deployment ID. */
   readonly records: ReadonlyMap<string, DeploymentRecord>;
   /** The records whose rollback has just been decided. */
   readonly rollbacks: readonly DeploymentRecord[];
@@ -36,15 +38,19 @@ export interface RecordsPlan {
   readonly mustReplan: boolean;
 }
 
-/** @param before The records from which the pass was planned */
+/**
+ * Updates each deployment's record from a pass's plan, and finds the rollbacks that must begin.
+ *
+ * @param before The records from which the pass was planned
+ */
 export function planRecords(
   { deployments, slots, trials }: PassPlan,
   before: ReadonlyMap<string, DeploymentRecord>,
   { hasFailed, nowMs, restarts }: RecordFacts,
 ): RecordsPlan {
   const records = new Map([...before].filter(([id]) => deployments.has(id) || trials.has(id)));
-  // A record leaves the disk before its containers go, or a boot without NATS would bring them back. If the disk cannot
-  // be written, they go all the same, because their removal may be what frees it.
+  // A record is deleted from disk before its containers are removed, or a boot without NATS would recreate them. If the
+  // disk cannot be written, the containers are removed anyway, because that may free the disk.
   let mustReplan = records.size < before.size;
   const rollbacks: DeploymentRecord[] = [];
   for (const [id, { change, record, revision }] of deployments) {

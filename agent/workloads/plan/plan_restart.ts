@@ -17,7 +17,7 @@ import { hasEnded, isAwaitedJob, isUnstoppable, type SlotPlan } from "./plan_slo
 export interface Restarted {
   readonly name: string;
   readonly container: EngineContainer;
-  /** With the container's own image, which its tag may no longer name. */
+  /** The container's slot, pinned to the container's current image, because the tag may have moved. */
   readonly slot: SlotPlan;
   /**
    * Whether the container is killed at once. A job that exited with 0 on a stop would let its dependents start too
@@ -40,7 +40,9 @@ export function refusal(reason: NonNullable<RestartAnswer["problem"]>["reason"],
   return { schema: RESTART_SCHEMA, restarted: [], waiting: [], problem: { reason, message: bounded(message) } };
 }
 
-/** Undefined unless the deployment is switching. A restart would fail the new workload's trial. */
+/**
+ * Returns a refusal if the deployment is switching workloads, because a restart would fail the new workload's trial.
+ */
 export function switchRefusal(deployment: string, records: Iterable<DeploymentRecord>): RestartAnswer | undefined {
   const isSwitching = [...records].some(({ name, switching }) => name === deployment && switching?.next !== undefined);
   return isSwitching
@@ -48,7 +50,11 @@ export function switchRefusal(deployment: string, records: Iterable<DeploymentRe
     : undefined;
 }
 
-/** @param slots Those of the workloads in service */
+/**
+ * Plans a requested restart, or returns a refusal if no container can be restarted.
+ *
+ * @param slots The slots of the workloads in service
+ */
 export function planRestart(
   target: RestartTarget,
   slots: readonly SlotPlan[],
@@ -100,7 +106,9 @@ function obstacleOf({ awaitsOthers, owner, state, wanted }: SlotPlan, target: Re
   return target.recreate && !isRecorded ? "cannot be created again, because its workload was not recorded" : undefined;
 }
 
-/** How a container has failed since it was restarted, if it has. A job may finish. */
+/**
+ * Describes how a container has failed since its restart, if it has. A job that finished with code 0 has not failed.
+ */
 export function exitOf(restarted: Restarted, container: EngineContainer): string | undefined {
   const { name, slot: { wanted }, waits } = restarted;
   const { exitCode, phase, restarts = 0, startedAtS, state } = container;

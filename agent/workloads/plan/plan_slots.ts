@@ -1,6 +1,6 @@
 /**
- * Plans the upkeep: the steps that keep a deployment's containers those of one workload, started, repaired, under their
- * names, and with nothing left of another workload. A slot is the place of one named container of a deployment. Pure.
+ * Plans the upkeep: the steps that create, start, repair and rename the containers of a deployment's workload in
+ * service, and remove those of any other workload. A slot is the place of one named container of a deployment. Pure.
  *
  * @module
  */
@@ -15,10 +15,15 @@ export type Step =
   | {
     readonly kind: "pull";
     readonly image: string;
-    /** `probe` is `missing`, but also accepts a damaged image once its registry has answered a pull. */
+    /**
+     * When to pull. `probe` is like `missing`, but also accepts a damaged image once its registry has answered a pull.
+     */
     readonly policy: "missing" | "always" | "never" | "probe";
     readonly meanwhile: string | null;
-    /** The ID of a damaged image that no container but those under repair may share a damaged layer with. */
+    /**
+     * The ID of the damaged image to repair. The repair proceeds only if every container that shares its damaged layer
+     * is being repaired too.
+     */
     readonly repairs?: string;
   }
   | { readonly kind: "create"; readonly name: string }
@@ -35,12 +40,12 @@ type SlotState =
   | { readonly kind: "present"; readonly container: EngineContainer };
 
 export interface SlotPlan {
-  /** `<deployment UUID>/<container>`. */
+  /** The slot's key: `<deployment UUID>/<container>`. */
   readonly key: string;
   readonly owner: Ownership;
-  /** Absent if the container is to be removed. */
+  /** The desired container. Absent if the container is to be removed. */
   readonly wanted?: WorkloadContainer;
-  /** For a container that comes back: the image that it had, which its tag may no longer name. */
+  /** The image that a restored container ran before. It is used instead of the tag, which may have moved. */
   readonly imageId?: string | undefined;
   readonly state: SlotState;
   readonly steps: readonly Step[];
@@ -57,13 +62,13 @@ export interface Inspection {
 
 /** What the agent knows about damage, besides its containers. */
 export interface DamageFacts {
-  /** By container ID. */
+  /** The result of inspecting the container with this ID, if it has been inspected. */
   inspectionOf(id: string): Inspection | undefined;
-  /** By slot: its last container, if that was damaged and had exited. The record outlives the container. */
+  /** A slot's last container, if it was damaged and had exited. The record outlives the container. */
   endedJobOf(key: string): EngineContainer | undefined;
   /** Whether the last attempt to change to this container failed for want of an intact image. */
   lacksImage(owner: Ownership): boolean;
-  /** By container ID: whether an attempt to remove it has failed. */
+  /** Whether an attempt to remove the container with this ID has failed. */
   resistsRemoval(id: string): boolean;
 }
 
@@ -127,7 +132,11 @@ export function leavingSlots(own: readonly Own[]): SlotPlan[] {
   );
 }
 
-/** @param aim The workload that the deployment is about to change to, if any */
+/**
+ * Plans the upkeep steps for each slot of one deployment.
+ *
+ * @param aim The workload that the deployment is about to change to, if any
+ */
 export function planUpkeep(
   deviceId: string,
   record: DeploymentRecord,
@@ -203,7 +212,10 @@ function planRunning(slot: Slot, { switching }: DeploymentRecord, own: Own): Slo
   return { ...slot, state: { kind: "present", container }, steps };
 }
 
-/** Keeps a container whose specification the agent does not have. Its successor's restart policy is the best guess. */
+/**
+ * Plans the upkeep of a container whose specification the agent lacks. The restart policy of its successor serves as
+ * the best guess.
+ */
 function planUnrecorded(record: DeploymentRecord, aim: Workload | undefined, own: Own, facts: DamageFacts): SlotPlan {
   const { container, inspection, owner } = own;
   const next = containerOf(aim, owner);
@@ -217,7 +229,7 @@ function planUnrecorded(record: DeploymentRecord, aim: Workload | undefined, own
       !facts.lacksImage(slotOf(owner.deviceId, record, aim, next).owner);
   const repair = mayServe ? [] : repairSteps(own, next);
   if (repair.length > 0) return { ...slot, state: STALE, steps: repair };
-  // One that never ran is not worth starting just before its replacement.
+  // A container that never ran is not worth starting just before its replacement.
   const plan = planRunning(slot, record, own);
   return container.phase === "created" ? { ...plan, steps: plan.steps.filter(({ kind }) => kind !== "start") } : plan;
 }
@@ -271,7 +283,10 @@ export function isAwaitedJob(name: string, containers: readonly WorkloadContaine
     .some((dependency) => dependency.name === name && dependency.condition === "completed");
 }
 
-/** An interrupted job runs again despite its restart policy if it is awaited. Its dependents would wait for ever. */
+/**
+ * Whether an interrupted job must run again despite its restart policy, because other containers would otherwise wait
+ * for it for ever.
+ */
 export function mustRunAgain(job: Owned, current: Workload | undefined): boolean {
   if (current === undefined || !wasInterrupted(job.container)) return false;
   return belongsTo(current, job) && isAwaitedJob(job.owner.container, current.containers);

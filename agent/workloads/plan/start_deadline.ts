@@ -10,8 +10,9 @@ import type { DeploymentRecord } from "../kept_workloads.ts";
 import type { ChangePlan } from "./plan_change.ts";
 
 /**
- * The device's own rollback and a switch that has begun are never too late. Failing containers lift no deadline that a
- * window has set, or one spell of ill health would start the change at noon. The operator sends a fix without one.
+ * Whether a change may no longer start, because its window has closed. A rollback by the device, or a switch that has
+ * begun, is never too late. Failing containers do not lift a window's deadline, or a brief failure could start the
+ * change at noon. The operator sends a fix without a deadline.
  */
 export function hasMissedWindow(
   change: ChangePlan,

@@ -14,7 +14,7 @@ import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
 
 type Dependency = NonNullable<WorkloadContainer["dependsOn"]>[number];
 
-/** Takes the start out of each slot whose dependencies are not met. Its other steps need not wait. */
+/** Removes the start step from each slot whose dependencies are not met. The slot's other steps need not wait. */
 export function inStartOrder(slots: readonly SlotPlan[], workload: Workload, own: readonly Owned[]): SlotPlan[] {
   const known = [...own, ...presentIn(slots)];
   return slots.map((slot) => {
@@ -32,7 +32,7 @@ export function presentIn(slots: readonly SlotPlan[]): Owned[] {
 /**
  * The names of the dependencies that a container still waits for.
  *
- * @param own The deployment's containers. Those of other workloads satisfy nothing
+ * @param own The deployment's containers. A container of another workload satisfies no dependency
  */
 export function awaitedBy({ dependsOn = [] }: WorkloadContainer, workload: Workload, own: readonly Owned[]): string[] {
   const isMet = (dependency: Dependency) =>

@@ -30,7 +30,10 @@ export interface RestartOutcome {
   readonly started: ReadonlyMap<string, Restarted>;
 }
 
-/** One container's failure does not keep the others down. Whatever stays undone is left to the upkeep. */
+/**
+ * Restarts or recreates the planned containers. One container's failure does not keep the others down. Whatever stays
+ * undone is left to the upkeep.
+ */
 export async function applyRestart(plan: RestartPlan, options: RestartOptions): Promise<RestartOutcome> {
   const { containers, recreates } = plan;
   const started = new Map<string, Restarted>();
@@ -51,7 +54,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
   if (obstacle !== undefined) return { answer: refusal("Failed", `${obstacle}; no container was touched`), started };
 
   await options.onStopping();
-  // All at once, so that the whole restart fits in a drain.
+  // The containers are stopped in parallel, so that the whole restart finishes within a drain.
   await Promise.all(containers.map((one) => attempt(one, () => (recreates ? discard : stop)(one, options))));
   for (const one of unharmed()) {
     await attempt(one, async () => {
@@ -71,8 +74,9 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
 }
 
 /**
- * A container whose secret or hardware is gone must not be removed, because it could not come back. The same holds on a
- * full disk without a reserve, unless the restart itself frees the space.
+ * Throws unless a container can be created again. A container whose secret or hardware is gone must not be removed,
+ * because it could not come back. The same holds on a full disk without a reserve, unless the restart itself frees the
+ * space.
  */
 async function requireCreatable({ slot }: Restarted, plan: RestartPlan, options: ApplyOptions): Promise<void> {
   try {

@@ -37,7 +37,11 @@ export class CrashLoops {
     this.#restarts = restarts;
   }
 
-  /** @returns whether it changed a container, which makes the listing stale */
+  /**
+   * Stops the containers that are in a crash loop, and restarts the unhealthy containers that are due.
+   *
+   * @returns whether a container was changed, which makes the listing stale
+   */
   async tend(slots: readonly SlotPlan[]): Promise<boolean> {
     const { clock, engine } = this.#options;
     this.#roomSinceMs = engine.isDiskFull() ? Infinity : Math.min(this.#roomSinceMs, clock.monotonicMs());

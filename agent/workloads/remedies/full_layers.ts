@@ -41,13 +41,16 @@ interface FullLayersOptions {
 
 export class FullLayers {
   readonly #options: FullLayersOptions;
-  /** Measuring a layer reads all its folders, so it is done only once for each failure. */
+  /**
+   * The failures for which the layers were already measured. Measuring reads all of a layer's folders, so it is done
+   * once per failure.
+   */
   readonly #measured = new WeakSet<Problem>();
   /** By deployment ID: the change for which the layers were measured before any failure. */
   readonly #measuredAhead = new Map<string, string>();
   /**
-   * By deployment ID: the change that has had its room made. If that was not enough, more tries would only keep
-   * restarting the application.
+   * The revision for which space was already freed, keyed by deployment ID. If that was not enough, more tries would
+   * only keep restarting the application.
    */
   readonly #served = new Map<string, string>();
 
@@ -82,7 +85,7 @@ export class FullLayers {
     const layers: Layer[] = [];
     for (const { container, key } of change.outgoing) {
       const slot = serving.find((one) => one.key === key);
-      // A job that has ended would run again.
+      // A job that has ended is skipped, because recreating it would run it again.
       if (slot?.wanted === undefined || hasEnded(container, slot.wanted)) continue;
       const sizeBytes = await largeLayerBytes(container.id, engine);
       if (sizeBytes > 0) layers.push({ slot, sizeBytes });

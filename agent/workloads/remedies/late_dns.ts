@@ -49,7 +49,7 @@ export class LateDns {
   readonly #options: LateDnsOptions;
   readonly #restarts: Pick<RestartCounts, "excuse">;
   readonly #changes: Changes;
-  /** By container ID. */
+  /** The last check of each container, keyed by container ID. */
   readonly #checks = new Map<string, Check>();
   /** The IDs of the containers that have had their one restart. */
   #restarted = new Set<string>();

@@ -47,7 +47,9 @@ type Restarter = Pick<RequestedRestarts, "restartSlot">;
 interface Trouble {
   readonly sinceMs: number;
   remedies: number;
-  /** Some programs reset their hardware at each start, so that no restart helps. */
+  /**
+   * The earliest time of the next remedy. Some programs reset their hardware at each start, so that no restart helps.
+   */
   notBeforeMs: number;
   /** The failed start that was looked into last. */
   failure?: Problem | null;
@@ -58,7 +60,7 @@ export class OutdatedContainers {
   readonly #attempts: Attempts;
   readonly #restarter: Restarter;
   #nextCheckMs = 0;
-  /** By container ID. */
+  /** The containers that have a problem, keyed by container ID. */
   #troubles = new Map<string, Trouble>();
 
   constructor(clock: Clock, attempts: Attempts, restarter: Restarter) {
@@ -67,16 +69,20 @@ export class OutdatedContainers {
     this.#restarter = restarter;
   }
 
-  /** @returns whether it has tried to restart or recreate a container, which makes the listing stale */
+  /**
+   * Restarts or recreates the outdated containers.
+   *
+   * @returns whether that was tried for any container, which makes the listing stale
+   */
   async tend({ trials, upkeep }: PassPlan, options: ApplyOptions): Promise<boolean> {
-    // A restart of any of its containers could fail a deployment's trial.
+    // Deployments on trial are skipped, because restarting any of their containers could fail the trial.
     const slots = upkeep.filter(({ owner }) => !trials.has(owner.deploymentId));
     const outdated = await this.#find(slots, options);
     for (const [slot, remedy] of outdated) await this.#restarter.restartSlot(slot, remedy, slots, options);
     return outdated.size > 0;
   }
 
-  /** What Podman fails to tell is left for a later call. */
+  /** Finds the slots that are due for a remedy. A container that Podman fails to describe is left for a later call. */
   async #find(slots: readonly SlotPlan[], options: ApplyOptions): Promise<Map<SlotPlan, Remedy>> {
     const found = new Map<SlotPlan, Remedy>();
     const nowMs = this.#clock.monotonicMs();
@@ -106,7 +112,10 @@ export class OutdatedContainers {
     return found;
   }
 
-  /** The new container is of today's version, so this happens once for each upgrade of Podman. */
+  /**
+   * Returns the remedy for a container that fails to start and was created by another version of Podman. The current
+   * version creates the replacement, so this happens once per upgrade of Podman.
+   */
   async #remedyWhileDown(container: EngineContainer, slot: SlotPlan, { engine }: ApplyOptions) {
     const failure = this.#attempts.failureOf(slot);
     if (failure?.reason !== "StartFailed") return undefined;
@@ -114,7 +123,10 @@ export class OutdatedContainers {
     return await engine.isFromOtherVersion(container) ? UNSTARTABLE : undefined;
   }
 
-  /** A container that is down is looked into only after another failed start, and so at the pace of its backoff. */
+  /**
+   * Whether a remedy is due. A container that is down is looked into only after another failed start, and so at the
+   * pace of its backoff.
+   */
   #isDue(remedy: Remedy, trouble: Trouble, slot: SlotPlan): boolean {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < trouble.notBeforeMs) return false;
@@ -149,8 +161,9 @@ function isJob({ owner, wanted }: SlotPlan, slots: readonly SlotPlan[]): boolean
 }
 
 /**
- * Without its hardware or one of its paths, a container that runs could not start again, and a new one would be no better
- * than one that is down. The agent cannot look into `/dev`, but Podman refuses to create such a container.
+ * Checks that a container's hardware and paths exist, by creating a test container: the agent cannot look into `/dev`,
+ * but Podman refuses the creation if something is missing. In that case a running container could not start again, and
+ * recreating a stopped one would not help.
  *
  * @throws {StepFailure} if something is missing
  */

@@ -1,7 +1,7 @@
 /**
- * Restarts containers through no fault of their own, so that it counts as no crash. An administrator's request waits for
- * the workload loop's next pass, so that no other change is under way. The request is held only in memory, and only
- * until its deadline.
+ * Restarts containers on request or as a remedy, without counting the restart as a crash. An administrator's request
+ * waits for the workload loop's next pass, so that no other change is under way. The request is held only in memory,
+ * and only until its deadline.
  *
  * @module
  */
@@ -31,7 +31,7 @@ interface RequestedRestartsOptions extends ListingOptions {
 /** What the agent does to a container of its own accord. */
 export interface Remedy {
   readonly recreate: boolean;
-  /** Completes "restarting containers" in the log. */
+  /** The reason, worded to follow "restarting containers" in the log. */
   readonly why: string;
 }
 
@@ -61,7 +61,10 @@ export class RequestedRestarts {
     this.#changes = changes;
   }
 
-  /** Refuses unless a pass takes the request within the time, and before the signal aborts. */
+  /**
+   * Queues a restart for the next pass, and waits for the result. Refuses unless a pass takes the request within
+   * `withinMs`, and before the signal aborts.
+   */
   async ask(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
     if (this.#request !== undefined) return refusal("Busy", "another restart is under way");
     const switching = this.#switchRefusal(target);

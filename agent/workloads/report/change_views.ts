@@ -16,15 +16,19 @@ import { type DeploymentView, deploymentViews, type SlotFacts, withHealth } from
 
 /** What is known about changes besides the plan. */
 interface ChangeFacts {
-  /** By deployment ID. */
+  /** The deployments' records, keyed by deployment ID. */
   readonly records: ReadonlyMap<string, DeploymentRecord>;
-  /** By deployment ID: those of the plan, and those that have begun since. */
+  /** The plan's trials and those that have begun since, keyed by deployment ID. */
   readonly trials: ReadonlyMap<string, Trial>;
   /** Why the last attempt to change a slot has failed. */
   failureOf(slot: SlotPlan): Problem | null;
 }
 
-/** @param serving What is known about the slots in service */
+/**
+ * Builds the view of each deployment, including its change or rollback.
+ *
+ * @param serving What is known about the slots in service
+ */
 export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: SlotFacts): DeploymentView[] {
   const { desired, leftAlone } = plan;
   const changes = changesOf(plan, facts.trials);
@@ -54,19 +58,22 @@ function migratingView(view: DeploymentView, unhealthy: readonly string[]): Depl
   return { ...view, phase: "progressing", reason, healthy: false, containers };
 }
 
-/** Adds which workload serves to a failed view, unless a rollback has said so already. */
+/** Adds to a failed view which workload is in service, unless a rollback has already set `serving`. */
 function withServing(view: DeploymentView, change: ChangePlan | undefined): DeploymentView {
   if (view.phase !== "failed") return view;
   return { serving: change === undefined ? "desired" : "previous", ...view };
 }
 
-/** The device's own rollback of the desired workload. That of an earlier one must not count against a newer change. */
+/**
+ * The device's own rollback of the desired workload. The rollback of an earlier workload must not count against a newer
+ * change.
+ */
 function rollbackOf(deploymentId: string, plan: PassPlan, { records }: ChangeFacts): DeploymentRecord["takenBack"] {
   const { takenBack } = records.get(deploymentId) ?? {};
   return takenBack?.revision === plan.deployments.get(deploymentId)?.revision ? takenBack : undefined;
 }
 
-/** Answers for the slots of changes, and leaves all other slots to `serving`. */
+/** Returns slot facts that cover the slots of changes, and delegate all other slots to `serving`. */
 function slotFactsDuring(
   changes: readonly ChangePlan[],
   plan: PassPlan,
@@ -96,7 +103,10 @@ function slotFactsDuring(
   };
 }
 
-/** The old container's failure shows only if it blocks the change, or leaves the slot with no container that starts. */
+/**
+ * Combines the failures of a slot's new and old containers. The old container's failure shows only if it blocks the
+ * change, or leaves the slot with no container that starts.
+ */
 function failureOfBoth({ isBlocked }: ChangePlan, ofNew: Problem | null, ofOld: Problem | null): Problem | null {
   if (ofNew === null) return isBlocked ? ofOld : null;
   if (ofOld?.reason !== "StartFailed") return ofNew;

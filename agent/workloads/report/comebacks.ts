@@ -14,7 +14,7 @@ const COMEBACK_MAX_MS = 60 * 60_000;
 export class Comebacks {
   readonly #clock: Clock;
   #shown: readonly DeploymentView[] = [];
-  /** By deployment ID: those that were ready before their restart, and have yet to come back. */
+  /** The deployments that were ready before their restart and are not ready again yet, keyed by deployment ID. */
   readonly #expected = new Map<string, { readonly entry: string; readonly untilMs: number }>();
 
   constructor(clock: Clock) {

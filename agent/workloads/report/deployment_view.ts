@@ -41,12 +41,12 @@ export interface DeploymentView
 /** What is known about a slot besides its plan. */
 export interface SlotFacts {
   failureOf(slot: SlotPlan): Problem | null;
-  /** Since its container was last stable. */
+  /** The number of restarts since the slot's container was last stable. */
   restartsOf(slot: SlotPlan): number;
   allRestartsOf(slot: SlotPlan): number;
   tried(slot: SlotPlan): boolean;
   pulling(slot: SlotPlan): boolean;
-  /** How much has arrived of its image, until the pull has succeeded. */
+  /** The download progress of the slot's image, until the pull has succeeded. */
   pullOf(slot: SlotPlan): PullProgress | undefined;
   /** The digest of a container's image. */
   digestOf(container: EngineContainer): string | undefined;
@@ -97,7 +97,9 @@ export function withHealth(view: DeploymentView, serving: readonly SlotPlan[], f
   return view.phase === "failed" ? { ...view, healthy: wanted.length > 0 } : view;
 }
 
-/** Ties a status to its entry. An earlier operator writes no `version`, and goes by the generation alone. */
+/**
+ * The fields that tie a status to its entry. An earlier operator writes no `version`, and goes by the generation alone.
+ */
 export function identityOf({ deploymentId, generation, name, revision, values, version }: HeldEntry) {
   const named = version === undefined ? {} : { version, revision };
   return defined({ deploymentId, name, generation, ...named, values: valuesDigest(values) });
@@ -154,7 +156,10 @@ function summarize(
   return { phase: "progressing", reason, containers };
 }
 
-/** Until a change has switched, and after it has failed, the old container is the one that the device runs. */
+/**
+ * The image and the start time to report for a slot. Until a change has switched, and after it has failed, the old
+ * container is the one that the device runs.
+ */
 function imageAndStart(slot: SlotPlan, facts: SlotFacts) {
   const { owner, state, wanted } = facts.predecessorOf?.(slot) ?? slot;
   const nextImage = slot.wanted?.image;
@@ -230,7 +235,7 @@ function pausedOrBusy(state: string): SlotView {
   return { state: "failed", reason: "ContainerPaused", error: "was paused manually" };
 }
 
-/** With Podman disabled, every desired deployment fails with `PodmanDisabled`. */
+/** The views of a device with Podman disabled: every desired deployment fails with `PodmanDisabled`. */
 export function viewsWithoutEngine(held: HeldState): DeploymentView[] {
   return [...held.entries.values()].map((entry) => ({
     ...identityOf(entry),
@@ -241,7 +246,7 @@ export function viewsWithoutEngine(held: HeldState): DeploymentView[] {
   }));
 }
 
-/** The status of a change that is too late. A failure of an earlier try stays in view. */
+/** The view of a change that has missed its window. The failure of an earlier try is still shown. */
 export function missedView(view: DeploymentView, missed: string | undefined): DeploymentView {
   if (missed === undefined || view.phase === "failed") return view;
   // The old containers serve until the next window, which may be a week away.

@@ -32,7 +32,7 @@ interface ReportParts {
   readonly statuses: Pick<StatusPublisher, "show">;
 }
 
-/** It does not wait for NATS: the publisher sends the statuses that have changed in the background. */
+/** Hands the status of each deployment to the publisher, which sends the changed statuses to NATS in the background. */
 export function report(plan: PassPlan, parts: ReportParts): void {
   const { changes, comebacks, statuses } = parts;
   // A trial that has ended since the listing still counts, because the plan does not show its result.

@@ -21,12 +21,12 @@ import { OwnDocument } from "../../reporting/own_document.ts";
 import type { Rereads } from "../../reporting/rereads.ts";
 import type { DeploymentView } from "./deployment_view.ts";
 
-/** What a view may take of a status, in bytes. The rest is for its ids and times. */
+/** Maximum size of a view, in bytes. It leaves room in the status for IDs and timestamps. */
 const VIEW_MAX_BYTES = DEPLOYMENT_STATUS_MAX_BYTES - 512;
 
 interface StatusPublisherOptions {
   readonly deviceId: string;
-  /** Each status names it, so every boot publishes the statuses again. */
+  /** The ID of the current boot. Each status includes it, so the statuses are published again after every boot. */
   readonly bootId?: string;
   readonly bus: Pick<Bus, "connected">;
   readonly bind: () => Promise<KvBucket>;
@@ -62,6 +62,8 @@ export class StatusPublisher {
   }
 
   /**
+   * Sets the views to publish, and wakes the publisher if they have changed.
+   *
    * @param views Every deployment that is desired or still has containers
    * @param whole Whether the list is complete; only then are other statuses deleted
    */
@@ -72,14 +74,17 @@ export class StatusPublisher {
     this.wake();
   }
 
-  /** Searches for leftover statuses again. That needs a consumer, so a fleet spreads it over some minutes. */
+  /**
+   * Schedules another search for leftover statuses. The search needs a NATS consumer, so a random delay spreads a
+   * fleet's searches over some minutes.
+   */
   scheduleRelist(): void {
     const { clock, random, rereads } = this.#options;
     this.#relistAtMs = Math.min(this.#relistAtMs, clock.monotonicMs() + rereads.putOffMs(random()));
     this.wake();
   }
 
-  /** The server has lost data, so every status is reread and restored at once. */
+  /** Makes the publisher reread and restore every status at once, after the server has lost data. */
   invalidate(): void {
     for (const document of this.#documents.values()) document.invalidate();
     this.scheduleRelist();
@@ -117,7 +122,7 @@ export class StatusPublisher {
         this.#dirty = true;
         // A missing bucket does not matter to a device without deployments.
         const isMissed = this.#views.length > 0 || !isFleetError(error, "E_BUS_NO_BUCKET");
-        // Expected while a fleet reconnects, and reporting it would add to the load.
+        // The consumer limit is expected while a fleet reconnects, and reporting it would add to the load.
         const isCrowded = isFleetError(error, "E_BUS_CONSUMER_LIMIT");
         if (bus.connected && isMissed && !isCrowded) blockers.set("deployment-status", errorText(error));
         log.state("deployment-status", "cannot publish deployment statuses", { error: errorText(error) }, "warn");
@@ -199,7 +204,10 @@ function fitting(view: Omit<DeploymentView, "deploymentId">): DeploymentStatus["
   return containers;
 }
 
-/** Whether both are about the same phase of the same entry. A restore can give one generation to two versions. */
+/**
+ * Whether a stored status and a view describe the same phase of the same entry. A restore can give one generation to
+ * two versions.
+ */
 function continues(present: DeploymentStatus, view: Omit<DeploymentView, "deploymentId">): boolean {
   if (present.phase !== view.phase || present.generation !== view.generation) return false;
   if (present.values !== view.values) return false;
