@@ -1,6 +1,6 @@
 /**
- * `agent.json`, the agent's configuration; `docs/reference/configuration.md` describes each setting.
- * Secrets live in separate files that only owner and group can open, never in the configuration, a URL or the command line.
+ * `agent.json`, the agent's configuration; `docs/reference/configuration.md` describes each setting. Secrets live in
+ * separate files that only owner and group can open, never in the configuration, a URL or the command line.
  *
  * @module
  */

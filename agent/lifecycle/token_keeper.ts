@@ -24,7 +24,9 @@ export const TOKEN_WAIT_MS = 2_000;
 const TOKEN_RETRY_MIN_MS = 5_000;
 /** Ceiling of later pauses, and the interval between renewals while logins fail, in ms: it spares the issuer. */
 export const TOKEN_RETRY_MAX_MS = 5 * 60_000;
-/** How long renewals may fail before a device reports it, in ms. In a large fleet some request has always just failed. */
+/**
+ * How long renewals may fail before a device reports it, in ms. In a large fleet some request has always just failed.
+ */
 export const TOKEN_RENEWAL_GRACE_MS = 10 * 60_000;
 
 /** Where the token survives a restart of the agent, in case the issuer is unreachable then. */

@@ -1,7 +1,8 @@
 /**
  * Reads a part of a container's log file, in Podman's format `k8s-file`.
  *
- * Podman's API would not do: 4.3 rounds times to seconds, joins the parts of a line to the line before, and bounds no size.
+ * Podman's API would not do: 4.3 rounds times to seconds, joins the parts of a line to the line before, and bounds no
+ * size.
  *
  * @module
  */

@@ -63,8 +63,8 @@ export class CarrierPull {
     const discard = (matches: (record: PullRecord) => boolean) => this.#leftovers.discard(matches, onPulled);
     const { found, stored } = await this.#find();
     this.isAnswered = true;
-    // An earlier try already unpacked the carrier, and Podman's own pull then failed, perhaps on a limit or a signature.
-    // The carrier is not offered again, because each offer would add to its history.
+    // An earlier try already unpacked the carrier, and Podman's own pull then failed, perhaps on a limit or a
+    // signature. The carrier is not offered again, because each offer would add to its history.
     if (stored.isUnpacked && await this.#storage.isIntact(stored.id, signal)) return;
     const diffIds = await this.#diffIdsOf(found);
     const carrier = carrierOf(image, found.manifest, diffIds, architecture);

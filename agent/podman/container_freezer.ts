@@ -1,8 +1,8 @@
 /**
  * Freezes the containers of Podman's user through that user's service manager, in which each container has a scope.
  *
- * Podman's own `pause` is not safe on a full disk. Podman freezes the container, fails to record that, and then refuses to
- * unpause it. systemd writes nothing to the disk.
+ * Podman's own `pause` is not safe on a full disk. Podman freezes the container, fails to record that, and then refuses
+ * to unpause it. systemd writes nothing to the disk.
  *
  * @module
  */

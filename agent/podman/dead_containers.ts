@@ -1,9 +1,10 @@
 /**
  * Finds containers that Podman lists as running or stopping although their process has ended.
  *
- * Podman learns of an exit from the container's monitor, conmon. If the disk is full at that moment, or conmon was killed too,
- * the exit is never recorded. Podman's option `sync` would notice only the first case, and writes an event for each container.
- * So the agent asks the kernel whether the process exists, which needs neither a request nor a write.
+ * Podman learns of an exit from the container's monitor, conmon. If the disk is full at that moment, or conmon was
+ * killed too, the exit is never recorded. Podman's option `sync` would notice only the first case, and writes an event
+ * for each container. So the agent asks the kernel whether the process exists, which needs neither a request nor a
+ * write.
  *
  * @module
  */
@@ -79,7 +80,8 @@ export class DeadContainers {
     if (!Pid || !ConmonPid || !isProcessGone(Pid) || !isProcessGone(ConmonPid)) return false;
     if (Status !== "running") return Status === "stopping";
     if (await this.#hasProcesses(id, signal)) return false;
-    // Without conmon, only a stop makes Podman look for the process. Podman 5 records the exit and answers with an error.
+    // Without conmon, only a stop makes Podman look for the process. Podman 5 records the exit and answers with an
+    // error.
     const stop = {
       what: `stop ${id.slice(0, 12)}`,
       method: "POST",

@@ -1,9 +1,10 @@
 /**
- * Holds disk space and inodes back for the day on which the disk is full. Podman writes to the disk in order to start, and
- * for every change to a container, so nothing could free the disk otherwise. `reserve_loans.ts` decides when the reserve is used.
+ * Holds disk space and inodes back for the day on which the disk is full. Podman writes to the disk in order to start,
+ * and for every change to a container, so nothing could free the disk otherwise. `reserve_loans.ts` decides when the
+ * reserve is used.
  *
- * A file holds the space, and a folder of empty files holds the inodes. A failure of the file system only leaves the reserve
- * smaller or larger than was asked for.
+ * A file holds the space, and a folder of empty files holds the inodes. A failure of the file system only leaves the
+ * reserve smaller or larger than was asked for.
  *
  * @module
  */

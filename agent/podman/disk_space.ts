@@ -40,7 +40,9 @@ export function readDiskSpace(path: string): FileSystemSpace | null {
   }
 }
 
-/** Compares two disks by their sizes, because subvolumes and overlays share a disk although their device numbers differ. */
+/**
+ * Compares two disks by their sizes, because subvolumes and overlays share a disk although their device numbers differ.
+ */
 export function isSameDisk(one: FileSystemSpace, other: FileSystemSpace): boolean {
   return one.totalBytes === other.totalBytes;
 }

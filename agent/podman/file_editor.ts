@@ -1,7 +1,7 @@
 /**
- * Edits Podman's files, such as those in a volume. The agent's sandbox cannot write there, and Podman has no request that
- * deletes a file. So a short-lived container makes the edits. It runs the device's own shell on an empty root, because
- * an image may have no shell.
+ * Edits Podman's files, such as those in a volume. The agent's sandbox cannot write there, and Podman has no request
+ * that deletes a file. So a short-lived container makes the edits. It runs the device's own shell on an empty root,
+ * because an image may have no shell.
  *
  * @module
  */

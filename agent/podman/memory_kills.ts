@@ -1,7 +1,7 @@
 /**
- * Works out whether a container's last failure was a kill for lack of memory. No single source tells. Podman 5 marks such
- * a container, but never clears the mark. Podman 4 loses the mark, and every version resets the exit code at a restart.
- * The code survives in Podman's events, but a system user cannot read those if they go to the journal.
+ * Works out whether a container's last failure was a kill for lack of memory. No single source tells. Podman 5 marks
+ * such a container, but never clears the mark. Podman 4 loses the mark, and every version resets the exit code at a
+ * restart. The code survives in Podman's events, but a system user cannot read those if they go to the journal.
  *
  * @module
  */

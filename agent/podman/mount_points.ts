@@ -1,8 +1,8 @@
 /**
  * Decides what to change in a volume because of the mounts inside it. Pure.
  *
- * To mount a file inside a volume, the runtime creates an empty file there, and the folders that lead to it. They belong
- * to root, and they outlive the container. Podman does not tell where it has mounted a secret, so each container
+ * To mount a file inside a volume, the runtime creates an empty file there, and the folders that lead to it. They
+ * belong to root, and they outlive the container. Podman does not tell where it has mounted a secret, so each container
  * carries a record of its mounts.
  *
  * @module

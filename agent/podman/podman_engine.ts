@@ -70,7 +70,9 @@ import { engineReference, type LogSettings, specGenerator } from "./spec_generat
 import { signalAndWait } from "./stop_signal.ts";
 import { deleteVolume, keepVolume } from "./volume_keepers.ts";
 
-/** Timeout for a step of a pull that downloads no layer, in ms: a slow card takes long to unpack and write gigabytes. */
+/**
+ * Timeout for a step of a pull that downloads no layer, in ms: a slow card takes long to unpack and write gigabytes.
+ */
 const PODMAN_PULL_TIMEOUT_MS = 120 * 60_000;
 
 /** How long the files of one image are checked, in ms. Other workloads wait meanwhile. */
@@ -531,8 +533,8 @@ export class PodmanEngine implements ContainerEngine {
       const query = kill || tries > 0 ? { query: { timeout: "0" } } : {};
       const { status } = await this.#api.expect({ ...request, ...query }, [204, 304, 404]);
       if (status === 404) return;
-      // Podman 4.3 ignores a stop between two runs, which is where a crash loop spends most of its time. It also forgets a
-      // stop that it has accepted, if the run ends by itself at that moment and the next one begins.
+      // Podman 4.3 ignores a stop between two runs, which is where a crash loop spends most of its time. It also
+      // forgets a stop that it has accepted, if the run ends by itself at that moment and the next one begins.
       const runs = await inspectContainer(this.#api, id, inspectedRuns);
       if (runs === null || !keepsRunning(runs)) return;
       if (status === 204 && !runs.RestartCount) return;

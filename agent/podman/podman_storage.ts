@@ -1,6 +1,6 @@
 /**
- * Podman's files on the disk, for what its API does not offer: syncing them, telling whether a power failure has cut them
- * short, and finding the layers that belong to no image.
+ * Podman's files on the disk, for what its API does not offer: syncing them, telling whether a power failure has cut
+ * them short, and finding the layers that belong to no image.
  *
  * Podman syncs its lists of layers and images, but not the files that it unpacks.
  *

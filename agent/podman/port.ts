@@ -128,7 +128,9 @@ export interface Networking {
    * @returns whether its name servers were out of date
    */
   refresh(id: string): Promise<boolean>;
-  /** Whether a running container's name for `host-gateway` no longer leads to the device, and would in a new container. */
+  /**
+   * Whether a running container's name for `host-gateway` no longer leads to the device, and would in a new container.
+   */
   hasStaleGateway(id: string, name: string): Promise<boolean>;
 }
 
@@ -175,7 +177,9 @@ export interface ContainerEngine {
   layerBytes(id: string): Promise<number>;
   /** Whether hardware that a running container has at one of these paths has been unplugged since its start. */
   hasLostHardware(container: EngineContainer, paths: readonly string[]): Promise<boolean>;
-  /** Whether another version of the engine has created a container. True if an older agent has not noted the version. */
+  /**
+   * Whether another version of the engine has created a container. True if an older agent has not noted the version.
+   */
   isFromOtherVersion(container: EngineContainer): Promise<boolean>;
   /** Empties each log of these containers that exceeds the size limit. Cheap if no log does. */
   limitLogs(ids: readonly string[]): Promise<void>;
@@ -191,14 +195,14 @@ export interface ContainerEngine {
    */
   imagesSharingDamage(id: string): Promise<string[]>;
   /**
-   * Pulls an image, writes it to the disk and returns its ID. The next pull continues one that was aborted or has failed,
-   * unless its error is a `LostDownloadError`. The engine reuses the layers that it has, even damaged ones, until the last
-   * image with them is removed. Only one pull may run at a time.
+   * Pulls an image, writes it to the disk and returns its ID. The next pull continues one that was aborted or has
+   * failed, unless its error is a `LostDownloadError`. The engine reuses the layers that it has, even damaged ones,
+   * until the last image with them is removed. Only one pull may run at a time.
    */
   pull(image: string, signal: AbortSignal, options?: PullOptions): Promise<string>;
   /**
-   * Removes what unfinished pulls have left of the images that are not wanted. The engine may go on with an aborted pull,
-   * so call this regularly. No pull may be running.
+   * Removes what unfinished pulls have left of the images that are not wanted. The engine may go on with an aborted
+   * pull, so call this regularly. No pull may be running.
    */
   discardDownloads(isWanted: (image: string) => boolean, onPulled?: OnPulled): Promise<void>;
   /** Removes the layers that a failed pull has unpacked, and keeps its downloads. No pull may be running. */

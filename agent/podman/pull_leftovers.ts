@@ -166,8 +166,8 @@ export class PullLeftovers {
   }
 
   /**
-   * Removes the downloads, carriers and layers of the pulls that match, and whatever Podman has added since to those that
-   * were discarded earlier.
+   * Removes the downloads, carriers and layers of the pulls that match, and whatever Podman has added since to those
+   * that were discarded earlier.
    *
    * @returns the pulls that match
    */

@@ -86,7 +86,10 @@ export class ReserveLoans implements AsyncDisposable {
     });
   }
 
-  /** Thaws the containers and ends all lending. The agent may exit during a step, and an older agent would not thaw them. */
+  /**
+   * Thaws the containers and ends all lending. The agent may exit during a step, and an older agent would not thaw
+   * them.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isDisposed = true;
     await this.#mutex.hold(async () => {

@@ -48,7 +48,9 @@ import { afterInterruption } from "./pull_patience.ts";
 import { RegistryLimits } from "./registry_limits.ts";
 import { engineReference } from "./spec_generator.ts";
 
-/** Timeout for reading Podman's settings, in ms. Podman also searches the installed packages, which is slow on a card. */
+/**
+ * Timeout for reading Podman's settings, in ms. Podman also searches the installed packages, which is slow on a card.
+ */
 const PODMAN_SETTINGS_TIMEOUT_MS = 5 * 60_000;
 
 export interface DownloadSettings {

@@ -1,6 +1,6 @@
 /**
- * Lets a container end in an orderly way on a full disk. Podman's `stop` writes to its database before it sends the stop
- * signal, and a container that is frozen for a loan of the reserve could not act on that signal.
+ * Lets a container end in an orderly way on a full disk. Podman's `stop` writes to its database before it sends the
+ * stop signal, and a container that is frozen for a loan of the reserve could not act on that signal.
  *
  * @module
  */

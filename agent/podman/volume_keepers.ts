@@ -1,9 +1,10 @@
 /**
  * Protects anonymous volumes from a power cut during the removal of their container.
  *
- * At the next boot, Podman 5 finishes such a removal, and deletes the container's anonymous volumes whatever the request
- * said. It spares only the volumes that another container has. So each volume gets a *keeper*, which is a container that
- * has no image and never runs. The keeper stays until the volume is deleted, because its own removal has the same risk.
+ * At the next boot, Podman 5 finishes such a removal, and deletes the container's anonymous volumes whatever the
+ * request said. It spares only the volumes that another container has. So each volume gets a *keeper*, which is a
+ * container that has no image and never runs. The keeper stays until the volume is deleted, because its own removal has
+ * the same risk.
  *
  * Named volumes would need no keeper, but Podman cannot give a name to a volume that already holds data.
  *

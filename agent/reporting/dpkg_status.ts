@@ -42,7 +42,9 @@ export function packageListOf(status: string, kernel: RunningKernel): PackageLis
   return { schema: PACKAGE_LIST_SCHEMA, sources: [...new Set(pairs)].sort().join(" ") };
 }
 
-/** The running kernel, both as `linux` and under its own source. The version is unknown if no package has that kernel. */
+/**
+ * The running kernel, both as `linux` and under its own source. The version is unknown if no package has that kernel.
+ */
 function kernelPairs(images: readonly BinaryPackage[], { release, build }: RunningKernel): string[] {
   const running = images.find(({ name }) => KERNEL_IMAGE.exec(name)?.[1] === release);
   // Debian can upgrade a kernel without changing its release, and dpkg then knows only the version that will run next.

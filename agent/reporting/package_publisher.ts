@@ -20,7 +20,9 @@ import { packageListOf, type RunningKernel } from "./dpkg_status.ts";
 import { OwnDocument } from "./own_document.ts";
 import type { Rereads } from "./rereads.ts";
 
-/** The pause after the first failure, in ms. It doubles up to the interval of rereads, because each try costs traffic. */
+/**
+ * The pause after the first failure, in ms. It doubles up to the interval of rereads, because each try costs traffic.
+ */
 const RETRY_FIRST_MS = 15_000;
 
 interface PackagePublisherOptions {

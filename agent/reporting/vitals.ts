@@ -48,7 +48,10 @@ interface VitalsSource {
 /** File systems that stop upgrades or logging when they fill up. */
 const MOUNT_POINTS = ["/usr", "/var", "/boot", "/boot/firmware"];
 
-/** Bytes available to an unprivileged process on the file system of a path; 0 if its inodes have run out, null if unknown. */
+/**
+ * Bytes available to an unprivileged process on the file system of a path; 0 if its inodes have run out, null if
+ * unknown.
+ */
 export function freeBytes(path: string): number | null {
   const free = readDiskSpace(path)?.free;
   if (free === undefined) return null;

@@ -313,7 +313,8 @@ type MirrorDecision =
   | { readonly kind: "write"; readonly status: AgentUpgradeStatus };
 
 /**
- * The status key holds one attempt. If it differs from the updater's transaction:
+ * Whether the published status wins over the updater's transaction. The status key holds one attempt, so if the two
+ * are about different attempts:
  *
  * 1. An active transaction always wins.
  * 2. Otherwise the attempt that is being sent, or that the intent names, wins.

@@ -14,7 +14,9 @@ import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import type { SystemIntentFacts, SystemRejection } from "./system_rules.ts";
 import { defer, type Deferral, DEFERRALS } from "./updater_client.ts";
 
-/** How far off the computed start of a boot may be, in ms. The broker's time is measured over a link that may be slow. */
+/**
+ * How far off the computed start of a boot may be, in ms. The broker's time is measured over a link that may be slow.
+ */
 const BOOT_TIME_ERROR_MS = 10_000;
 
 export interface RebootFacts extends Omit<SystemIntentFacts, "freeBytes"> {
@@ -78,8 +80,9 @@ export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): Reboot
   if (attempt.bootId === UNKNOWN_BOOT || bootId === UNKNOWN_BOOT) {
     return reject("InvalidAttempt", "bootId: the device's boot was unknown, so the reboot could have happened twice");
   }
-  // The intent's boot id may be wrong either way. It is too old if the device has been offline since an earlier boot, and
-  // too new if the operator has written the intent late or after a restore. So the uptime decides wherever it is known.
+  // The intent's boot id may be wrong either way. It is too old if the device has been offline since an earlier boot,
+  // and too new if the operator has written the intent late or after a restore. So the uptime decides wherever it is
+  // known.
   const goesByUptime = published === null && uptimeMs !== null;
   if (!goesByUptime && bootToEnd(attempt, published) !== bootId) return { kind: "booted" };
   const accepted = progressAtUpdater(attempt.attemptId, updater);

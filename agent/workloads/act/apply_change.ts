@@ -333,7 +333,9 @@ function mayMigrate({ incoming, isGoingBack, workload }: ChangePlan): boolean {
   return incoming.some(({ wanted }) => wanted.healthCheck !== undefined);
 }
 
-/** Whether a new container is in its first run, does not pass its health check yet, and has time left for a migration. */
+/**
+ * Whether a new container is in its first run, does not pass its health check yet, and has time left for a migration.
+ */
 function isStillStarting(
   { wanted }: Incoming,
   run: Run,

@@ -50,7 +50,10 @@ export type Applied =
   | { readonly kind: "done" }
   /** An image is being pulled, or the change has its images and waits for its next window. */
   | { readonly kind: "waiting"; readonly hasImages?: true }
-  /** The gate closed or the signal aborted. Finished steps stay; an unfinished switch was undone or left to the next loop. */
+  /**
+   * The gate closed or the signal aborted. Finished steps stay; an unfinished switch was undone or left to the next
+   * loop.
+   */
   | { readonly kind: "closed" }
   /** A new container failed, and the old workload is running again unless it failed too. */
   | Failure & { readonly kind: "rolled-back"; readonly isDown?: true }
@@ -195,7 +198,9 @@ async function mutate(
   }
 }
 
-/** The size of a container's own layer if that may be what fills a disk, and otherwise 0. Also 0 if Podman does not say. */
+/**
+ * The size of a container's own layer if that may be what fills a disk, and otherwise 0. Also 0 if Podman does not say.
+ */
 export async function largeLayerBytes(id: string, engine: Pick<ContainerEngine, "layerBytes">): Promise<number> {
   try {
     const sizeBytes = await engine.layerBytes(id);

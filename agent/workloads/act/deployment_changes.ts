@@ -1,6 +1,6 @@
 /**
- * Keeps the deployments' records between passes, and runs their changes: it decides when one is due, follows its trial in
- * the background, and remembers how it ended.
+ * Keeps the deployments' records between passes, and runs their changes: it decides when one is due, follows its trial
+ * in the background, and remembers how it ended.
  *
  * @module
  */

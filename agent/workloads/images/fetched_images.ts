@@ -184,8 +184,8 @@ export class FetchedImages {
   }
 
   /**
-   * Pulls an image, and if it turns out to be damaged, removes it and pulls it again. It stays damaged while a container
-   * still uses the damaged layer. An intact image that was already on the device is not tracked.
+   * Pulls an image, and if it turns out to be damaged, removes it and pulls it again. It stays damaged while a
+   * container still uses the damaged layer. An intact image that was already on the device is not tracked.
    *
    * @throws `E_ENGINE_*`
    */

@@ -41,7 +41,9 @@ export class WorkloadLoop {
     });
   }
 
-  /** Restarts containers in the next pass. Refuses if that does not begin within the time, or the signal aborts first. */
+  /**
+   * Restarts containers in the next pass. Refuses if that does not begin within the time, or the signal aborts first.
+   */
   restart(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
     const answer = this.#parts.requestedRestarts.ask(target, withinMs, signal);
     this.wake();

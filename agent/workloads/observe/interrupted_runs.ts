@@ -1,6 +1,6 @@
 /**
- * Tells a container that a shutdown has stopped from a job that has finished or failed. Podman cannot, because a program
- * may exit with any code when it is asked to stop.
+ * Tells a container that a shutdown has stopped from a job that has finished or failed. Podman cannot, because a
+ * program may exit with any code when it is asked to stop.
  *
  * A shutdown stops the agent first. So the agent notes when it stops, and if it next starts in another boot, every run
  * that has ended since was interrupted. Such a container is shown like one that a power failure has cut off.

@@ -11,7 +11,10 @@ import { shouldStart, type SlotPlan } from "../plan/plan_slots.ts";
 
 /** How long a container must run after an unexpected restart to count as healthy again, in ms. */
 export const RESTART_STABLE_MS = 3 * 60_000;
-/** Restarts at most this far apart belong to one crash loop, in ms. A longer run may do useful work, and is not cut short. */
+/**
+ * Restarts at most this far apart belong to one crash loop, in ms. A longer run may do useful work, and is not cut
+ * short.
+ */
 const LOOP_GAP_MS = 10_000;
 /** Restarts that make a crash loop. */
 const LOOP_RESTARTS_MIN = 3;
@@ -186,7 +189,10 @@ export class RestartCounts {
     return this.#of(slot)?.recent ?? 0;
   }
 
-  /** Whether a container has restarted before this agent saw it, and has not been watched for long enough to call it stable. */
+  /**
+   * Whether a container has restarted before this agent saw it, and has not been watched for long enough to call it
+   * stable.
+   */
   isInDoubt(slot: SlotPlan): boolean {
     const { firstSeenMs = 0, total = 0 } = this.#of(slot) ?? {};
     return total > 0 && this.#clock.monotonicMs() - firstSeenMs < RESTART_STABLE_MS;

@@ -1,5 +1,6 @@
 /**
- * Decides what the device remembers about each deployment after a listing, and so whether it rolls a workload back. Pure.
+ * Decides what the device remembers about each deployment after a listing, and so whether it rolls a workload back.
+ * Pure.
  *
  * @module
  */

@@ -114,7 +114,8 @@ export function exitOf(restarted: Restarted, container: EngineContainer): string
   const { exitCode, phase, restarts = 0, startedAtS, state } = container;
   const isStillWaiting = waits && (startedAtS === 0 || runOf(container) === runOf(restarted.container));
   if (isStillWaiting) return undefined;
-  // While the agent stops a crash loop, Podman may have reset its count, and call the container initialized or stopping.
+  // While the agent stops a crash loop, Podman may have reset its count, and call the container initialized or
+  // stopping.
   const isUp = phase === "running" || state === "paused";
   if (isUp && restarts === 0) return undefined;
   if (wanted !== undefined && hasEnded(container, wanted) && exitCode === 0) return undefined;

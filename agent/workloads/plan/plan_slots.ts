@@ -107,8 +107,8 @@ export function imageIdOf({ imageIds = {} }: Workload, { name }: WorkloadContain
 }
 
 /**
- * Whether a container is paused, or Podman is busy with it, so that it is left for a later pass. A container that is stopping
- * can be stopped again, and would stay as it is for ever if Podman was killed in the middle of the stop.
+ * Whether a container is paused, or Podman is busy with it, so that it is left for a later pass. A container that is
+ * stopping can be stopped again, and would stay as it is for ever if Podman was killed in the middle of the stop.
  */
 export function isUnstoppable({ phase, state }: EngineContainer): boolean {
   return phase === "other" && state !== "stopping";

@@ -54,8 +54,8 @@ export class CrashLoops {
   }
 
   /**
-   * Whether the disk has had room for long enough that a slot's health check has run since. On a full disk every check fails,
-   * and a container that still serves might not start again.
+   * Whether the disk has had room for long enough that a slot's health check has run since. On a full disk every check
+   * fails, and a container that still serves might not start again.
    */
   #trustsHealth({ wanted }: SlotPlan): boolean {
     const check = wanted?.healthCheck && containerContent(wanted).healthCheck;

@@ -93,7 +93,9 @@ export class FullLayers {
     return layersToFree(layers, missingBytes).map(({ slot }) => slot);
   }
 
-  /** How many bytes a change lacks at least. Undefined if it lacks none, or the layers were measured for this shortage. */
+  /**
+   * How many bytes a change lacks at least. Undefined if it lacks none, or the layers were measured for this shortage.
+   */
   async #newShortage(change: ChangePlan, engine: ApplyOptions["engine"]): Promise<number | undefined> {
     const failures = change.slots.flatMap((slot) => this.#options.changes.attempts.failureOf(slot) ?? []);
     const failure = failures.find((one) => one.missingBytes !== undefined && !this.#measured.has(one));

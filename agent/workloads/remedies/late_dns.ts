@@ -1,9 +1,9 @@
 /**
  * Keeps containers connected when the device's network comes up late, or its name servers change.
  *
- * The engine refreshes the name servers and the route of a running container, so an uplink that flaps interrupts nothing.
- * Only a container that started before the device had any name server is restarted, and only once. It also lacks the
- * device's address, and many programs never recover from a start without DNS.
+ * The engine refreshes the name servers and the route of a running container, so an uplink that flaps interrupts
+ * nothing. Only a container that started before the device had any name server is restarted, and only once. It also
+ * lacks the device's address, and many programs never recover from a start without DNS.
  *
  * Watching for the network to come up would miss a network that comes up before the agent does.
  *
@@ -123,7 +123,10 @@ export class LateDns {
     return late;
   }
 
-  /** Describes a container of a workload in service, unless it has had its restart, or is a job that must run to its end. */
+  /**
+   * Describes a container of a workload in service, unless it has had its restart, or is a job that must run to its
+   * end.
+   */
   #restartable(container: EngineContainer): Serving | undefined {
     const owner = ownershipOf(this.#options.deviceId, container);
     const current = owner && this.#changes.records.get(owner.deploymentId)?.current;
@@ -133,7 +136,9 @@ export class LateDns {
     return isJob ? undefined : { container, owner, wanted };
   }
 
-  /** Restarts containers together. The upkeep starts those that have dependencies, and those that fail to start here. */
+  /**
+   * Restarts containers together. The upkeep starts those that have dependencies, and those that fail to start here.
+   */
   async #restart(late: readonly Serving[]): Promise<void> {
     const { engine, log, onProgress } = this.#options;
     const containers = late.map(({ container }) => container.name).join(" ");

@@ -25,8 +25,8 @@ import type { Remedy, RequestedRestarts } from "./requested_restarts.ts";
 /** The shortest time between two checks, in ms. Podman starts a process for each device node. */
 const CHECK_INTERVAL_MS = 10_000;
 /**
- * How long a container's starts must keep failing before the container itself is suspected, in ms. An agent without NATS
- * runs for three minutes at a time.
+ * How long a container's starts must keep failing before the container itself is suspected, in ms. An agent without
+ * NATS runs for three minutes at a time.
  */
 const FAILING_MIN_MS = 60_000;
 /** The first pause before a remedy that has not helped is tried again, in ms. It doubles each time. */

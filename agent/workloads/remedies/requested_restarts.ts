@@ -115,7 +115,11 @@ export class RequestedRestarts {
     };
   }
 
-  /** Serves an administrator's request. @returns whether it may have changed a container, which makes the listing stale */
+  /**
+   * Serves an administrator's request.
+   *
+   * @returns whether it may have changed a container, which makes the listing stale
+   */
   async tend(slots: readonly SlotPlan[], options: ApplyOptions): Promise<boolean> {
     const request = this.#request;
     if (request === undefined || request.isTaken) return false;

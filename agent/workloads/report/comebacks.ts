@@ -1,6 +1,7 @@
 /**
- * Keeps a deployment `ready` while containers that were restarted through no fault of their own wait for health checks or
- * for each other. If the deployment left `ready` and came back, the operator would count a crash, and hold the rollout.
+ * Keeps a deployment `ready` while containers that were restarted through no fault of their own wait for health checks
+ * or for each other. If the deployment left `ready` and came back, the operator would count a crash, and hold the
+ * rollout.
  *
  * @module
  */

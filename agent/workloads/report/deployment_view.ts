@@ -86,8 +86,8 @@ export function deploymentViews(held: HeldState, plan: ContainerPlan, facts: Slo
 }
 
 /**
- * Adds whether the containers in service are healthy. During a change, and after a rollback, the rest of a view is about
- * the new workload, and does not show that.
+ * Adds whether the containers in service are healthy. During a change, and after a rollback, the rest of a view is
+ * about the new workload, and does not show that.
  *
  * @param serving The slots of the workload in service
  */
