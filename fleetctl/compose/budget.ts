@@ -6,25 +6,33 @@
  */
 import { FleetError } from "../../contracts/core/errors.ts";
 
-/** For a Compose file, or one of variables. */
+/** Maximum size of a Compose file or an env file, in bytes. */
 export const FILE_MAX_BYTES = 1_024 * 1_024;
-/** What such a file counts as at least, since even an empty one takes time to open and parse. */
+/** Minimum cost of a Compose or env file, in bytes, since even an empty one takes time to open and parse. */
 const FILE_MIN_BYTES = 16 * 1_024;
-/** Over a hundred times the largest workload. */
+/** The budget of a whole project, in bytes: over a hundred times the largest workload. */
 const PROJECT_MAX_BYTES = 16 * 1_024 * 1_024;
-/** What each use of a key, an item or a file counts as besides its text, in bytes. */
+/** The cost of each use of a key, an item or a file, in addition to its text, in bytes. */
 const USE_BYTES = 32;
 
 export class Budget {
   readonly #project: string;
   #spentBytes = 0;
 
-  /** @param project Its name in the error */
+  /**
+   * Creates the budget of one conversion.
+   *
+   * @param project The project's name, for the error message
+   */
   constructor(project: string) {
     this.#project = project;
   }
 
-  /** @throws {FleetError} `E_MANIFEST` once the project has expanded too far */
+  /**
+   * Charges uses and bytes to the budget.
+   *
+   * @throws {FleetError} `E_MANIFEST` once the project has expanded too far
+   */
   spend({ uses = 1, sizeBytes = 0 }: { readonly uses?: number; readonly sizeBytes?: number }): void {
     this.#spentBytes += uses * USE_BYTES + sizeBytes;
     if (this.#spentBytes <= PROJECT_MAX_BYTES) return;
@@ -37,7 +45,7 @@ export class Budget {
     this.spend({ sizeBytes: Math.max(content.length, FILE_MIN_BYTES) });
   }
 
-  /** Counts a text that is used once more, and returns it. */
+  /** Charges one use of a text to the budget, and returns the text. */
   counted<T extends string | undefined>(text: T): T {
     this.spend({ sizeBytes: text?.length ?? 0 });
     return text;

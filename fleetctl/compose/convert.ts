@@ -1,7 +1,6 @@
 /**
- * Converts a Compose project to a `FleetDeployment`.
- *
- * The parts only translate. Whether the result is valid is decided by the decoder that `apply` uses.
+ * Converts a Compose project to a `FleetDeployment`. The modules of this folder only translate. The decoder that
+ * `apply` uses decides whether the result is valid.
  *
  * @module
  */
@@ -38,7 +37,7 @@ const CONDITIONS = new Map([
 /** What a bare name in `depends_on` means. In an override file, it replaces the condition from the earlier file. */
 const PLAIN_DEPENDENCY = { condition: "service_started", required: true };
 
-/** The manifest counts only if no finding is an error, and all losses are waived. */
+/** Converts a Compose project. The manifest is usable only if no finding is an error, and all losses are waived. */
 export async function convertCompose(options: ConvertOptions): Promise<{ manifest: unknown; findings: Finding[] }> {
   const findings: Finding[] = [];
   const { root, services: selected } = await readProject(options, findings);
@@ -92,7 +91,10 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
   return { manifest, findings };
 }
 
-/** A service without an image can only be left out. Until that is waived it stays, so that its other keys are reported. */
+/**
+ * Whether a service goes into the manifest. A service with `build` but no `image` is dropped once that loss is waived.
+ * Until then the service stays, so that its other keys are reported too.
+ */
 function isKept(service: Field, waivers: readonly string[]): boolean {
   if (!service.get("build").isSet || service.get("image").isSet) return true;
   service.get("build").loss("devices build nothing, so the service would be left out; push an image, and name it");
@@ -147,7 +149,7 @@ function labelsOf(service: Field): Record<string, string> {
   return Object.fromEntries(carried.map((field) => [field.key, field.text() ?? ""]));
 }
 
-/** Leaves out the members that say nothing. */
+/** Removes undefined members, empty lists and empty mappings, also from nested mappings. */
 function pruned<T extends object>(value: T): Partial<T> {
   const members = Object.entries(value).flatMap(([key, member]) => {
     const inner = typeof member === "object" && !Array.isArray(member) ? pruned(member) : member;
@@ -156,7 +158,10 @@ function pruned<T extends object>(value: T): Partial<T> {
   return Object.fromEntries(members);
 }
 
-/** Files stay readable while they fit. Otherwise those of whole containers are packed, the largest first. */
+/**
+ * Moves containers' files into `packedFiles` until the workload fits its size limit. The container with the most file
+ * data goes first, and the remaining files stay readable.
+ */
 function packed(containers: { files?: ContainerFile[]; packedFiles?: string }[]): object[] {
   const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value)).length;
   for (const container of containers.toSorted((a, b) => bytes(b.files) - bytes(a.files))) {

@@ -30,7 +30,7 @@ export async function readDocuments(
     project.budget.spendOnFile(bytes);
     for (const document of parse(name, bytes)) {
       check(name, document, findings);
-      // Aliases may have made it much larger than the file.
+      // Aliases may have made the document much larger than the file.
       project.budget.counted(JSON.stringify(document.value));
       const { resets, value } = untagged(document.value);
       documents.push({ layer: { value, path: [], file: { ...project, name, lineOf: document.lineOf } }, resets });
@@ -53,7 +53,7 @@ function check(name: string, { invisible, problem, value }: YamlDocument, findin
     const [place, message] = [`${name}:${pasted.line}`, `has a ${pasted.name}, which is not whitespace in YAML`];
     const isRecognized = ["services", "include"].some((key) => Object.hasOwn(value ?? {}, key));
     if (!isRecognized) throw unreadable(`${place}: ${message}`);
-    // It may be harmless, as in a comment.
+    // The invisible character may be harmless, for example in a comment.
     findings.push({ kind: "note", place, path: [], message });
   }
   if (problem !== undefined) throw unreadable(`${name}:${problem.line}: ${problem.message}`);

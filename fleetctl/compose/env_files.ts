@@ -13,9 +13,9 @@ import { statIfPresent } from "./local_files.ts";
 import { parseEnvFile, type Variables } from "./variables.ts";
 
 /**
- * The variables of a project. Those that it has already win over those of its files.
+ * Reads a project's env files, and returns all its variables. The given `variables` override those in the files.
  *
- * @param names By default `.env` in its folder
+ * @param names The env files. The default is `.env` in the project's folder
  */
 export async function readVariables(
   { budget, folder, variables }: Pick<ComposeFile, "budget" | "folder" | "variables">,
@@ -34,7 +34,11 @@ export async function readVariables(
   return new Map([...values, ...variables]);
 }
 
-/** @throws {FleetError} `E_USAGE` or `E_MANIFEST` */
+/**
+ * Reads and parses one env file, whose values may refer to the `outer` variables.
+ *
+ * @throws {FleetError} `E_USAGE` or `E_MANIFEST`
+ */
 export async function readEnvFile(name: string, outer: Variables, parse = parseEnvFile): Promise<Map<string, string>> {
   const bytes = await readInput(name, FILE_MAX_BYTES);
   if (bytes.length > FILE_MAX_BYTES) throw unreadable(`${name}: has more than ${FILE_MAX_BYTES} bytes`);

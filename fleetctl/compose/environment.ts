@@ -33,7 +33,7 @@ export async function environmentOf(service: Field, root: Field, { group, secret
   const variables = new Map<string, { field: Field; value: () => string | undefined }>();
   const fromFiles = new Map<string, string>();
   const listed = new Map(service.get("environment").pairs().map((field) => [field.key, field]));
-  // Compose reads these files last, so an included one sees the variables of the outermost project.
+  // Compose reads `env_file`s last, so those of an included project see the variables of the outermost project.
   const known = (name: string) => root.file.variables.get(name) ?? listed.get(name)?.text() ?? fromFiles.get(name);
   for (const field of service.get("env_file").distinctItems((item) => `${item.file.folder}/${envFileName(item)}`)) {
     for (const [name, value] of await envFileOf(field, known)) {
@@ -66,7 +66,7 @@ export async function environmentOf(service: Field, root: Field, { group, secret
   return { env: Object.fromEntries(env), secrets };
 }
 
-/** A variable that is listed without a value gets the project's value. */
+/** Returns the project's value for a variable that a service lists without a value. */
 function passedOn(field: Field): string | undefined {
   const { budget, variables } = field.file;
   return budget.counted(variables.get(field.key)) ??

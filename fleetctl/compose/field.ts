@@ -12,7 +12,7 @@ import { interpolate } from "./variables.ts";
 
 export interface ComposeFile {
   readonly name: string;
-  /** Where its relative paths start. */
+  /** The folder against which the file's relative paths are resolved. */
   readonly folder: string;
   readonly variables: ReadonlyMap<string, string>;
   /** The budget of the whole project. */
@@ -20,16 +20,19 @@ export interface ComposeFile {
   readonly lineOf: (path: string) => number;
 }
 
-/** A value as one file has it. `merge.ts` gives a field several, of which the last is the strongest. */
+/** A value as one file has it. `merge.ts` gives a field several layers, and later layers override earlier ones. */
 export interface Layer {
   readonly value: unknown;
   readonly file: ComposeFile;
   readonly path: Finding["path"];
 }
 
-/** Locating a finding walks the file, and nobody reads more than these. */
+/** Maximum number of findings that get a line number. Finding the line walks the file, and nobody reads more. */
 const LOCATED_MAX = 500;
-/** More than any list of a container may have. Mounts are compared with each other, so their number must be small. */
+/**
+ * Maximum number of items in a list, which is more than any list of a container may have. Mounts are compared with each
+ * other, so their number must be small.
+ */
 const ITEMS_MAX = 256;
 /** The keys of a service whose value is replaced as a whole, even by null. Other lists and mappings are merged. */
 const REPLACED_REGEXP = /^(?:command|entrypoint|healthcheck\.test|ulimits\.\w+)$/;
@@ -73,12 +76,12 @@ export class Field {
     return member;
   }
 
-  /** The keys of a mapping. Looking at them does not count as asking for them. */
+  /** Returns the keys of a mapping, without marking them as read. */
   keys(): string[] {
     return [...new Set(this.layers.flatMap(keysOf))];
   }
 
-  /** All members of a mapping whose keys are names. */
+  /** Returns all members of a mapping, such as `services`, and marks them as read. */
   members(): Field[] {
     if (this.isSet && !this.isMapping) this.error("must be a mapping of keys to values");
     return this.keys().map((key) => this.get(key));
@@ -92,7 +95,7 @@ export class Field {
     return this.#items = layers.slice(0, ITEMS_MAX).map((layer, index) => this.#child(index, [layer]));
   }
 
-  /** The items, where one takes the place of an earlier one with the same identity. */
+  /** Returns the items without duplicates: an item replaces an earlier item with the same identity. */
   distinctItems(identityOf: (item: Field) => string): Field[] {
     const winners = new Map<string, Field>();
     for (const item of this.items()) {
@@ -123,7 +126,7 @@ export class Field {
       const text = new Field(item.path, [item], this.findings).text();
       if (text === undefined) continue;
       const at = text.search(separator);
-      // The value is interpolated already.
+      // The value has been interpolated already, so its `$` signs are escaped against a second interpolation.
       const value = at < 0 ? implied : text.slice(at + 1).replaceAll("$", () => "$$");
       add(at < 0 ? text : text.slice(0, at), [{ ...item, value }]);
     }
@@ -131,7 +134,7 @@ export class Field {
     return [...this.#members.values()];
   }
 
-  /** Gives a member other layers than its own, such as those of the services that it extends too. */
+  /** Replaces a member's layers, for example to include those of the services that it extends. */
   replace(key: string, layers: readonly Layer[]): Field {
     const member = this.#child(key, layers);
     this.#members.set(key, member);
@@ -188,18 +191,20 @@ export class Field {
     return this.#report("error", message);
   }
 
-  /** Declares that the keys below need no findings of their own. */
+  /** Marks this field as handled, so that no key below it is reported as unread. */
   settle(): this {
     this.#isSettled = true;
     return this;
   }
 
-  /** Declares that the members which nobody asked for need no findings, like declarations that no service uses. */
+  /** Marks the unread members as handled, such as declarations that no service uses. */
   settleUnused(): void {
     for (const key of this.keys()) if (!this.#members.has(key)) this.get(key).settle();
   }
 
-  /** The keys that nobody asked for, each with those that were asked for beside it. `x-` keys are the author's own. */
+  /**
+   * Returns the unread keys at all depths, each with its siblings that were read. Extension keys (`x-`) are skipped.
+   */
   unread(): { field: Field; known: string[] }[] {
     if (this.#isSettled) return [];
     const known = [...this.#members.keys()];

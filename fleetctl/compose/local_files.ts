@@ -14,9 +14,9 @@ import { readInput } from "../manifest/read_input.ts";
 import type { Field } from "./field.ts";
 import { decimal, fileMode } from "./units.ts";
 
-/** These only keep a folder in Git. */
+/** Git's own files, and placeholders that keep an empty folder in Git. They are not copied into the manifest. */
 const GIT_NAMES = [".git", ".gitignore", ".gitkeep", ".keep"];
-/** What fits a file's `base64` or `gzip`. */
+/** The most bytes that fit into a file's `base64` or `gzip` field. */
 const BINARY_MAX_BYTES = FILE_MAX_CHARS / 4 * 3;
 const TOO_MUCH = "put it into the image, or use a named volume if it is data";
 
@@ -40,9 +40,9 @@ export function accessOf(item: Field): Pick<ContainerFile, "mode" | "uid" | "gid
 }
 
 /**
- * The files at or below `path`. What cannot be carried is reported on `field`.
+ * Reads the files at or below `path`. A file that cannot go into the manifest is reported on `field`.
  *
- * @param hidden Paths in the container where other mounts hide them
+ * @param hidden Paths in the container that other mounts cover. The files there are skipped
  */
 export async function readLocalFiles(
   path: string,
@@ -91,7 +91,7 @@ async function readFiles(
     }
     files.push({
       target: posix.join(target, relative(path, found.path)),
-      // As in Git, so that the manifest does not depend on anybody's umask.
+      // Only the executable bit is kept, as in Git, so that the manifest does not depend on anybody's umask.
       ...((found.info.mode ?? 0) & 0o100 ? { mode: "0755" } : {}),
       ...content,
     });
@@ -99,7 +99,7 @@ async function readFiles(
   return files;
 }
 
-/** A file stays readable unless it is too large for that. */
+/** Encodes a file for the manifest: as plain text if possible, as base64 if binary, and with gzip if too large. */
 function contentOf(bytes: Buffer): Pick<ContainerFile, "content" | "base64" | "gzip"> {
   const isText = isUtf8(bytes) && !bytes.includes(0);
   if (bytes.length > (isText ? FILE_MAX_CHARS : BINARY_MAX_BYTES)) return { gzip: gzipText(bytes) };

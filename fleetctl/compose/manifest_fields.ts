@@ -1,6 +1,6 @@
 /**
- * Reads the fields of a manifest that a Compose file carries under our own key. Compose ignores `x-` keys, so the file
- * still works on a developer's machine.
+ * Reads the fields of a manifest that a Compose file has under `x-harmony-fleet`. Compose ignores `x-` keys, so the
+ * file still works on a developer's machine.
  *
  * @module
  */
@@ -25,12 +25,12 @@ const { name: _name, ...CONTAINER_FIELDS } = podmanV0?.properties?.containers?.i
 export const SHORT_KEYS = { allowedGroups: "groups", targetSelector: "selector", soakSeconds: "soak" };
 const TOP_LEVEL_KEYS = [...Object.values(SHORT_KEYS), ...Object.keys(DEPLOYMENT_FIELDS)];
 
-/** Returns our key at the top level of the file, and reports the keys in it that do not belong there. */
+/** Returns the file's top-level `x-harmony-fleet`, and reports the keys in it that do not belong there. */
 export function deploymentExtension(root: Field): Field {
   return checkedExtension(root, TOP_LEVEL_KEYS, Object.keys(CONTAINER_FIELDS), "inside a service");
 }
 
-/** Returns the converted container with the fields that its service sets under our key. */
+/** Returns the converted container with the fields that its service sets under `x-harmony-fleet`. */
 export function withContainerFields(container: object, service: Field): unknown {
   const own = checkedExtension(service, Object.keys(CONTAINER_FIELDS), TOP_LEVEL_KEYS, "at the top level of the file");
   return merged(container, readFields(own, CONTAINER_FIELDS));
@@ -46,7 +46,7 @@ function checkedExtension(parent: Field, known: string[], misplaced: string[], r
   return own;
 }
 
-/** Other `x-` keys are ignored, so ours would be too if it were misspelled. */
+/** Warns of `x-` keys that look like a misspelled `x-harmony-fleet`, which would otherwise be silently ignored. */
 function warnOfMisspelledExtension(parent: Field): void {
   for (const key of parent.keys().filter((key) => key.startsWith("x-") && key !== EXTENSION_KEY)) {
     if (/^x-(?:harmony|fleet)$/.test(key) || nearestName(key, [EXTENSION_KEY]) !== undefined) {
@@ -55,7 +55,9 @@ function warnOfMisspelledExtension(parent: Field): void {
   }
 }
 
-/** An unknown key cannot be waived, because a misspelled window would let devices change at any time. */
+/**
+ * Reports an unknown key as an error. It cannot be waived: a misspelled window would let devices change at any time.
+ */
 function refuseUnknownKey(field: Field, known: readonly string[]): void {
   if (known.includes(field.key)) return;
   field.error(`is not a known key; use ${nearestName(field.key, known) ?? known.join(", ")}`);
@@ -87,14 +89,17 @@ function readValue(field: Field, { additionalProperties = {}, items = {}, proper
   if (type === "string") return field.text();
   if (type === undefined) return field.written;
   if (properties === undefined) {
-    // The decoder refuses the null. Leaving the key out instead would widen a selector.
+    // A key without a value becomes null, which the decoder refuses. Leaving the key out would widen a selector.
     return Object.fromEntries(field.members().map((one) => [one.key, readValue(one, additionalProperties) ?? null]));
   }
   for (const member of field.members()) refuseUnknownKey(member, Object.keys(properties));
   return readFields(field, properties);
 }
 
-/** Returns a list as the last file has it. Appending, as Compose does elsewhere, would give a test version to production. */
+/**
+ * Returns a list from only the last file that sets it. If lists were appended, as elsewhere in Compose, an override
+ * file for a test group would keep the production groups too.
+ */
 export function lastList(parent: Field, key: string): Field {
   return parent.replace(key, parent.get(key).layers.slice(-1));
 }

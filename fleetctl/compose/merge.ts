@@ -13,14 +13,14 @@ import { statIfPresent } from "./local_files.ts";
 import { type Resets, resetsOfService, without } from "./resets.ts";
 import { reportUnread } from "./unsupported.ts";
 
-/** Longer chains of `extends` are taken for a circle. */
+/** Maximum length of a chain of `extends`. A longer chain is reported as a cycle. */
 const EXTENDS_MAX = 16;
 const EXTENDS_KEY: Resets = new Map([["extends", "all"]]);
 const REMOTE_REGEXP = /^(?:[a-z]+:\/\/|git@)/;
 
-/** Layers are listed from the weakest to the strongest. */
+/** The layers of a project. In each list, later layers override earlier ones. */
 export interface Merged {
-  /** Whole documents. */
+  /** One layer for each whole document. */
   readonly layers: readonly Layer[];
   /** Each service has layers of its own, since it may inherit from others. */
   readonly services: ReadonlyMap<string, readonly Layer[]>;
@@ -34,6 +34,8 @@ interface Source extends Merged {
 const NOTHING: Merged = { layers: [], services: new Map() };
 
 /**
+ * Merges documents in order, after resolving the `include` and `extends` of each.
+ *
  * @param including The paths of the files whose `include` has led here
  * @throws {FleetError} `E_USAGE` or `E_MANIFEST` if a file cannot be read at all
  */
@@ -63,7 +65,11 @@ function asWritten(document: Layer, findings: Finding[]): Merged {
   return { layers: [document], services: new Map(services.map(({ key, layers }) => [key, layers])) };
 }
 
-/** @param resets Those of the stronger one */
+/**
+ * Merges two projects, so that the layers of `stronger` override those of `weaker`.
+ *
+ * @param resets The keys that `stronger` resets, which are removed from `weaker`
+ */
 function overlaid(weaker: Merged, stronger: Merged, resets?: Resets): Merged {
   const services = new Map<string, Layer[]>();
   for (const name of new Set([...weaker.services.keys(), ...stronger.services.keys()])) {
@@ -75,7 +81,10 @@ function overlaid(weaker: Merged, stronger: Merged, resets?: Resets): Merged {
   return { layers: [...without(weaker.layers, resets), ...stronger.layers], services };
 }
 
-/** An included project has its own folder and `.env`. The variables of the including one win. */
+/**
+ * Reads the project that an `include` item names. It has its own folder and `.env`, but the variables of the including
+ * project take precedence.
+ */
 async function includedBy(item: Field, including: readonly string[]): Promise<Merged> {
   const { file, findings } = item;
   const option = (key: string) => item.isMapping ? item.get(key) : undefined;
@@ -93,7 +102,7 @@ async function includedBy(item: Field, including: readonly string[]): Promise<Me
   return await mergeDocuments(documents, findings, including);
 }
 
-/** Undefined if one of them is missing, which is reported. */
+/** Resolves the file paths in these fields. If a file is missing or remote, reports that and returns undefined. */
 async function filesNamedBy(fields: readonly Field[]): Promise<string[] | undefined> {
   const names: string[] = [];
   for (const field of fields) {
@@ -120,7 +129,7 @@ class Inheritance {
     if (link.layers.length === 0) return [...own];
     const inherited = link.isSet ? await this.#inherited(link, source, depth) : [];
     const resets = resetsOfService(source.resets, name);
-    // A service that overrides an earlier one as a whole still inherits.
+    // A service that replaces an earlier definition with `!override` still inherits through its own `extends`.
     return [...without(inherited, resets === "all" ? undefined : resets), ...without(own, EXTENDS_KEY)];
   }
 
@@ -134,7 +143,10 @@ class Inheritance {
     return link.error(`names ${JSON.stringify(name)}, which is not a service of ${where}`) ?? [];
   }
 
-  /** Relative paths start beside such a file, and Compose does not follow its `include`. */
+  /**
+   * Reads the file that `extends.file` names. Its relative paths start in its own folder. As in Compose, its `include`
+   * is ignored.
+   */
   async #read(field: Field): Promise<Source | undefined> {
     const [name] = await filesNamedBy([field]) ?? [];
     if (name === undefined) return undefined;

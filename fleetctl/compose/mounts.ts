@@ -27,11 +27,11 @@ interface Mount {
   readonly field: Field;
   /** `local` is a path in the project or under `~`. */
   readonly kind: "volume" | "device path" | "local" | "tmpfs";
-  /** Empty for an anonymous volume. A local path is absolute, or begins with `~`. */
+  /** The volume's name or the path. Empty for an anonymous volume. A local path is absolute, or begins with `~`. */
   readonly source: string;
   readonly target: string;
   readonly readOnly: boolean;
-  /** The service's. Undefined if the image decides. */
+  /** The service's `user`. Undefined if the image decides. */
   readonly user: string | undefined;
   readonly hasReadOnlyRoot: boolean;
 }
@@ -39,7 +39,7 @@ interface Mount {
 interface MountContext {
   readonly deployment: string;
   readonly root: Field;
-  /** Those of all services. */
+  /** The mounts of all services. */
   readonly mounts: readonly Mount[];
   /** The folders that have become volumes so far, by the volume's name. */
   readonly folders: Map<string, string>;
@@ -47,13 +47,16 @@ interface MountContext {
 
 type Mounted = Pick<WorkloadContainer, "volumes" | "files" | "tmpfs" | "devices">;
 
-/** Every device has these. */
+/** Matches the paths that exist on every device. */
 const STANDARD_PATH_REGEXP = /^\/(?:(?:etc\/localtime|etc\/timezone|tmp)$|(?:proc|sys)(?:\/|$))/;
 const ENGINE_SOCKET_REGEXP = /\/(?:docker|balena(?:-engine)?)\.sock$/;
-/** SELinux labels and macOS caching, which change nothing on a Debian device, and the defaults. */
+/**
+ * Mount options that lose nothing in the conversion: `ro`, the defaults, and SELinux labels and macOS caching, which
+ * change nothing on a Debian device.
+ */
 const PLAIN_OPTIONS = ["ro", "rw", "z", "Z", "cached", "delegated", "consistent", "rprivate"];
 
-/** Of two mounts with one target, the later wins. */
+/** Parses a service's `volumes`. Of two mounts with one target, the later wins. */
 export function mountsOf(service: Field): Mount[] {
   const mounts = service.get("volumes").items().flatMap((field) =>
     field.attempt(() => parseMount(field, service)) ?? []
@@ -96,7 +99,7 @@ function shortMount(field: Field) {
 }
 
 function longMount(field: Field) {
-  // `mountedBy` says what becomes of a missing folder.
+  // These keys are only marked as read. `mountedBy` reports what happens to a missing folder.
   for (const key of ["create_host_path", "selinux"]) field.get("bind").get(key);
   field.get("volume");
   const [type = "", source = "", target = ""] = ["type", "source", "target"].map((key) => field.get(key).text());
@@ -162,7 +165,10 @@ function volume({ readOnly, target }: Mount, type: Volume["type"], source: strin
   return { volumes: [defined({ type, source, target, readOnly: readOnly || undefined, ...owner })] };
 }
 
-/** Names count for the whole device. `kind` keeps `./data` apart from a volume called `data`. */
+/**
+ * Names the volume for a folder or an anonymous volume. The name includes the deployment, because volume names are
+ * shared by the whole device. `kind` keeps `./data` apart from a volume called `data`.
+ */
 function volumeName(deployment: string, kind: "folder" | "anonymous", path: string): string {
   const plain = path.replace(/^\.\//, "").replace(/^~/, "home").replaceAll("/", "_");
   return `${deployment}_${kind}_${plain.replace(/[^\w.-]/g, (other) => `x${other.charCodeAt(0).toString(16)}`)}`;
@@ -286,7 +292,7 @@ async function configFiles(item: Field, root: Field): Promise<ContainerFile[]> {
   return checked(item, await readLocalFiles(path, target, file)).map((found) => ({ ...found, ...access }));
 }
 
-/** Podman copies the image's files into a tmpfs. In the usual folders for temporary files, no program minds. */
+/** Notes that Podman copies the image's files into a tmpfs, except under `/tmp` and `/run`, where that is harmless. */
 function noteCopyUp(field: Field, target: string): void {
   if (/^(?:\/var)?\/(?:tmp|run)(?:\/|$)/.test(target)) return;
   field.note(`starts with a copy of what the image has in ${target}, and not empty as under Docker`);
@@ -308,7 +314,9 @@ function shortTmpfs(item: Field) {
   return defined({ target: posix.normalize(target).replace(/\/$/, ""), sizeMiB, mode });
 }
 
-/** Only a colon before the target or the permissions separates. Others belong to the path, as in `by-path` links. */
+/**
+ * Matches the colon before a device's target or permissions. Other colons belong to the path, as in `by-path` links.
+ */
 const DEVICE_SEPARATOR_REGEXP = /:(?=\/|[rwm]+$)/;
 
 function deviceOf(item: Field) {

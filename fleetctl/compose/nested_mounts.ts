@@ -19,10 +19,10 @@ export function isBelow(path: string, folder: string): boolean {
 }
 
 /**
- * Says which writes through other mounts this one would miss.
+ * Reports the writes through other mounts that `mount` would show under Docker, but not on a device.
  *
- * @param all Those of all services
- * @param carried What the manifest carries for it
+ * @param all The local mounts of all services
+ * @param carried What the manifest contains for `mount`
  */
 export function reportOverlap(
   mount: LocalMount,

@@ -51,7 +51,7 @@ export function linksOf(service: Field): { field: Field; name: string; alias: st
   });
 }
 
-/** Undefined for the deployment's own network. */
+/** Converts `network_mode`. Undefined means the deployment's own network. */
 function modeOf(field: Field): string | undefined {
   const mode = field.text() || "default";
   if (["host", "none", "bridge"].includes(mode)) return mode;

@@ -29,7 +29,7 @@ function isRoot(user: string): boolean {
   return /^(?:root|0+)(?::|$)/.test(user);
 }
 
-/** Undefined for root, and for a name, whose number only the image knows. */
+/** Parses a service's `user` into numeric ids. Undefined for root, and for a name, whose id only the image knows. */
 function ownerOf(user = "root"): Owner | undefined {
   const [, uid, gid] = /^(\d+)(?::(\d+)$|:|$)/.exec(user) ?? [];
   if (uid === undefined || isRoot(user)) return undefined;
@@ -61,7 +61,7 @@ function fileOwner({ field, hasReadOnlyRoot, user }: Mount, shown: string): Owne
 /**
  * The owner of the volume that stands for a folder of the project.
  *
- * @param mounts Those of all services
+ * @param mounts The mounts of all services
  */
 export function folderOwner(mount: Mount, mounts: readonly Mount[], shown: string): Owner {
   const own = ownerOf(mount.user);

@@ -17,7 +17,7 @@ interface Container {
 const PREFIX_REGEXP = /^(?:!|if|then|elif|else|while|until|do|exec|(?:\S*\/)?(?:busybox|timeout|watch)|-\S+|\d+\w?)$/;
 const PING_REGEXP = /^(?:\/\S*\/)?ping[46]?$/;
 
-/** Only as a program: `redis-cli ping` and `curl localhost/ping` need no capability. */
+/** Whether a command runs `ping` as a program. `redis-cli ping` and `curl localhost/ping` do not count. */
 function runsPing(words: readonly string[]): boolean {
   // Any word may be a script for a shell.
   const commands = [words.join(" "), ...words].flatMap((script) => script.split(/[;&|(){`\n]/));

@@ -15,7 +15,7 @@ import {
 import type { Field } from "./field.ts";
 import { decimal, mebibytes, seconds, splitCommand, truth } from "./units.ts";
 
-/** Stacks add these to act on the host, which a rootless container cannot do. */
+/** Capabilities that stacks add to act on the host, which a rootless container cannot do. */
 const HOST_CAPABILITIES = ["SYS_BOOT", "SYS_MODULE", "SYS_NICE", "SYS_RAWIO", "SYS_TIME"];
 
 /** Completes a name as Docker does: `redis` is `docker.io/library/redis:latest`. */
@@ -70,7 +70,10 @@ export function lifecycleOf(service: Field) {
   };
 }
 
-/** `always` is the manifest's default. No person stops a container on a device, so it also serves for `unless-stopped`. */
+/**
+ * Maps Compose's restart policies to the manifest's. Undefined is the default, `always`. That also serves for
+ * `unless-stopped`, because no person stops a container on a device.
+ */
 const RESTART_POLICIES = new Map([
   ...["always", "unless-stopped", "any"].map((name) => [name, undefined] as const),
   ...["no", "none", "false"].map((name) => [name, "no"] as const),

@@ -14,11 +14,11 @@ import { statIfPresent } from "./local_files.ts";
 import { mergeDocuments } from "./merge.ts";
 
 export interface ProjectOptions {
-  /** The deployment's. */
+  /** The deployment's name. */
   readonly name: string;
-  /** Later files override earlier ones. */
+  /** The Compose files. Later files override earlier ones. */
   readonly files: readonly string[];
-  /** By default `.env` beside the first file. */
+  /** The env files. The default is `.env` beside the first Compose file. */
   readonly envFile?: readonly string[];
   /** Stands in for the shell's environment, which `fleetctl` may not read. */
   readonly env?: ReadonlyMap<string, string>;
@@ -27,11 +27,15 @@ export interface ProjectOptions {
 
 interface Project {
   readonly root: Field;
-  /** Those that would start, with what they extend. */
+  /** The services that the profiles select, each merged with the services that it extends. */
   readonly services: readonly Field[];
 }
 
-/** @throws {FleetError} `E_USAGE` or `E_MANIFEST` if a file cannot be read at all */
+/**
+ * Reads and merges a project's files, and selects its services.
+ *
+ * @throws {FleetError} `E_USAGE` or `E_MANIFEST` if a file cannot be read at all
+ */
 export async function readProject(options: ProjectOptions, findings: Finding[]): Promise<Project> {
   const folder = dirname(resolve(options.files[0] ?? ""));
   const budget = new Budget(options.files.join(", "));
@@ -46,7 +50,7 @@ export async function readProject(options: ProjectOptions, findings: Finding[]):
   }
   const merged = await mergeDocuments(documents, findings);
   const root = new Field([], merged.layers, findings);
-  // The first two have been read, and Compose itself ignores the version.
+  // `name` and `include` have been read above, and Compose itself ignores `version`.
   for (const key of ["name", "include", "version"]) root.get(key).settle();
   const override = options.files.join().replace(/\.ya?ml$/, ".override$&");
   if (options.files.length === 1 && override !== options.files[0] && await statIfPresent(override)) {
@@ -55,7 +59,7 @@ export async function readProject(options: ProjectOptions, findings: Finding[]):
 
   const profiles = options.profile ?? variables.get("COMPOSE_PROFILES")?.split(",").map((name) => name.trim()) ?? [];
   const all = root.get("services");
-  // A failed `include` has a better message.
+  // If an `include` has failed, its error explains the missing services better.
   const hasFailed = findings.some(({ kind, path }) => kind === "error" && path[0] === "include");
   if (all.members().length === 0 && !hasFailed) throw unreadable(`${options.files.join(", ")}: has no services`);
   const services: Field[] = [];
@@ -72,7 +76,10 @@ export async function readProject(options: ProjectOptions, findings: Finding[]):
   return { root, services };
 }
 
-/** As Compose finds it, but the deployment's name stands in for the folder's, which differs between checkouts. */
+/**
+ * Returns the project's name, normalized as in Compose. The default is the deployment's name rather than the folder's,
+ * which differs between checkouts.
+ */
 function projectName(documents: readonly ComposeDocument[], deployment: string, findings: Finding[]): string {
   const written = new Field([], documents.map(({ layer }) => layer), findings).get("name").text() ?? "";
   return written.toLowerCase().replace(/[^\w-]/g, "").replace(/^[_-]+/, "") || deployment;

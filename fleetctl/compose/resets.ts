@@ -14,7 +14,7 @@ export const TAGS = [RESET, "!override"];
 /** What a document removes: all of a value, or something below some of its keys. */
 export type Resets = "all" | ReadonlyMap<string, Resets>;
 
-/** Separates a parsed value from its tags. The value of a `!reset` is undefined, and its list or mapping lacks it. */
+/** Separates a parsed value from its tags. A value tagged `!reset` is left out of its list or mapping. */
 export function untagged(written: unknown): { value: unknown; resets?: Resets } {
   if (Array.isArray(written)) {
     return { value: written.map((item) => untagged(item).value).filter((item) => item !== undefined) };
@@ -39,7 +39,7 @@ export function resetsOfService(resets: Resets | undefined, name: string): Reset
   return below(below(resets, "services"), name);
 }
 
-/** What is left of the layers. They stay as they are, since other services may inherit from them. */
+/** Returns copies of the layers without the reset keys. The originals stay, since other services may inherit them. */
 export function without(layers: readonly Layer[], resets: Resets | undefined): Layer[] {
   if (resets === "all") return [];
   return layers.map((layer) => {
@@ -53,7 +53,8 @@ function remainder(value: unknown, resets: ReadonlyMap<string, Resets>, layer: L
   const { budget } = layer.file;
   budget.spend({ uses: Object.keys(value).length });
   if (Array.isArray(value)) {
-    // A list of `NAME=VALUE` stands for a mapping. Null keeps the other items at their lines.
+    // A list of `NAME=VALUE` stands for a mapping. A reset item becomes null, so that the other items keep the indexes
+    // by which their lines are found.
     const isReset = (item: string) => resets.get(budget.counted(item).split("=", 1).join()) === "all";
     return value.map((item) => typeof item === "string" && isReset(item) ? null : item);
   }

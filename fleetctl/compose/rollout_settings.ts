@@ -1,5 +1,5 @@
 /**
- * Reads which devices get a stack, and when, from our key at the top level of the Compose file.
+ * Reads which devices get a stack, and when, from `x-harmony-fleet` at the top level of the Compose file.
  *
  * @module
  */
@@ -45,7 +45,11 @@ export function rolloutSettingsOf(root: Field, groups: readonly string[] | undef
   };
 }
 
-/** Reports a problem of the manifest at the key that caused it. @returns whether one of ours did */
+/**
+ * Reports a problem of the manifest at the key that caused it. @returns whether one of ours did
+ *
+ * @returns whether the problem belongs to a key of the top-level `x-harmony-fleet`, and so was reported
+ */
 export function reportAtRolloutKey(message: string, root: Field): boolean {
   const [, name = "", problem = ""] = /^spec\.(\w+)(?:\.matchLabels)?(?:\.|: )?(.*)/s.exec(message) ?? [];
   if (!Object.hasOwn(DEPLOYMENT_FIELDS, name)) return false;

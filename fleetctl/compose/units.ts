@@ -7,7 +7,7 @@
 const UNITS_S: Readonly<Record<string, number>> = { ns: 1e-9, us: 1e-6, µs: 1e-6, ms: 1e-3, s: 1, m: 60, h: 3_600 };
 const DURATION_PART_REGEXP = /(\d{1,12}(?:\.\d{1,12})?)(ns|us|µs|ms|s|m|h)/g;
 
-/** `1m30s` is 90. Rounds up. */
+/** Parses a duration into seconds, rounded up: `1m30s` is 90. */
 export function seconds(text: string): number {
   if (text === "0") return 0;
   if (text === "" || text.replace(DURATION_PART_REGEXP, "") !== "") {
@@ -17,7 +17,7 @@ export function seconds(text: string): number {
   return Math.ceil(parts.reduce((sum, [, amount, unit = ""]) => sum + Number(amount) * (UNITS_S[unit] ?? 0), 0));
 }
 
-/** `1.5g` is 1,536. A plain number counts bytes. Rounds up. */
+/** Parses a size into MiB, rounded up: `1.5g` is 1,536. A plain number counts bytes. */
 export function mebibytes(text: string): number {
   const [, amount, unit = ""] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])i?)?b?$/.exec(text.toLowerCase()) ?? [];
   if (amount === undefined) throw new SyntaxError("must be a size, such as 64m or 1gb");
@@ -29,7 +29,7 @@ export function decimal(text: string): number {
   return Number(text);
 }
 
-/** Compose also takes the words of YAML 1.1. */
+/** Parses a boolean. Like Compose, it also accepts the words of YAML 1.1, such as `yes` and `off`. */
 export function truth(text: string): boolean {
   if (!/^(?:true|yes|y|on|false|no|n|off)$/i.test(text)) throw new SyntaxError("must be true or false");
   return /^(?:t|y|on)/i.test(text);
@@ -42,7 +42,10 @@ export function fileMode(text: string): string {
   return digits.padStart(4, "0");
 }
 
-/** Compose reads a number without a leading zero as decimal, but whoever writes 1777 means the usual mode of /tmp. */
+/**
+ * Parses a mode that is written as a number into four octal digits. Compose reads a number without a leading zero as
+ * decimal, but whoever writes 1777 means the usual mode of /tmp.
+ */
 export function numericMode(text: string): string {
   return fileMode(/^[1-9]\d*$/.test(text) && text !== "1777" ? Number(text).toString(8).padStart(4, "0") : text);
 }

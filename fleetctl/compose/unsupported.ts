@@ -8,7 +8,7 @@ import type { Field } from "./field.ts";
 
 type Reasons = readonly (readonly [keys: string, message: string])[];
 
-/** The stack does the same without these. */
+/** Keys that can be dropped without changing what the stack does, each with its note. */
 const HARMLESS: Reasons = [
   ["expose", "is not needed: the containers of a deployment reach all of each other's ports"],
   ["logging", "is left out: devices have no choice of log driver; read them with 'fleetctl logs'"],
@@ -49,7 +49,9 @@ export function reportUnread(root: Field): void {
   }
 }
 
-/** `privileged: false` and `dns: []` ask for nothing. */
+/**
+ * Whether a key's value is false or empty, like `privileged: false` or `dns: []`, so that dropping it loses nothing.
+ */
 function isOff(field: Field): boolean {
   const { written = {} } = field;
   return typeof written === "object"

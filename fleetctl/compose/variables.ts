@@ -8,7 +8,7 @@
 import { INVISIBLE, invisibleName } from "../../lib/config/written_text.ts";
 import type { Budget } from "./budget.ts";
 
-/** Stops variables that double each other, in characters. No manifest could hold a longer value. */
+/** Maximum length of an expanded value, in characters. It stops exponential growth, and no manifest could hold more. */
 const EXPANDED_MAX_CHARS = 1_024 * 1_024;
 /** How deep defaults may be nested. */
 const NESTING_MAX = 32;
@@ -23,7 +23,11 @@ export interface Variables {
 const REFERENCE_REGEXP = /\$(?:\$|([A-Za-z_]\w*)|\{)/g;
 const BRACED_REGEXP = /^([A-Za-z_]\w*)(?:(:?)([-+?])(.*))?$/s;
 
-/** @throws {SyntaxError} for a malformed reference, or a required variable without a value */
+/**
+ * Replaces the variable references in a text with their values.
+ *
+ * @throws {SyntaxError} for a malformed reference, or a required variable without a value
+ */
 export function interpolate(text: string, variables: Variables, depth = 0): string {
   if (depth > NESTING_MAX) throw new SyntaxError(`nests variables deeper than ${NESTING_MAX} levels`);
   variables.budget.counted(text);

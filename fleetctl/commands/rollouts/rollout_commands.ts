@@ -36,7 +36,7 @@ import { addRolloutHistory } from "../history_commands.ts";
 import { notFound } from "../listing.ts";
 import { addUndo } from "./undo.ts";
 
-/** Each change sets one field, so that fields written by a newer version survive. */
+/** The spec field that each command sets. Only that field is written, so that fields from a newer version survive. */
 const CHANGES = {
   pause: { verb: "Pause", fields: () => ({ paused: true }) },
   resume: { verb: "Resume", fields: () => ({ paused: false }) },
@@ -116,7 +116,7 @@ export async function changeRolloutCommand(
   const { verb, fields } = CHANGES[change];
   const edit = (resource: StagedResource) => withSpec(resource, fields(resource));
   let impact = await reviewChange(verb, { ...options, neverRemoves: true }, edit, context);
-  // A retry reports what its preview says, also to a script that has not asked for one.
+  // The output of a retry is based on the prediction, so it is computed even if no preview was shown.
   if (change === "retry") impact ??= await predictChange(options, edit, context);
   const starts = impact === undefined ? [] : effectiveStarts(impact);
   let exitCode: ExitCode = EXIT.ok;
@@ -141,7 +141,7 @@ interface Outcome {
   readonly changed: boolean;
 }
 
-/** Returns null if the resource does not exist. */
+/** Pauses, resumes or retries a rollout. Returns null if the resource does not exist. */
 export function changeRollout(
   store: ResourceStore,
   kind: StagedKind,
@@ -151,7 +151,7 @@ export function changeRollout(
   let first: StagedResource | undefined;
   return changeFields(change, store, kind, name, (stored) => {
     first ??= stored;
-    // A concurrent retry counts as ours: raising the revision twice would repeat a failure twice.
+    // If somebody else has just retried, this retry is done: raising the revision again would repeat a failure twice.
     const isDone = change === "retry"
       ? revisionOf(stored) > revisionOf(first)
       : (stored.spec.paused ?? false) === (change === "pause");
@@ -261,7 +261,11 @@ async function proceedCommand(
   });
 }
 
-/** @throws {FleetError} `E_CONFLICT` if the spec has been edited since the status counted the devices */
+/**
+ * Confirms a deployment's pending removal, so that devices remove its containers now.
+ *
+ * @throws {FleetError} `E_CONFLICT` if the spec has been edited since the status counted the devices
+ */
 async function proceedWithRemoval(
   { kind, metadata: { name } }: StagedResource,
   { devices, generation }: RetainedDevices,

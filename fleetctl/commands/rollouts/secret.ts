@@ -159,18 +159,24 @@ async function setCommand(
   return await review("set", next, replace, options, context, signal);
 }
 
-/** Catches a typo. A value may be set ahead of its devices, so it is no error. */
+/**
+ * Returns a warning if a secret's device or group is unknown, which is often a typo. It is not an error, because a
+ * value may be set before its devices exist.
+ */
 async function unknownOwner({ device, group = "" }: SecretRef, { fleet: { store } }: CommandContext) {
   if (device !== undefined) {
     return await store.get("Device", device) ? undefined : `there is no device ${device} yet${hostNameHint(device)}`;
   }
-  // Deployments come first, since they are few.
+  // Deployments are checked first, because there are fewer of them than devices.
   const isNamed = (await store.list("FleetDeployment")).some(({ spec }) => spec.allowedGroups.includes(group)) ||
     (await store.list("Device")).some(({ spec }) => spec.groups?.includes(group));
   return isNamed ? undefined : `no device or deployment names the group ${group} yet`;
 }
 
-/** A login under another spelling of its registry, such as `index.docker.io`, would never be delivered. */
+/**
+ * Returns a warning if no image uses a login's registry. A login under another spelling of its registry, such as
+ * `index.docker.io`, would never be delivered.
+ */
 async function unknownRegistry({ name, type }: SecretRef, { fleet: { store } }: CommandContext) {
   if (type !== "login") return undefined;
   const containers = (await store.list("FleetDeployment")).flatMap(({ spec }) => spec.podmanV0.containers);
@@ -248,22 +254,26 @@ function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): P
 }
 
 /**
- * Changes once the operator has seen a new value. A group's new value restarts the rollout; a device's new value may
- * only join it.
+ * Returns a fingerprint of a deployment's status that changes once the operator has seen a secret's new value. A
+ * group's new value restarts the rollout. A device's new value may only change the counts of the running rollout.
  */
 function markOf(status: FleetDeploymentStatus | undefined, { device }: SecretRef): string {
   return [status?.rollout?.startedAt, ...device === undefined ? [] : [status?.ready, status?.waiting]].join();
 }
 
 /**
- * A hold that failed devices caused lasts until they recover. So it says nothing about a new value that they are still
- * trying.
+ * Whether a rollout is held for failures, but its devices are now trying again. Such a hold lasts until the devices
+ * recover, so it does not mean that the new value has failed.
  */
 function isTryingAgain({ failed, rollout }: FleetDeploymentStatus): boolean {
   return failed === 0 && (rollout?.hold?.reason === "CanaryFailed" || holdRule(rollout?.hold)?.ends === "results");
 }
 
-/** @param marks Of the statuses from before the change, by deployment. Each is removed once its status has moved on */
+/**
+ * Waits until the named deployments are ready with a secret's new value.
+ *
+ * @param marks The {@link markOf} of each deployment before the change. An entry is removed once its mark differs
+ */
 async function untilReady(
   names: ReadonlySet<string>,
   marks: Map<string, string>,

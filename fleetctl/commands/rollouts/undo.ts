@@ -50,7 +50,7 @@ interface UndoOptions extends ChangeOptions {
   readonly to?: number;
 }
 
-/** The labels that these tools put on what they apply. Argo CD 3 uses an annotation instead. */
+/** The labels that GitOps tools put on the resources that they apply. Argo CD 3 uses an annotation instead. */
 const MANAGER_LABELS = {
   "kustomize.toolkit.fluxcd.io/name": "Flux",
   "helm.toolkit.fluxcd.io/name": "Flux",
@@ -204,8 +204,8 @@ interface Situation {
 }
 
 /**
- * Undefined if only the targets are restored. If the same edit also changed the workload, the workload is rolled back
- * too.
+ * Chooses the version to roll back to. Undefined if only the targets are restored. If the edit of the targets also
+ * changed the workload, the workload is rolled back too.
  */
 async function choose(
   resource: StagedResource,
@@ -236,7 +236,11 @@ function historyCommand({ kind, metadata: { name } }: StagedResource): string {
   return `'${shell`fleetctl ${STAGED[kind].noun} history ${name}`}'`;
 }
 
-/** @throws {FleetError} `E_STATE` if there is no rollback target */
+/**
+ * Returns the last stable version as the rollback target.
+ *
+ * @throws {FleetError} `E_STATE` if there is no rollback target
+ */
 async function lastGood(resource: StagedResource, hasLostTargets: boolean, fleet: FleetAccess): Promise<Choice> {
   const { kind, metadata: { name }, spec } = resource;
   const { contentNoun, noun } = STAGED[kind];
@@ -260,8 +264,8 @@ async function lastGood(resource: StagedResource, hasLostTargets: boolean, fleet
 }
 
 /**
- * A resource that was deleted and created again restarts at generation 1, so this picks the latest rollout with that
- * generation.
+ * Finds the version that was rolled out at a generation. A resource that was deleted and created again restarts at
+ * generation 1, so the current resource's rollout is preferred, and then the latest one.
  *
  * @throws {FleetError} `E_STATE` if neither the stable versions nor the history have it
  */
@@ -280,7 +284,10 @@ async function rolloutAt(generation: number, resource: StagedResource, fleet: Fl
   return { ...await withContent(destinationOf(record), resource, fleet, stable), isGood: wentWell(record) };
 }
 
-/** Prefers the latest spec with that content, because a release's URLs may have been renewed since its rollout. */
+/**
+ * Looks up the workload or artifacts of a rollback target. Prefers the latest spec with that version, because a
+ * release's URLs may have been renewed since its rollout.
+ */
 async function withContent(
   { content: own, generation, isListed, version }: Destination,
   resource: StagedResource,
@@ -322,14 +329,18 @@ function* contentWarnings(resource: StagedResource, record: Choice, restored?: A
   }
 }
 
-/** For an undo that puts back only the targets. */
+/** Warns if an undo restores only the targets, although the workload has been edited too. */
 function* keptWorkloadWarnings(resource: StagedResource): Iterable<string> {
   if (resource.kind === "FleetDeployment" && hasNewerWorkload(resource)) {
     yield "no earlier workload is on record, so the devices get the current workload; apply the earlier manifest to avoid that";
   }
 }
 
-/** @param contentNoun What the undo replaces */
+/**
+ * Warns that a GitOps tool may overwrite the undo.
+ *
+ * @param contentNoun What the undo replaces
+ */
 function* managerWarnings(resource: StagedResource, contentNoun: string, namespace?: string): Iterable<string> {
   const { kind, metadata: { labels = {} } } = resource;
   const manager = Object.entries(MANAGER_LABELS).find(([label]) => label in labels)?.[1] ??

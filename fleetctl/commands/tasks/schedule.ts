@@ -113,7 +113,9 @@ function resumingFields(schedule: TaskSchedule): Partial<TaskScheduleSpec> | nul
   return stop === undefined ? fields : { ...fields, acknowledgedTask: stop.task };
 }
 
-/** Leaves creating the run to the operator, which alone can rule out a simultaneous tick. */
+/**
+ * Requests an extra run of a schedule. The operator creates the run, because only it can rule out a simultaneous tick.
+ */
 async function runNowCommand(
   options: ChangeOptions & OutputOptions & { readonly name: string },
   context: CommandContext,
@@ -160,7 +162,7 @@ async function whyNotNow(schedule: TaskSchedule, fleet: FleetAccess): Promise<st
   return `the run requested for ${requestedAt} has not started yet; is fleet-operator running?`;
 }
 
-/** Returns the name that the run will have. */
+/** Sets a schedule's `runRequestedAt`. Returns the name that the run will have. */
 async function requestRun({ metadata }: TaskSchedule, fleet: FleetAccess): Promise<string> {
   // An API server's clock may be ahead of the broker's, and a request from before the creation is ignored.
   const dueAt = new Date(Math.max(fleet.nowMs(), Date.parse(metadata.creationTimestamp))).toISOString();

@@ -87,7 +87,7 @@ Examples:
 
 A task that was deleted before it ended has the reason Deleted, and the counts it had at that moment.`;
 
-/** Long enough to run overnight. */
+/** The default of `--deadline`: long enough to run overnight. */
 const DEADLINE_DEFAULT = "6h";
 
 export function addTask(root: Command, runner: CommandRunner): void {
@@ -144,7 +144,11 @@ function parseDeadline(value: string): number {
   throw new InvalidArgumentError("Expected a duration from 60s to 7d, such as 90m or 6h.");
 }
 
-/** @throws {FleetError} `E_CONFLICT` if the name is taken, and the errors of {@link confirmTasks} */
+/**
+ * Previews a new task, and creates it once it is confirmed.
+ *
+ * @throws {FleetError} `E_CONFLICT` if the name is taken, and the errors of {@link confirmTasks}
+ */
 export async function taskRunCommand(
   options: ChangeOptions & OutputOptions & { readonly name: string; readonly spec: TaskRunSpec },
   { fleet, fleet: { store }, terminal }: CommandContext,
@@ -170,7 +174,11 @@ export async function taskRunCommand(
   return EXIT.ok;
 }
 
-/** @throws {FleetError} `E_CONFLICT` if the name is taken */
+/**
+ * Creates a task. After a lost reply, reads the task to find out whether it was created.
+ *
+ * @throws {FleetError} `E_CONFLICT` if the name is taken
+ */
 export async function createTask(store: ResourceStore, name: string, spec: TaskRunSpec): Promise<void> {
   const written = await writeOnce(() => store.create("TaskRun", { name, labels: {}, spec }));
   if (written !== "unknown") {
@@ -189,7 +197,7 @@ function nameTaken(name: string): FleetError {
   return conflictError("start", "TaskRun", name, "it already exists, and a task runs only once; use another name");
 }
 
-/** A name can have several records, because it can be reused after a deletion. */
+/** Prints the records of finished tasks. A name can have several records, because it can be reused after a deletion. */
 export async function taskHistoryCommand(
   { names, output }: OutputOptions & Pick<NamedResources, "names">,
   { fleet, terminal }: CommandContext,
