@@ -13,7 +13,11 @@ function requestsTo(core: BusCore, device: string): DeviceRequests {
   return new DeviceRequests(core, device, `read the logs of ${device}`);
 }
 
-/** @throws {FleetError} unless this login, the server and the device all allow a request */
+/**
+ * Checks that a device's logs can be requested.
+ *
+ * @throws {FleetError} unless this login, the server and the device all allow a request
+ */
 export async function requireLogs(core: BusCore, device: string, isForHost: boolean): Promise<void> {
   const requests = requestsTo(core, device);
   const { agentVersion, hostLogs, logs } = await requests.info();
@@ -28,6 +32,8 @@ export async function requireLogs(core: BusCore, device: string, isForHost: bool
 }
 
 /**
+ * Sends one log request to a device, and returns the answer.
+ *
  * @param id Names the reply subject. A repeated request with the same id also takes the late answer to the first
  * @throws {FleetError} `E_DEVICE_OFFLINE`; `E_NOT_FOUND` or `E_LOGS` if the device refuses; `E_BUS_*`
  */

@@ -1,5 +1,6 @@
 /**
- * Sends a request to a device. Whatever rules out an answer is found out first, so that nobody waits for a timeout.
+ * Sends a request to a device. It first checks that the device can answer, so that the user need not wait for a
+ * timeout.
  *
  * @module
  */
@@ -35,7 +36,11 @@ export class DeviceRequests {
   readonly #device: string;
   readonly #what: string;
 
-  /** @param what Completes "Cannot …" */
+  /**
+   * Prepares requests to one device.
+   *
+   * @param what The action, for error messages. Completes "Cannot …"
+   */
   constructor(core: BusCore, device: string, what: string) {
     this.#core = core;
     this.#device = device;
@@ -57,7 +62,11 @@ export class DeviceRequests {
     return decodeBytes(deviceInfo, entry.value, documentMaxBytes(BUCKETS.deviceInfo));
   }
 
-  /** @throws {FleetError} `E_DEVICE_OFFLINE`, or `code` if the server cannot carry an answer */
+  /**
+   * Checks that the server can route the device's answer, and that the device's heartbeat is not stale.
+   *
+   * @throws {FleetError} `E_DEVICE_OFFLINE`, or `code` if the server cannot carry an answer
+   */
   async requireReachable(code: string): Promise<void> {
     if (!await this.#carriesAnswers()) {
       throw this.error(code, "an earlier release configured the NATS server; run 'install.sh --control-plane' again");
@@ -65,7 +74,7 @@ export class DeviceRequests {
     // The server takes minutes to notice that a device has lost its power.
     const heartbeats = new NatsBucket(this.#core, BUCKETS.deviceHeartbeat);
     const heartbeat = await getHeartbeat(heartbeats, deviceKey(this.#device)).catch(ifNobodyListens);
-    // None is on record after a restart of the server.
+    // After a restart of the server, even an online device may have no heartbeat on record.
     if (heartbeat === null) return;
     const nowMs = await this.brokerNowMs();
     if (nowMs <= staleAtMs(heardIn(heartbeat, await getHeartbeat(heartbeats, CLOCK_STEP_KEY)))) return;
@@ -105,7 +114,7 @@ export class DeviceRequests {
   }
 }
 
-/** The bus reports any request without a responder as a missing bucket. */
+/** Turns the error of a request without a responder into null. The bus reports that error as a missing bucket. */
 function ifNobodyListens(error: unknown): null {
   if (isFleetError(error, "E_BUS_NO_BUCKET")) return null;
   throw error;

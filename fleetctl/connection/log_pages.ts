@@ -16,7 +16,7 @@ const OVERHEAD_CHARS = 64;
 export type LogTime = { readonly ageS: number } | { readonly atUs: number };
 
 export interface LogQuery {
-  /** `Infinity` for all lines. */
+  /** How many of the last lines to read. `Infinity` for all lines. */
   readonly tail: number;
   readonly since?: LogTime | undefined;
   readonly until?: LogTime | undefined;
@@ -29,13 +29,17 @@ export interface LogPages {
   readonly newest: LogAnswer;
   /** The last answer. If it is `cut` or `late`, wanted lines are left out. */
   readonly oldest: LogAnswer;
-  /** Oldest first. */
+  /** The lines of all answers, oldest first. */
   readonly lines: readonly LogLine[];
   /** Why the device stopped answering before all lines were read. */
   readonly failure?: FleetError;
 }
 
-/** @throws {FleetError} if the first request fails, or `E_LOGS` if the agent is too old for the query */
+/**
+ * Reads the lines that a query selects, page by page from the newest to the oldest.
+ *
+ * @throws {FleetError} if the first request fails, or `E_LOGS` if the agent is too old for the query
+ */
 export async function readLogPages(
   device: string,
   ask: (request: PageRequest) => Promise<LogAnswer>,
@@ -72,7 +76,7 @@ function rangeOf({ since, until }: LogQuery, nowUs?: number): Omit<PageRequest, 
   return defined({ sinceS: from.ageS, sinceUs: from.atUs, untilS: to.ageS, untilUs: to.atUs });
 }
 
-/** An older agent ignores the members that it does not know, and sends its newest lines. */
+/** Builds the result from the only answer of an older agent, which cannot page and ignores unknown request fields. */
 function fromOlderAgent(device: string, answer: LogAnswer, { since, tail, until }: LogQuery): LogPages {
   if (until !== undefined || (since !== undefined && "atUs" in since)) {
     const message =

@@ -15,7 +15,11 @@ import type { ConnectionSettings } from "./settings.ts";
 /** Longest time that `fleetctl` repeats a read while a bucket has no leader, in ms. An election takes 4 to 9 s. */
 const LEADER_WAIT_MS = 15_000;
 
-/** @throws {FleetError} `E_BUS_UNREACHABLE`, `E_BUS_AUTH` */
+/**
+ * Connects to the NATS servers that the settings name.
+ *
+ * @throws {FleetError} `E_BUS_UNREACHABLE`, `E_BUS_AUTH`
+ */
 export function openBus(settings: ConnectionSettings): Promise<NatsBus> {
   const { servers, auth, caFile, timeoutMs } = settings;
   const bounds = {
@@ -28,7 +32,11 @@ export function openBus(settings: ConnectionSettings): Promise<NatsBus> {
   return connectBus(defined({ servers, name: "fleetctl", auth, tls, bounds }));
 }
 
-/** @throws {FleetError} `E_BUS_UNREACHABLE`, `E_BUS_AUTH`; `E_BUS_NO_BUCKET` if the operator has never run */
+/**
+ * Connects to NATS, and opens the fleet's buckets and resource store.
+ *
+ * @throws {FleetError} `E_BUS_UNREACHABLE`, `E_BUS_AUTH`; `E_BUS_NO_BUCKET` if the operator has never run
+ */
 export async function openFleet(settings: ConnectionSettings, onMalformed: OnMalformed): Promise<FleetAccess> {
   const bus = await openBus(settings);
   try {

@@ -70,7 +70,9 @@ export interface ConnectionSettings {
   readonly timeoutMs: number;
   /** Set if the resources are in Kubernetes. */
   readonly cluster?: ClusterAccess;
-  /** An administrator's file on this machine that could not stand in for missing settings. It explains a failure. */
+  /**
+   * An administrator's configuration file that was found on this machine but not used. A connection error suggests it.
+   */
   readonly unusedConfig?: string;
 }
 
@@ -85,7 +87,12 @@ const LOGIN_NAMES = {
   credentialsFile: { option: "--creds-file", variable: "FLEETCTL_CREDS_FILE" },
 };
 
-/** @throws {FleetError} `E_CONFIG` for an invalid configuration file, `E_USAGE` for anything else */
+/**
+ * Resolves the connection settings, and checks that their files are readable. Without any settings, it uses an
+ * administrator's configuration from the control plane's folder, if that is readable.
+ *
+ * @throws {FleetError} `E_CONFIG` for an invalid configuration file, `E_USAGE` for anything else
+ */
 export async function resolveConnection(
   flags: ConnectionFlags,
   environment: Environment,
@@ -133,7 +140,10 @@ async function adminConfigIn(controlFolder: string): Promise<string | undefined>
   }
 }
 
-/** `KUBECONFIG` alone selects no cluster: it is set on many machines whose fleet uses the embedded store. */
+/**
+ * Reads the access to Kubernetes, if a kubeconfig, context or namespace is set. `KUBECONFIG` alone selects no cluster:
+ * it is set on many machines whose fleet uses the embedded store.
+ */
 async function clusterOf(flags: ConnectionFlags, environment: Environment, config: ConnectionConfig | null) {
   const [file, context, namespace] = (["kubeconfig", "context", "namespace"] as const).map((name) =>
     flags[name] ?? (environment(`FLEETCTL_${name.toUpperCase()}`) || config?.[name])
@@ -146,7 +156,7 @@ export function configFileOf(flags: ConnectionFlags, environment: Environment): 
   return flags.configFile ?? (environment("FLEETCTL_CONFIG") || undefined);
 }
 
-/** Paths are relative to the file, so that it means the same in any working directory. */
+/** Reads a configuration file. Its paths are relative to the file, so that it works in any working directory. */
 async function loadConfig(file: string): Promise<ConnectionConfig> {
   const config = { ...await readConfig(file, connectionConfig) };
   for (const field of [...SECRET_FIELDS, "caFile", "kubeconfig"] as const) {
@@ -161,7 +171,11 @@ export function secretFileOf(auth: BusAuth): string | undefined {
   return "file" in secret ? secret.file : undefined;
 }
 
-/** @throws {FleetError} `E_USAGE` if the settings contradict each other, or a URL contains a secret */
+/**
+ * Combines options, environment variables and the configuration file, in that order of precedence.
+ *
+ * @throws {FleetError} `E_USAGE` if the settings contradict each other, or a URL contains a secret
+ */
 export function connectionSettings(
   flags: ConnectionFlags,
   environment: Environment,
@@ -195,7 +209,10 @@ export function parseServers(lists: readonly string[], from: string) {
   return { servers, serversFrom: from };
 }
 
-/** Also accepts `host` and `host:port`. Errors never quote the value, which may hold a password. */
+/**
+ * Validates a server's URL, and completes `host` or `host:port`. Errors never quote the value, which may contain a
+ * password.
+ */
 function serverUrl(server: string, from: string): string {
   const full = server.includes("://") ? server : `nats://${server}`;
   const url = URL.parse(full);
@@ -212,7 +229,10 @@ function serverUrl(server: string, from: string): string {
 /** Looks up a login setting in one place, along with the name it has there. */
 type LoginSource = (field: keyof typeof LOGIN_NAMES) => { name: string; value: string | undefined };
 
-/** The first source that has a secret decides the login method. The user name may come from any source. */
+/**
+ * Chooses the login. The first source that has a secret decides the login method. The user name may come from any
+ * source.
+ */
 function authOf(sources: readonly LoginSource[]): BusAuth {
   const user = sources.map((source) => source("user")).find(({ value }) => value);
   for (const source of sources) {

@@ -18,7 +18,7 @@ export interface InputOf<K extends ResourceKind, Spec = ResourceOf[K]["spec"]> {
   /** If absent, the stored labels are kept. */
   readonly labels?: Labels;
   readonly annotations?: AnnotationEdits;
-  /** Must match on Kubernetes. The embedded store ignores it. */
+  /** On Kubernetes, this must match the namespace that fleetctl uses. The embedded store ignores it. */
   readonly namespace?: string;
   /** An exported document applies only to the resource that it came from. */
   readonly uid?: string;
@@ -39,7 +39,7 @@ export type DecodedManifest =
   | { readonly ok: true; readonly input: ManifestInput }
   | { readonly ok: false; readonly problems: readonly ManifestProblem[] };
 
-/** For a document that a command has built: unlike in a file, no value is corrected. */
+/** Validates a document that a command has built. Unlike in a manifest file, no value is corrected. */
 export function decodeManifest(value: unknown): DecodedManifest {
   const result = checkManifest(value, "");
   return result.ok ? { ok: true, input: inputOf(result.resource) } : result;

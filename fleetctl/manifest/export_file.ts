@@ -22,7 +22,10 @@ import { writtenText } from "../../lib/config/written_text.ts";
 /** Maximum size of a file that `fleetctl import` reads, in bytes: 100,000 devices of 4 KiB, twice the usual size. */
 export const IMPORT_MAX_BYTES = 400 * 1_024 * 1_024;
 
-/** Devices first, so that their failures are known before any release is. A run would get a new UID, and run again. */
+/**
+ * The kinds that are exported and imported. Devices come first, so that their failures are known before any release is.
+ * Tasks are left out, because an imported task would get a new UID and run again.
+ */
 export const MOVED_KINDS = RESOURCE_KINDS.filter((kind) => kind !== "TaskRun");
 
 /** The kinds that are known by their UID outside the store: to devices, and in the record of a rollout. */
@@ -38,7 +41,10 @@ export interface MovedResource<K extends ResourceKind = ResourceKind> extends Re
   readonly status?: ResourceOf[K]["status"];
 }
 
-/** An unreadable resource is exported as it is stored, with its problem, so that it can be corrected in the file. */
+/**
+ * Converts a resource to an item of the export file. An unreadable resource is exported as it is stored, with its
+ * problem, so that it can be corrected in the file.
+ */
 export function exportedItem(resource: MaybeReadable<ResourceKind>): object {
   const { apiVersion, kind, metadata, spec, status } = resource;
   const { generation, labels, name } = metadata;
@@ -85,6 +91,8 @@ const unreadableItem = object({
 });
 
 /**
+ * Parses and validates an export file.
+ *
  * @param onSkipped Called for a dispensable resource that was unreadable when it was exported, and still is
  * @throws {FleetError} `E_MANIFEST` with the first problem
  */

@@ -36,7 +36,8 @@ export async function listInputs(name: string): Promise<string[]> {
 }
 
 /**
- * Reads at most one byte more than the limit, so that the caller can detect an oversized file.
+ * Reads a file, or standard input for `-`. Reads at most one byte more than the limit, so that the caller can detect an
+ * oversized file.
  *
  * @throws {FleetError} `E_USAGE` if the file is unreadable
  */

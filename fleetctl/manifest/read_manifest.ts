@@ -18,9 +18,9 @@ export const MANIFEST_DOCUMENTS_MAX = 10_000;
 export const FLEETCTL_PROBLEMS_MAX = 20;
 
 interface DocumentPlace {
-  /** As given; `-` is standard input. */
+  /** The file's name as the user gave it. `-` is standard input. */
   readonly file: string;
-  /** Counts from 1 within the file. */
+  /** The document's position in the file, from 1. */
   readonly document: number;
   /** Line of the document or of the field, from 1. */
   readonly line: number;
@@ -47,7 +47,10 @@ interface ManifestFile {
 
 const MANIFEST_BOUNDS: YamlBounds = { maxBytes: MANIFEST_MAX_BYTES, maxDocuments: MANIFEST_DOCUMENTS_MAX };
 
-/** `bytes` may be truncated to one byte over the size limit. `file` is used only in messages. */
+/**
+ * Parses and validates the documents of one file. `bytes` may be truncated to one byte over the size limit. `file` is
+ * used only in messages.
+ */
 export function readManifest(file: string, bytes: Uint8Array, bounds: YamlBounds = MANIFEST_BOUNDS): ManifestFile {
   const inputs: PlacedInput[] = [];
   const problems: PlacedProblem[] = [];

@@ -111,7 +111,7 @@ function keepNumbersAsText(document: Document): void {
   });
 }
 
-/** Stands for a tag, so that aliases and merge keys carry it along. Paths have no step for it. */
+/** Wraps a tagged value in a mapping, so that aliases and merge keys keep the tag. Field paths skip this level. */
 class TagWrapper extends YAMLMap {}
 
 function wrapTagged(document: Document, tags: readonly string[], source: string): void {
@@ -265,7 +265,7 @@ function listStep(items: readonly unknown[], path: string): Step | undefined {
   return value === undefined ? undefined : { offset: offsetOf(value), value, rest: path.slice(found[0].length) };
 }
 
-/** At either end of a line, after a colon, comma or hyphen, and before a colon. */
+/** Matches an invisible character at either end of a line, after a colon, comma or hyphen, or before a colon. */
 const MISPLACED_REGEXP = new RegExp(
   `^[ \\t]*(${INVISIBLE})|[:,-][ \\t]*(${INVISIBLE})|(${INVISIBLE})[ \\t]*(?::|\\r?$)`,
 );

@@ -13,7 +13,7 @@ import type { Paint } from "./terminal.ts";
 import { hanging, wrapped } from "./wrap.ts";
 
 const INDENT = "  ";
-/** Includes the indent, so that the values of all sections line up. */
+/** Width of the column of field names. It includes the indent, so that the values of all sections line up. */
 const NAME_WIDTH_CHARS = 14;
 
 export function renderDescription({ blocks, advice }: Description, layout: Layout): string {

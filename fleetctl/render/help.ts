@@ -26,7 +26,7 @@ export function fitHelp(page: string, screenWidth: number | null): string {
   });
 }
 
-/** Fills the lines anew, but keeps a line break at the end of a sentence. */
+/** Rewraps a paragraph, but keeps a line break at the end of a sentence. */
 function fitParagraph(paragraph: string, width: number): string {
   const unbroken = paragraph.trimEnd().replaceAll(/(?<!\.)\n/g, " ");
   return `${new Help().boxWrap(unbroken, width)}\n`;

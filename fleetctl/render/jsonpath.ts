@@ -22,7 +22,11 @@ const STEP = new RegExp(
 const FILTER = new RegExp(String.raw`^([@.][^\s=!<>]*)(?:\s*([=!]=|[<>]=?)\s*(${QUOTED}|\S+))?$`);
 const ESCAPES: Readonly<Record<string, string>> = { n: "\n", r: "\r", t: "\t" };
 
-/** @throws {InvalidArgumentError} */
+/**
+ * Compiles a template such as `{.metadata.name}` into a function that renders a value.
+ *
+ * @throws {InvalidArgumentError}
+ */
 export function parseTemplate(text: string): Template {
   if (!text.includes("{")) throw new InvalidArgumentError("Expected a template, like jsonpath='{.metadata.name}'.");
   const outer: Template[][] = [];
@@ -55,18 +59,25 @@ function render(parts: readonly Template[], value: unknown): string {
   return parts.map((part) => part(value)).join("");
 }
 
-/** Values come from devices, so only the template may write control characters. */
+/** Renders a matched value, and escapes its control characters, because values may come from devices. */
 export function valueText(value: unknown): string {
   return typeof value === "string" ? withControlsEscaped(value) : printableJsonLine(value).trimEnd();
 }
 
-/** @throws {InvalidArgumentError} */
+/**
+ * Compiles a path such as `.items[0].spec` into a function that returns the matching values.
+ *
+ * @throws {InvalidArgumentError}
+ */
 export function parsePath(text: string): Path {
   const steps = scan(text.trim().replace(/^[$@]/, ""), STEP, ".field or [subscript]").map(parseStep);
   return (value) => steps.reduce((values, union) => union.flatMap((path) => values.flatMap(path)), [value]);
 }
 
-/** Several paths for a union like `[0,2]`. As in kubectl, all matches of the first come before those of the next. */
+/**
+ * Compiles one step of a path. A union like `[0,2]` gives several functions. As in kubectl, all matches of the first
+ * come before those of the next.
+ */
 function parseStep([, descent, field, filter, subscript]: RegExpExecArray): Path[] {
   if (descent !== undefined) return [withDescendants];
   if (field !== undefined) return [field === "*" ? children : member(field.replaceAll("\\.", "."))];

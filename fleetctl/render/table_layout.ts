@@ -19,17 +19,17 @@ export interface Measure extends Pick<Column<never>, "cuttable" | "optional"> {
   readonly isEmpty: boolean;
 }
 
-/** A number is the width of a column that stands in the table. */
+/** Where a column is shown: in the table with this width, beneath each row, or not at all. */
 export type Place = number | "beneath" | "hidden";
 
-/** One place for each column. The first column always stands in the table. */
+/** Decides where each column is shown. The first column always stays in the table. */
 export function placeColumns(measures: readonly Measure[], width: number | null): Place[] {
   if (width === null) return measures.map(({ widestChars }) => widestChars);
   const spare = (some: readonly Measure[]) =>
     some.reduce((rest, one) => rest - leastChars(one) - GAP.length, width + GAP.length);
   const isRequired = (one: Measure) => one === measures[0] || (one.optional === undefined && !one.isEmpty);
   const standing = measures.filter(isRequired);
-  // Text goes beneath before names and states do, which are easier to compare in a column.
+  // Free text moves beneath its row first, because names and states are easier to compare in a column.
   const movable = standing.slice(1)
     .sort((a, b) => Number(b.cuttable ?? false) - Number(a.cuttable ?? false) || leastChars(b) - leastChars(a));
   for (const one of movable) if (spare(standing) < 0) standing.splice(standing.indexOf(one), 1);

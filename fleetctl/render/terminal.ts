@@ -23,18 +23,18 @@ export const plainPaint: Paint = (text) => text;
 export const ansiPaint: Paint = (text, tone) =>
   tone === undefined || text === "" ? text : `\u001b[${CODES[tone]}m${text}\u001b[0m`;
 
-/** Writing to a closed output throws `E_OUTPUT_CLOSED`. */
+/** The standard streams, as commands use them. Writing to a closed output throws `E_OUTPUT_CLOSED`. */
 export interface Terminal {
-  /** For results. */
+  /** Writes results to standard output. */
   out(text: string): Promise<void>;
-  /** For errors, warnings and progress. */
+  /** Writes errors, warnings and progress to standard error. */
   err(text: string): Promise<void>;
-  /** In characters. Null for a pipe or a file, where nothing is wrapped or left out. */
+  /** The screen's width in characters. Null for a pipe or a file, where nothing is wrapped or left out. */
   readonly width: number | null;
   readonly paint: Paint;
   readonly errIsTerminal: boolean;
   readonly canAsk: boolean;
-  /** Null if there is no terminal to ask on. Anything but a clear yes is a no. */
+  /** Asks a yes-or-no question. Null if there is no terminal to ask on. Anything but a clear yes is a no. */
   confirm(question: string): Promise<boolean | null>;
   /** Reads one line without showing it. Absent if standard input is no terminal. */
   readonly askHidden?: ((question: string) => Promise<Uint8Array>) | undefined;
@@ -45,7 +45,7 @@ interface Sink {
   isTerminal(): boolean;
 }
 
-/** Any non-empty `NO_COLOR` turns colours off (no-color.org). */
+/** Returns the terminal of this process. Any non-empty `NO_COLOR` turns colours off (no-color.org). */
 export function processTerminal(environment: (name: string) => string | undefined): Terminal {
   const isTerminal = Deno.stdout.isTerminal();
   const colorless = (environment("NO_COLOR") ?? "") !== "" || environment("TERM") === "dumb";
@@ -125,7 +125,7 @@ async function writeAll(sink: Sink, text: string): Promise<void> {
   }
 }
 
-/** Prints sentences, as opposed to data, so that a terminal breaks them between words. */
+/** Prints prose to standard output, wrapped between words on a terminal. Use `terminal.out` for data. */
 export function say(terminal: Terminal, text: string): Promise<void> {
   return terminal.out(wrapped(text, terminal.width));
 }

@@ -9,11 +9,11 @@ const COLOR = /\u001b\[\d+m/g;
 /** The programs that advice tells people to run. */
 const PROGRAM = "(?:fleetctl|fleet-updater|install\\.sh|journalctl|systemctl|podman|kubectl|apt-get|du|export)";
 /**
- * A suggested command counts as one word, because a line break would spoil it for pasting. With a further colon, the
- * text is a program's error.
+ * Matches a suggested command, which counts as one word because a line break would spoil it for pasting. Unquoted text
+ * with another colon after the program's name is that program's error message, and does not match.
  */
 const COMMAND = String.raw`(?<=^|: )${PROGRAM} (?!.*: ).*|'${PROGRAM} [^']*'\S*`;
-/** Each with the spaces before it. A list such as `a,b,c` may break after its commas. */
+/** Matches a word with the spaces before it. A list such as `a,b,c` may break after its commas. */
 const WORD = new RegExp(String.raw` *(?:${COMMAND}|[^ ,]*,+(?=[a-zA-Z])|[^ ]+)`, "g");
 
 export function charCount(text: string): number {
@@ -26,7 +26,7 @@ export function longestWordChars(text: string): number {
   return (text.match(WORD) ?? []).reduce((most, word) => Math.max(most, charCount(word.trimStart())), 0);
 }
 
-/** At least one line. A word that is longer than a line, such as a URL, stays whole. */
+/** Breaks a text into one or more lines. A word that is longer than a line, such as a URL, stays whole. */
 export function wrap(text: string, width: number | null): string[] {
   if (width === null || charCount(text) <= width) return [text];
   const lines: string[] = [];
@@ -41,7 +41,7 @@ export function wrap(text: string, width: number | null): string[] {
   return [...lines, line];
 }
 
-/** The text after the prefix, with its further lines indented as far as the prefix is long. Ends with a newline. */
+/** Wraps a text after a prefix, and indents the following lines by the prefix's length. Ends with a newline. */
 export function hanging(prefix: string, text: string, width: number | null): string {
   const indent = " ".repeat(charCount(prefix));
   const lines = wrap(text, width && width - indent.length);
@@ -53,7 +53,7 @@ export function hanging(prefix: string, text: string, width: number | null): str
   }).join("");
 }
 
-/** Wraps each line of a finished text. What no longer fits continues a little further in than its line began. */
+/** Wraps each line of a text. Continuation lines are indented two spaces more than the line that they continue. */
 export function wrapped(text: string, width: number | null): string {
   if (width === null) return text;
   return text.split("\n").map((line) => {

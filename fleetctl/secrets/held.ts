@@ -29,7 +29,10 @@ interface Facts {
   readonly secrets: readonly KnownSecret[];
 }
 
-/** One or two lines, even if nothing can be read: silence would suggest that there is nothing to rotate. */
+/**
+ * Says which secrets to rotate if a device was stolen. Returns a line even if nothing can be read, because silence
+ * would suggest that there is nothing to rotate.
+ */
 export async function rotationAdvice(fleet: FleetAccess, deviceId: string): Promise<string[]> {
   const { doubts, names } = await readHeldSecrets(fleet, deviceId);
   const lines = names.length === 0 ? [] : [`if it was stolen, rotate what it had: ${names.join(", ")}`];
@@ -71,7 +74,7 @@ function namesOf({ deployments, device, id, onDevice, secrets }: Facts): string[
     return inService !== null && isPlacedOn(deployment, inService);
   });
   const own = secrets.filter((secret) => secret.device === id && secret.versions.length > 0);
-  // `device replace` has copied these to its successor, where the same values are still in use.
+  // `device replace` has copied the device's own secrets to its successor, where the same values are still in use.
   const successor = { id: device?.spec.retired?.replacedBy ?? "", groups: [] };
   const copies = own.flatMap(({ name, type }) => catalog.candidates(type, name, successor));
   const names = [

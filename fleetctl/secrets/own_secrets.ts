@@ -31,7 +31,9 @@ export async function withNewValue(secret: StoredSecret, value: SecretValue, con
   return next === secret ? secret : { ...next, versionKey };
 }
 
-/** Warns, and finds none, if the server or the login does not allow secrets. */
+/**
+ * Lists the secrets set for this device alone. Warns and returns none if the server or login does not allow secrets.
+ */
 export async function ownSecrets(device: string, { fleet, terminal }: CommandContext): Promise<KnownSecret[]> {
   try {
     return (await fleet.secrets.list()).filter((secret) => secret.device === device && secret.versions.length > 0);

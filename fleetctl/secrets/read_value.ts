@@ -13,11 +13,15 @@ import type { FleetctlWorld } from "../runner.ts";
 export interface ValueOptions {
   readonly fromFile?: string;
   readonly exact?: boolean;
-  /** Makes the value the password of a login. */
+  /** The user name of a registry login. If it is set, the value is that user's password. */
   readonly username?: string;
 }
 
-/** @throws {FleetError} `E_USAGE` for a value that is empty, too large or in UTF-16 */
+/**
+ * Reads and validates a secret's value or a registry password.
+ *
+ * @throws {FleetError} `E_USAGE` for a value that is empty, too large or in UTF-16
+ */
 export async function readValue(
   { exact, fromFile = "-", username }: ValueOptions,
   { readInput, terminal }: Pick<FleetctlWorld, "readInput" | "terminal">,
@@ -41,7 +45,10 @@ export async function readValue(
   return { username, password: registryPassword(bytes.toString(), "password") };
 }
 
-/** Without what editors and `echo` add: a byte order mark, and the line break after a single line. Undefined for binary data. */
+/**
+ * Decodes a text, and removes what editors and `echo` add: a byte order mark, and the line break after a single line.
+ * Undefined for binary data.
+ */
 function cleanText(bytes: Uint8Array): string | undefined {
   if (!isUtf8(bytes) || bytes.includes(0)) return undefined;
   const text = new TextDecoder().decode(bytes);

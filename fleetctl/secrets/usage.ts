@@ -1,6 +1,6 @@
 /**
- * Which devices use a secret or login, and what a change would do to them. It goes by their entries, and by the groups in
- * their specs.
+ * Finds which devices use a secret or login, and what a change would do to them, from the devices' desired state and
+ * the groups in their specs.
  *
  * @module
  */
@@ -24,7 +24,11 @@ interface Use {
   readonly isReady: boolean;
 }
 
-/** @param deviceId Reads only this device */
+/**
+ * Reads each deployment on each device, with its desired state and whether it is ready.
+ *
+ * @param deviceId Reads only this device
+ */
 export async function readUses(fleet: FleetAccess, deviceId?: string): Promise<Use[]> {
   const { store } = fleet;
   const listed = deviceId === undefined ? await store.list("Device") : [await store.get("Device", deviceId)];
@@ -50,10 +54,10 @@ function versionIn({ document }: DeviceEntry, { name, type }: Pick<SecretRef, "n
   return memberOf(type === "secret" ? document.values?.secrets : document.logins, name);
 }
 
-/** Device ids. Those with an `earlier` value have not reported that they run the present one. */
+/** The ids of the `devices` that use a secret. Those in `earlier` have not reported that they use its current value. */
 type Users = Record<"devices" | "earlier", Set<string>>;
 
-/** Has no member for a secret that no device uses. */
+/** Finds the devices that use each secret. A secret that no device uses has no entry in the result. */
 export function usersOf(secrets: readonly KnownSecret[], uses: readonly Use[]): Map<KnownSecret, Users> {
   const catalog = new SecretCatalog(secrets);
   const users = new Map<KnownSecret, Users>();
@@ -75,7 +79,7 @@ export function usersOf(secrets: readonly KnownSecret[], uses: readonly Use[]): 
   return users;
 }
 
-/** What becomes of a deployment that names the changed record, on a device that it is set for. */
+/** What a change of a secret or login does to one deployment that uses it, on one device. */
 type Effect = "restarts" | "pulls" | "loses" | "keeps" | "overridden" | "tooOld" | "none";
 
 function effectOn({ device, entry }: Use, changed: KnownSecret, catalog: SecretCatalog): Effect | undefined {
@@ -91,26 +95,31 @@ function effectOn({ device, entry }: Use, changed: KnownSecret, catalog: SecretC
   return next !== held ? "restarts" : due === undefined && held !== undefined ? "keeps" : "none";
 }
 
-/** By name, the deployments whose devices would not take a new value at once. Each text completes "it restarts them …". */
+/**
+ * Says when each paused or windowed deployment would apply a new value, keyed by its name. Each text completes "it
+ * restarts the containers …".
+ */
 export function delaysOf(deployments: readonly FleetDeployment[], isUndo: boolean): Map<string, string> {
   return new Map(deployments.flatMap(({ metadata: { name }, spec }) => {
     if (spec.paused) return [[name, "once the deployment is resumed"]];
-    // A device goes back at once to values that it has run well.
+    // An undo does not wait for the window: a device returns at once to values that it has run successfully.
     return spec.window === undefined || isUndo ? [] : [[name, "in their change window"]];
   }));
 }
 
 export interface Preview {
-  /** One for each deployment and effect. */
+  /** One line for each deployment and effect. */
   readonly lines: readonly string[];
-  /** Whether any device would restart, lose or go on using something. */
+  /** Whether any device would restart containers, get or lose a registry login, or keep using a deleted value. */
   readonly touchesDevices: boolean;
-  /** The names of the deployments that use it, and of those among them that would restart containers. */
+  /** The names of the deployments that use the secret, and of those among them that would restart containers. */
   readonly deployments: Readonly<Record<"using" | "restarting", ReadonlySet<string>>>;
 }
 
 /**
- * @param secrets As they are before the change
+ * Predicts what a changed secret or login does to the deployments that use it.
+ *
+ * @param secrets All secrets, as they are before the change
  * @param delays By deployment, why its containers would not restart now
  */
 export function previewOf(
