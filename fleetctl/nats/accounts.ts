@@ -46,15 +46,15 @@ export const REGISTRY_USER = "registry@fleet";
 export const EVICTOR_USER = "evictor@fleet";
 
 /**
- * A server sends the nonce that devices sign only if one of its users has an nkey. Nobody logs in as this one: its seed
- * was thrown away, and the callout would be asked anyway.
+ * A dummy user with an nkey, without which a server would not send the nonce that devices sign. Nobody can log in as
+ * this user: its seed was thrown away, and the callout would be asked anyway.
  */
 export const NONCE_USER = {
   nkey: "UCXVMKMVIHPFJESXETXEXLQXMH5IOWKNBZIYKSWSXRFLNBJEHP2YN2XJ",
   permissions: { publish: { deny: [">"] }, subscribe: { deny: [">"] } },
 };
 
-/** Without permissions, a user may do everything in its account. */
+/** A user who logs in by password. Without permissions, a user may do everything in its account. */
 export interface ServerUser {
   readonly user: string;
   readonly password: string;
@@ -83,7 +83,7 @@ export function namedUsers(users: ServerAccount["users"]): ServerUser[] {
   return users.filter((user) => "user" in user);
 }
 
-/** Like the devices' prefix. The viewers' account maps the standard prefix to it, so clients never see it. */
+/** The viewers' JetStream API prefix. Their account maps the standard prefix to it, so clients never see it. */
 const VIEWER_API_PREFIX = "$JS.view.API";
 
 function readSubjects(api: string, bucket: BucketName): string[] {
@@ -101,7 +101,9 @@ function readSubjects(api: string, bucket: BucketName): string[] {
   ];
 }
 
-/** An operator cannot delete a bucket, or end the hold that follows a restore. */
+/**
+ * Returns the operator's NATS permissions. An operator cannot delete a bucket, or end the hold that follows a restore.
+ */
 export function operatorPermissions(): SubjectPermissions {
   const buckets = BUCKET_SPECS.flatMap(({ name }) => [
     ...readSubjects(API_PREFIX, name),
@@ -128,8 +130,8 @@ export const EVICTOR_PERMISSIONS: SubjectPermissions = {
 };
 
 /**
- * The account of the buckets, and those that import from it. Viewers need an account of their own for the same reason
- * as devices: within one account, whoever may read can write through a reply subject.
+ * Builds the account that owns the buckets, and the devices' and viewers' accounts that import from it. Devices and
+ * viewers need accounts of their own: within one account, whoever may read can write through a reply subject.
  */
 export function fleetAccounts({ programs, devices, viewers = [] }: FleetUsers): Record<string, ServerAccount> {
   const forDevices = deviceAccount();

@@ -45,14 +45,14 @@ import { rehearse } from "./rehearsal.ts";
 
 export const MANIFEST_FILE = "backup.json";
 
-/** Only the server interprets these. */
+/** Decodes a stream's configuration or state without checking the values, which only the NATS server interprets. */
 const serverFields = map(shortText, (value) => value, Infinity);
 
 const savedBucket = object({
   name: oneOf(Object.values(BUCKETS)),
   config: serverFields,
   state: serverFields,
-  /** Absent for the heartbeats, which have no archive. */
+  /** The digest of the bucket's archive. Absent for the heartbeats, which have no archive. */
   sha256: optional(sha256Hex),
 });
 const manifest = object({ schema: oneOf([1]), createdAt: instant, buckets: list(savedBucket, Infinity, 1) });
@@ -63,7 +63,11 @@ const archiveName = (bucket: BucketName) => `${bucket}.tar.s2`;
 const entries = (count: unknown) => `${count} ${count === 1 ? "entry" : "entries"}`;
 const conflict = (message: string) => new FleetError(message, { code: "E_STATE" });
 
-/** @throws {FleetError} while a restore is incomplete */
+/**
+ * Checks that no restore is in progress or was interrupted.
+ *
+ * @throws {FleetError} while a restore is incomplete
+ */
 export async function requireWholeData(core: BusCore, what: string): Promise<void> {
   if (await readRestoreHold(core) !== "restoring") return;
   throw conflict(`Cannot ${what}: a restore has not finished; run 'fleetctl nats restore --replace' again`);
@@ -149,11 +153,14 @@ function archivedStates(folder: Folder): Map<BucketName, StreamFacts["state"]> {
 export interface RestoreOptions {
   /** Whether buckets with data may be deleted. */
   readonly replace?: boolean;
-  /** Whether to fill the buckets that devices act on without any operator. */
+  /** Whether to restore upgrade intents and desired state too, which devices act on even without an operator. */
   readonly withIntents?: boolean;
 }
 
-/** What a restore would destroy. Completes "This would …"; undefined on an empty server, unless devices act on it. */
+/**
+ * Describes what a restore would destroy, to complete "This would …". Undefined if it replaces no bucket and
+ * `--with-intents` is not given.
+ */
 export async function restoreEffect(core: BusCore, folder: Folder, options: RestoreOptions) {
   const { createdAt } = await verifiedManifest(folder);
   const existing = await bucketsToDelete(core, options);
@@ -165,7 +172,9 @@ export async function restoreEffect(core: BusCore, folder: Folder, options: Rest
   return joined([isDeleting ? deletion : undefined, options.withIntents ? removal : undefined], ", and ");
 }
 
-/** Rehearses the whole restore before it deletes anything, and leaves operators on hold. @returns the backup's time */
+/**
+ * Restores a backup, and leaves operators in observe mode. The whole restore is rehearsed before anything is deleted.
+ */
 export async function restore(
   core: BusCore,
   folder: Folder,
@@ -195,7 +204,7 @@ export async function restore(
   if (rehearsal === null) {
     await warn("restoring without a rehearsal, because this login may not use streams named FLEET_RESTORE_TRIAL_…");
   }
-  // Again, because an operator may have started during the rehearsal.
+  // The checks are repeated, because an operator may have started during the rehearsal.
   const existing = await bucketsToDelete(core, options);
   await requireNobodyWatching(core);
   const { keys, revoked } = existing.has(BUCKETS.logins) ? await lockedOutIn(core, warn) : NOBODY;
@@ -257,7 +266,7 @@ async function secureLogins(
   await distrustTokens(logins, Date.now());
 }
 
-/** A broken bucket must not stop the restore that replaces it. */
+/** Reads the current revocations and keys. A failure only warns: a broken bucket must not stop its own restore. */
 async function lockedOutIn(core: BusCore, warn: (text: string) => Promise<void>): Promise<LockedOut> {
   try {
     const logins = await new NatsBus(core).bucket(BUCKETS.logins);
@@ -309,7 +318,7 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
 export const STILL_CONNECTED = "an operator or dashboard is connected, or fleetctl is watching";
 
 export async function isAnybodyWatching(core: BusCore): Promise<boolean> {
-  // An operator on Kubernetes watches only the first of these, and a dashboard only the second.
+  // An operator on Kubernetes watches only the device info bucket, and a dashboard only the resources bucket.
   for (const name of [BUCKETS.deviceInfo, BUCKETS.resources]) {
     if (await streamFacts(core, streamName(name)) !== null && await isWatched(core, name)) return true;
   }
@@ -320,7 +329,10 @@ export async function requireNobodyWatching(core: BusCore): Promise<void> {
   if (await isAnybodyWatching(core)) throw conflict(`Cannot restore: ${STILL_CONNECTED}; stop them first`);
 }
 
-/** On a new server, an operator leaves its version and a callout its heartbeat. Neither is data to protect. */
+/**
+ * The keys that exist even on a new server: an operator's version and a callout's heartbeat. A restore may delete them
+ * without `--replace`.
+ */
 const SIGNS_OF_LIFE: Partial<Record<BucketName, string>> = {
   [BUCKETS.resources]: OPERATOR_INFO_KEY,
   [BUCKETS.logins]: CALLOUT_HEARTBEAT_KEY,

@@ -16,7 +16,10 @@ import { Folder } from "./folder.ts";
 import { lockFolder } from "./folder_change.ts";
 import { serverName } from "./plan.ts";
 
-/** Only subfolders with such a name are ever deleted. The name has no colon, which `scp` would take for a host's. */
+/**
+ * Matches the names of dated backups, the only subfolders that are ever deleted. A name has no colon, because `scp`
+ * would read the text before it as a host name.
+ */
 const DATED_NAME = /^\d{4}-\d\d-\d\dT\d{6}\.\d{3}Z$/;
 const MIB = 1_024 ** 2;
 
@@ -40,7 +43,7 @@ export async function rotateBackups(
     remove(parent, dated().filter((name) => !existsSync(join(parent.path, name, MANIFEST_FILE))));
   try {
     await removeUnfinished();
-    // These are listed first, so that the new backup stays even if the clock has been set back.
+    // The earlier backups are listed first, so that the new backup stays even if the clock has been set back.
     const earlier = dated().reverse();
     const folder = new Folder(join(parent.path, new Date().toISOString().replaceAll(":", "")));
     await takeBackup(folder).finally(removeUnfinished);
@@ -84,12 +87,19 @@ export async function bytesReservedOn(folder: Folder, dataDir: string | undefine
   return bytes;
 }
 
-/** The subvolumes of one btrfs file system have different device numbers, but report the same size. */
+/**
+ * Whether two paths are on one file system. The subvolumes of one btrfs file system have different device numbers, but
+ * report the same size.
+ */
 function isSameDisk(a: string, b: string): boolean {
   return statSync(a).dev === statSync(b).dev || statfsSync(a).blocks === statfsSync(b).blocks;
 }
 
-/** @throws {FleetError} `E_STATE` if writing `bytes` to the folder would leave less than `reservedBytes` free */
+/**
+ * Checks that a backup's next write leaves NATS the disk space that it may still need.
+ *
+ * @throws {FleetError} `E_STATE` if writing `bytes` to the folder would leave less than `reservedBytes` free
+ */
 export function requireRoom({ path }: Folder, bytes: number, reservedBytes: number): void {
   if (reservedBytes === 0) return;
   const { bavail, bsize } = statfsSync(path);

@@ -20,7 +20,7 @@ export const CERTIFICATE_RENEW_DAYS = 730;
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 const DAY_MS = 86_400_000;
-/** Leaves time to get a new certificate. */
+/** How many days before a certificate expires the warnings begin. This leaves time to get a new certificate. */
 const WARNING_DAYS = 30;
 const AUTHORITY_NAME = "CN=Harmony Fleet NATS CA";
 
@@ -29,7 +29,7 @@ export interface CertifiedKey {
   readonly key: string;
 }
 
-/** Loaded on demand, so that other commands start faster. */
+/** Loads the X.509 library on demand, so that other commands start faster. */
 async function library() {
   await import("reflect-metadata");
   return await import("@peculiar/x509");
@@ -70,7 +70,7 @@ export async function certify(
       ]
       : [
         new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-        // On a route, a server is also a client.
+        // When a server connects to another server of its cluster, it acts as a TLS client.
         new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.serverAuth, x509.ExtendedKeyUsage.clientAuth]),
         new x509.SubjectAlternativeNameExtension(
           server.names.map((value) => ({ type: isIP(value) ? "ip" : "dns", value } as const)),
@@ -81,7 +81,10 @@ export async function certify(
   return `${certificate.toString("pem").trimEnd()}\n`;
 }
 
-/** Wraps a device's RSA key for issuers that take only certificates. They trust it because an administrator uploads it. */
+/**
+ * Wraps a device's RSA key in a self-signed certificate, for issuers that accept only certificates. An issuer trusts
+ * the certificate because an administrator uploads it.
+ */
 export async function selfSigned(key: string, deviceId: string): Promise<string> {
   const x509 = await library();
   const algorithm = { name: "RSASSA-PKCS1-v1_5", hash: "SHA-256" };
@@ -89,7 +92,7 @@ export async function selfSigned(key: string, deviceId: string): Promise<string>
     issuer: `CN=${deviceId}`,
     subject: `CN=${deviceId}`,
     notBefore: new Date(0),
-    // RFC 5280's date for "never": nobody could renew it on a device that it has locked out.
+    // This is RFC 5280's date for "never". An expiry would lock the device out, and then nobody could reach it.
     notAfter: new Date("9999-12-31T23:59:59Z"),
     signingAlgorithm: algorithm,
     publicKey: publicKey(key),
@@ -118,7 +121,10 @@ export async function certificateProblem(
   }
 }
 
-/** Parsing is slow, and one command asks many questions about the same few certificates. */
+/**
+ * Caches parsed certificates by their PEM text. Parsing is slow, and one command asks many questions about the same few
+ * certificates.
+ */
 const PARSED = new Map<string, X509Certificate>();
 
 function parse(x509: Awaited<ReturnType<typeof library>>, pem: string): X509Certificate {
@@ -127,7 +133,7 @@ function parse(x509: Awaited<ReturnType<typeof library>>, pem: string): X509Cert
   return certificate;
 }
 
-/** Leaves out what cannot be parsed. */
+/** Parses the certificates in a PEM text, and skips those that cannot be parsed. */
 async function parsed(pem: string): Promise<X509Certificate[]> {
   const x509 = await library();
   return certificatesIn(pem).flatMap((text) => {
@@ -144,13 +150,13 @@ async function namesIn(chain: string) {
   return certificate?.getExtension((await library()).SubjectAlternativeNameExtension)?.names.items ?? [];
 }
 
-/** Those of the hosts for which a server can show this chain. */
+/** Returns the hosts for which a chain's first certificate is valid. */
 export async function coveredHosts(chain: string, hosts: readonly string[]): Promise<string[]> {
   const names = await namesIn(chain);
   return hosts.filter((host) => names.some((name) => covers(name, host)));
 }
 
-/** The names of a chain that are none of these hosts. */
+/** Returns the names in a chain's first certificate that match none of these hosts. */
 export async function otherNames(chain: string, hosts: readonly string[]): Promise<string[]> {
   return (await namesIn(chain)).filter((name) => !hosts.some((host) => covers(name, host))).map(({ value }) => value);
 }
@@ -168,7 +174,7 @@ export async function validity(chain: string): Promise<{ readonly startMs: numbe
   return first === undefined ? null : { startMs: first.notBefore.getTime(), endMs: first.notAfter.getTime() };
 }
 
-/** A line if a server's certificate ends soon, or has ended. */
+/** Returns a warning if a server's certificate expires soon, or has expired. */
 export function expiryWarnings(endMs: number | undefined, nowMs: number): string[] {
   if (endMs === undefined || endMs > nowMs + WARNING_DAYS * DAY_MS) return [];
   return [
@@ -195,7 +201,7 @@ async function isSignedBy(certificate: X509Certificate, issuer: X509Certificate)
     await certificate.verify({ publicKey: issuer, signatureOnly: true }).catch(() => false);
 }
 
-/** Those of the authorities that a chain leads to, whatever their dates. */
+/** Returns the CAs among `authorities` that a certificate chain leads to. Validity dates are ignored. */
 export async function anchorsOf(chain: string, authorities: string): Promise<string[]> {
   const [first, ...others] = await parsed(chain);
   const path = new Set(first && [first]);
@@ -203,7 +209,7 @@ export async function anchorsOf(chain: string, authorities: string): Promise<str
   // The loop also visits what it adds.
   for (const certificate of path) {
     for (const other of others) if (await isSignedBy(certificate, other)) path.add(other);
-    // Parsing all public CAs would take a second.
+    // CAs are first filtered by the bytes of the issuer's name, because parsing all public CAs would take a second.
     const name = Buffer.from(certificate.issuerName.toArrayBuffer());
     const named = certificatesIn(authorities).filter((pem) =>
       Buffer.from(pem.split("-----")[2] ?? "", "base64").includes(name)
@@ -215,7 +221,7 @@ export async function anchorsOf(chain: string, authorities: string): Promise<str
   return anchors;
 }
 
-/** The name and key ID of whoever signed a chain's last certificate. It compares CAs that are not at hand. */
+/** Returns the issuer's name and key ID of a chain's last certificate, to compare CAs without their certificates. */
 export async function lastIssuer(chain: string): Promise<string> {
   const last = (await parsed(chain)).at(-1);
   return `${last?.issuer} ${last?.getExtension((await library()).AuthorityKeyIdentifierExtension)?.keyId}`;

@@ -31,11 +31,11 @@ interface ServerCheck {
   readonly connect: (login: CheckedLogin) => Promise<NatsBus>;
 }
 
-/** One line per difference. @throws {FleetError} `E_BUS_*` if the server cannot be reached */
+/** Compares a running server with its generated configuration, and returns one line per difference. */
 export async function checkServer(check: ServerCheck): Promise<string[]> {
   const lines: string[] = [];
   for (const [account, { users }] of Object.entries(check.want.accounts)) {
-    // One device stands for all, of which there may be thousands.
+    // Only one device's login is checked, because there may be thousands.
     for (const login of namedUsers(account === ACCOUNTS.devices ? users.slice(0, 1) : users)) {
       const auth = { kind: "password", user: login.user, password: { value: login.password } } as const;
       const bus = await tryLogin(check, account === ACCOUNTS.devices ? { auth, deviceId: login.user } : { auth });
@@ -93,7 +93,10 @@ async function checkSettings({ core }: NatsBus, want: ServerConfig): Promise<str
   return lines;
 }
 
-/** No server reports its `auth_callout`, so this connects without credentials and listens beside the callouts. */
+/**
+ * Checks the auth callout. No server reports its `auth_callout` setting, so this connects without credentials, and
+ * listens to the request that the server then sends to the callouts.
+ */
 async function checkUnknownClient({ core }: NatsBus, check: ServerCheck): Promise<string[]> {
   const want = check.want.authorization.auth_callout;
   const tooOld = want === undefined ? [] : versionDifferences(core.connection.info?.version, "callout");

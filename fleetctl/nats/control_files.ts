@@ -26,9 +26,9 @@ import {
 import { configText, serverConfig, type ServerSecrets, settingIn } from "./server_config.ts";
 
 export const PLAN_FILE = "plan.json";
-/** What clients trust. */
+/** The file with the CA certificates that clients trust. */
 export const CA_FILE = "ca.pem";
-/** Every control plane has this server. */
+/** The configuration file of the first server, which every control plane has. */
 export const SERVER_CONFIG = `${serverName(0)}/nats.conf`;
 export const AUTHORITY = { cert: "ca/cert.pem", key: "ca/key.pem" };
 export const seedFile = (kind: CalloutKeyKind) => `callout/${kind}.seed`;
@@ -60,9 +60,9 @@ export function ownFolder(
 }
 
 /**
- * Passwords are not hashed, although nats-server warns about that. Whoever can read `nats.conf` can also read the
- * server's key and data, whereas bcrypt would let anyone use up the server's CPU. Deriving all passwords from one
- * secret would give a revoked id its stolen password back.
+ * Generates a random password or key. Passwords are not hashed, although nats-server warns about that. Whoever can read
+ * `nats.conf` can also read the server's key and data, whereas bcrypt would let anyone use up the server's CPU.
+ * Deriving all passwords from one secret would give a revoked id its stolen password back.
  */
 const newSecret = () => randomBytes(32).toString("hex");
 
@@ -85,7 +85,7 @@ export function passwordDevices(folder: Folder): string[] {
     .filter((name) => accepts(deviceIdFormat, name) && folder.read(`devices/${name}/password`) !== null);
 }
 
-/** The people who get a login, by the folder that holds theirs. */
+/** Returns the administrators and viewers, keyed by the subfolder that has their logins. */
 function peopleOf({ admin, viewer = [] }: Plan) {
   return {
     admins: { names: admin, userOf: (name: string) => `${name}@admins` },
@@ -116,7 +116,11 @@ function secretsOf(folder: Folder, plan: Plan): ServerSecrets {
   };
 }
 
-/** @throws {FleetError} if one is missing: only `init` may generate them */
+/**
+ * Reads the servers' passwords and keys from the folder.
+ *
+ * @throws {FleetError} if a secret is missing: only `init` may generate secrets
+ */
 export function savedSecrets(folder: Folder, plan: Plan): ServerSecrets {
   const secrets = secretsOf(folder, plan);
   const [missing] = folder.changes.keys();
@@ -124,7 +128,7 @@ export function savedSecrets(folder: Folder, plan: Plan): ServerSecrets {
   return secrets;
 }
 
-/** Brings the folder in line with the plan. The caller saves it. */
+/** Updates the folder's files to match the plan. The caller saves the folder. */
 export async function writeControlFiles(folder: Folder, plan: Plan, nowMs: number): Promise<void> {
   folder.write(PLAN_FILE, jsonText(plan));
   const trusted = await writeCertificates(folder, plan, nowMs);
@@ -152,7 +156,11 @@ export function writeServerConfigs(folder: Folder, plan: Plan): void {
   }
 }
 
-/** @returns the CAs that clients must trust */
+/**
+ * Creates or renews the CA and the servers' certificates where necessary.
+ *
+ * @returns the CAs that clients must trust
+ */
 async function writeCertificates(folder: Folder, plan: Plan, nowMs: number): Promise<string> {
   const isNew = folder.read(AUTHORITY.key) === null;
   const caKey = folder.secret(AUTHORITY.key, newKey);
@@ -161,7 +169,8 @@ async function writeCertificates(folder: Folder, plan: Plan, nowMs: number): Pro
   let caCert = (isNew ? null : folder.read(AUTHORITY.cert)) ?? await issue(AUTHORITY.key);
   const caProblem = await certificateProblem({ cert: caCert, key: caKey }, [], nowMs);
   if (caProblem !== null) throw folder.unusable(AUTHORITY.cert, caProblem);
-  // With the same name and key it is the same CA, also for a client that has its earlier certificate.
+  // A CA certificate that is not valid from 1970 is reissued. It keeps its name and key, so clients that have the
+  // earlier certificate still trust the CA.
   if ((await validity(caCert))?.startMs !== 0) caCert = await issue(AUTHORITY.key);
   folder.write(AUTHORITY.cert, caCert);
   const site = { cert: folder.read(SITE_TLS.cert) ?? "", key: folder.read(SITE_TLS.key) ?? "" };
@@ -223,7 +232,11 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
   }
 }
 
-/** @param before The callout's settings so far, which a person may have edited */
+/**
+ * Builds the callout's `tokens` settings. Undefined if the plan has no issuer.
+ *
+ * @param before The callout's settings so far, which a person may have edited
+ */
 function calloutTokens(plan: Plan, before: Partial<TokenSettings> | undefined): object | undefined {
   const tokens = tokenSettingsOf(plan);
   if (tokens === undefined) return undefined;
@@ -231,7 +244,7 @@ function calloutTokens(plan: Plan, before: Partial<TokenSettings> | undefined): 
   return {
     jwksFile: `${plan.dataDir}/callout/jwks.json`,
     ...(isSameIssuer ? before : tokens),
-    // Zitadel's claims have no options, so what a person has made of them stays too.
+    // An OpenID issuer's claims come from options. Zitadel's claims have no options, so manual edits of them are kept.
     ...(plan.oidcIssuer !== undefined && tokens),
   };
 }

@@ -13,7 +13,11 @@ import { backupDue, commitChange, type Surroundings } from "./folder_change.ts";
 import { lockouts } from "./lockouts.ts";
 import { hasCallout, type Plan } from "./plan.ts";
 
-/** @param known The password that the device has already */
+/**
+ * Adds a device's password to the folder and to the servers' configurations. An existing password is kept.
+ *
+ * @param known The password that the device has already
+ */
 export async function addPassword(control: Folder, deviceId: string, known: string | undefined) {
   const owner = `devices/${deviceId}`;
   const existed = control.read(`${owner}/password`) !== null;
@@ -26,7 +30,7 @@ export async function addPassword(control: Folder, deviceId: string, known: stri
   return { plan, password: passwordOf(control, owner), existed };
 }
 
-/** Saves the folder without that password. @returns the {@link activationStep} */
+/** Deletes a device's password, and saves the folder. */
 export async function deletePassword(path: string, deviceId: string, surroundings: Surroundings): Promise<string> {
   const remove = (control: Folder) =>
     changeLogins(control, () => {
@@ -50,7 +54,7 @@ async function changeLogins(control: Folder, change: () => void): Promise<Plan> 
   return plan;
 }
 
-/** How the servers learn of a change. @param what Such as `the login` */
+/** Tells the user how to make the servers load their changed configuration. */
 export function activationStep(plan: Plan, what: string): string {
   // A server cannot reload the list of users that bypass the callout.
   const verb = hasCallout(plan) ? "restart" : "reload";

@@ -15,7 +15,7 @@ import type { Bus } from "../../lib/bus/port.ts";
 import { type MovingDevice, readMovingDevices } from "./moving_devices.ts";
 
 export interface FleetTrust {
-  /** By device id. */
+  /** The CAs that each device trusts, keyed by device id. */
   readonly devices: ReadonlyMap<string, ServerTrust>;
   /** The CAs of the present move, as PEM. */
   readonly offered: readonly string[];
@@ -43,7 +43,11 @@ function presentTrust(device: MovingDevice, generation: number | undefined, offe
   return device.serverTrust ?? { caFile: false, authorities: device.serverMove === generation ? offered : [] };
 }
 
-/** @param enrolled See {@link readMovingDevices} */
+/**
+ * Reads which CAs each device trusts, and which CAs the current server move offers.
+ *
+ * @param enrolled See {@link readMovingDevices}
+ */
 export async function readFleetTrust(bus: Bus, fleet: FleetAccess, enrolled: readonly string[]): Promise<FleetTrust> {
   const entry = await (await bus.bucket(BUCKETS.settings)).get(SERVER_MOVE_KEY);
   const move = reportedValue(decodeEntry(entry, serverMove, documentMaxBytes(BUCKETS.settings)));

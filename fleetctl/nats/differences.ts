@@ -12,7 +12,7 @@ import type { ServerConfig } from "./server_config.ts";
 export interface ReportedSettings {
   readonly max_connections?: number;
   readonly max_control_line?: number;
-  /** In ns. */
+  /** The write deadline, in ns. */
   readonly write_deadline?: number;
   readonly auth_timeout?: number;
   readonly tls_timeout?: number;
@@ -40,9 +40,9 @@ export interface ReportedUser {
 
 const EXAMPLES_MAX = 3;
 
-/** The first server on which a feature works, and what goes wrong before it. */
+/** The first nats-server version on which each feature works, and what goes wrong in earlier versions. */
 const MINIMUM_VERSIONS = {
-  // Earlier ones encrypt their requests with the wrong key (CVE-2023-46129).
+  // Earlier servers encrypt their requests with the wrong key (CVE-2023-46129).
   callout: ["2.10.4", "admits no device with a token"],
   // In 2.10.23 to 2.10.29, the server's `setSystemAccount` races with the goroutine that sends Raft messages. A server
   // that loses this race accepts clients, but stays behind until it is restarted. No setting avoids that.
@@ -71,7 +71,7 @@ function sameSet(name: string, have: readonly string[], want: readonly string[])
   return [...line("lack", want, have), ...line("must not include", have, want)];
 }
 
-/** A higher limit, or a more frequent sync, is no difference. */
+/** Compares a server's settings with the wanted ones. A higher limit or a more frequent sync is accepted. */
 export function settingDifferences(have: ReportedSettings, want: ServerConfig): string[] {
   const store = have.jetstream?.config ?? {};
   const syncS = (store.sync_interval ?? Infinity) / 1e9;
@@ -96,7 +96,10 @@ export function settingDifferences(have: ReportedSettings, want: ServerConfig): 
   ];
 }
 
-/** Exports need no check: a server refuses an import without one, and one without an import has no effect. */
+/**
+ * Compares an account with the wanted one. Exports need no check: a server refuses an import without its export, and an
+ * export without an import has no effect.
+ */
 export function accountDifferences(name: string, have: ReportedAccount, want: ServerAccount): string[] {
   // The server adds imports from the system account by itself.
   const imports = (have.imports ?? []).filter(({ account }) => account !== ACCOUNTS.system);

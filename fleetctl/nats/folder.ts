@@ -20,20 +20,20 @@ const FILE_MODE = 0o640;
 
 export class Folder {
   readonly path: string;
-  /** Null removes a file or folder. */
+  /** The new text of each changed file, keyed by its name. Null removes a file or folder. */
   readonly changes = new Map<string, string | null>();
 
   constructor(path: string) {
     this.path = resolve(path);
   }
 
-  /** Null if there is no such file. */
+  /** Reads a file, including its unsaved changes. Null if there is no such file. */
   read(name: string): string | null {
     const changed = this.changes.get(name);
     return changed !== undefined ? changed : this.#ifPresent(name, (path) => writtenText(Deno.readFileSync(path)));
   }
 
-  /** Null if there is no such file. */
+  /** Reads and decodes a JSON file. Null if there is no such file. */
   json<T>(name: string, decoder: Decoder<T>): T | null {
     const text = this.read(name);
     try {

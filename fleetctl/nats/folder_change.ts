@@ -21,8 +21,8 @@ export const LOCK_FILE = ".lock";
 const PENDING_FILE = ".pending.json";
 const LOCK_POLL_MS = 25;
 /**
- * If the file system has no creation times, only a gap this large, in ms, tells a copied file from a file whose owner
- * the installer has changed.
+ * How far a file's `ctime` must be after its `mtime` for it to count as a copy, in ms, on a file system without
+ * creation times. A smaller gap may only mean that the installer has changed the file's owner.
  */
 const COPY_GAP_MS = 3_600_000;
 
@@ -42,7 +42,7 @@ export async function previewChange<T>(path: string, change: Change<T>, { termin
   return { folder, result };
 }
 
-/** Waits for its turn, and saves what `change` writes. Says so, once, if the folder has been restored. */
+/** Locks the folder, and saves what `change` writes. Prints a notice, once, if the folder comes from a backup. */
 export async function commitChange<T>(path: string, change: Change<T>, { terminal, signal }: Surroundings) {
   const folder = new Folder(path);
   const lock = await withProgress(
@@ -100,15 +100,16 @@ async function savePending({ path }: Folder, text: string | null): Promise<void>
 async function finish(folder: Folder): Promise<void> {
   if (folder.changes.size === 0) return;
   await folder.save();
-  // What a crash leaves behind may hold passwords.
+  // Temporary files that a crash has left behind may contain passwords.
   const parents = new Set([".", ...[...folder.changes.keys()].map((name) => dirname(name))]);
   for (const parent of parents) await removeStaleTemps(osFileSystem, join(folder.path, parent));
   await savePending(folder, null);
 }
 
 /**
- * Archivers restore a file's old modification time, so a restored file was modified before it was created. The server's
- * configuration changes with every added login, so its time shows how old the backup's logins are.
+ * Returns a notice if the folder is a restored backup or a copy, and otherwise null. Archivers restore a file's old
+ * modification time, so a restored file was modified before it was created. The server's configuration changes with
+ * every added login, so its time shows how old the backup's logins are.
  */
 function restoreNotice({ path }: Folder): string | null {
   const folder = new Folder(path);

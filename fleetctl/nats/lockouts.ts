@@ -16,12 +16,15 @@ import { type FleetTrust, INSTALLED_TRUST, NO_MOVES } from "./device_trust.ts";
 
 const EVERY_ADDRESS = ["0.0.0.0", "::"];
 
-/** Called only if the server's certificate changes to another private CA. @throws {FleetError} if it cannot tell */
+/**
+ * Reads which CAs the devices trust. Called only if the server's certificate changes to another private CA. @throws
+ * {FleetError} if it cannot tell
+ */
 type ReadTrust = () => Promise<FleetTrust>;
 
 const NOBODY_HAS_MOVED: ReadTrust = () => Promise.resolve(NO_MOVES);
 
-/** One line for each reason, with its remedy. */
+/** Returns one line for each way in which a change would lock out devices or lose the fleet's data. */
 export async function lockouts(before: Served, after: Served, readTrust = NOBODY_HAS_MOVED): Promise<string[]> {
   if (before.authority !== "" && !before.hasAuthorityKey && after.hasAuthorityKey) {
     const others = await lockouts({ ...before, authority: "", chain: "" }, after);
@@ -93,7 +96,10 @@ async function trustLoss(before: Served, after: Served, readTrust: ReadTrust): P
   ];
 }
 
-/** All devices trust the public CAs, and the CA of the certificate that they currently accept. */
+/**
+ * Reports a new certificate that devices or the operator would not trust. All devices trust the public CAs, and the CA
+ * of the certificate that they currently accept.
+ */
 async function authorityLoss(before: Served, after: Served, readTrust: ReadTrust): Promise<string[]> {
   if (before.chain === after.chain && before.trusted === after.trusted) return [];
   const system = trustedAuthorities(undefined).join("");
@@ -112,7 +118,7 @@ function rejectionOf({ chain, hosts, key }: Served, authorities: string): Promis
   return rejection({ cert: chain, key }, hosts[0] ?? "", authorities);
 }
 
-/** Data that this user may not look at counts too. */
+/** Whether the server may have run already: it has data, or its data is remote or hidden from this user. */
 function mayHaveRun({ isRemote, store }: Served): boolean {
   try {
     return isRemote || statSync(`${store}/jetstream`, { throwIfNoEntry: false }) !== undefined;

@@ -18,7 +18,7 @@ export type MovingDevice =
   | "never reported";
 
 /**
- * By id, without retired devices.
+ * Reads what each device has reported about server moves, keyed by device id. Retired devices are left out.
  *
  * @param enrolled Devices that have a login, of which the server may never have heard
  */
@@ -45,7 +45,7 @@ export async function readMovingDevices(
   return devices;
 }
 
-/** None for a viewer, who cannot withdraw either. */
+/** Lists the devices' keys. A viewer gets none, which is safe because a viewer cannot run `nats move --withdraw`. */
 function readKeys(bus: Bus): Promise<Stored<KeyRecord>[]> {
   return bus.bucket(BUCKETS.logins).then(
     (bucket) => KEYS.list(bucket),

@@ -23,7 +23,7 @@ import { grantedClaimName, type TokenSettings, zitadelTokenSettings } from "../.
 import { TOKEN_SCOPES_MAX } from "../../lib/identity/identity_settings.ts";
 import { identityWord, issuerUrl } from "../../lib/identity/issuer.ts";
 
-/** Administrators of one control plane, and as many viewers; each is a line in every server's configuration. */
+/** Maximum number of administrators, and also of viewers. Each is a user in every server's configuration. */
 const ADMINISTRATORS_MAX = 100;
 
 /** Where `install.sh --control-plane` keeps the files. */
@@ -81,7 +81,7 @@ const websocketUrl = refined(text({ what: WEBSOCKET_URL, maxChars: 512 }), (url,
 
 const EARLIER_HOSTS_MAX = 100;
 
-/** Each member but `earlierHosts` is named after its option. */
+/** The fields of a plan. All but `earlierHosts` are named after their options of `fleetctl nats init`. */
 const planShape = object({
   host: list(host, 3, 1),
   /** Names that devices were enrolled with, and that generated certificates therefore keep. */
@@ -89,7 +89,7 @@ const planShape = object({
   port,
   routePort: port,
   websocketPort: optional(port),
-  /** Where a reverse proxy offers that port. */
+  /** The address of a reverse proxy that forwards to `websocketPort`. */
   websocketUrl: optional(websocketUrl),
   listen: list(host, 3, 1),
   fleetSize: integer(1, FLEET_SIZE_MAX),
@@ -145,17 +145,20 @@ export function tokenSettingsOf(plan: Plan): TokenSettings | undefined {
   const { zitadelUrl, zitadelProject = "", oidcIssuer, oidcAudience = "", oidcClaim = "" } = plan;
   if (zitadelUrl !== undefined) return zitadelTokenSettings(zitadelUrl, zitadelProject);
   if (oidcIssuer === undefined) return undefined;
-  // The client that a token was issued to. Each device is a client of its own.
+  // `azp` names the client that a token was issued to. Each device is a client of its own.
   const deviceIdClaim = plan.oidcDeviceClaim ?? "azp";
   return { issuer: oidcIssuer, audience: oidcAudience, deviceIdClaim, requiredClaim: claimOf(oidcClaim) };
 }
 
-/** Without one, devices log in only by password, and a reload is enough to add or remove one. */
+/**
+ * Whether the plan needs an auth callout. Without a callout, devices log in only by password, and reloading the server
+ * is enough to add or remove a device.
+ */
 export function hasCallout(plan: Plan): boolean {
   return plan.joinTokens === true || tokenSettingsOf(plan) !== undefined;
 }
 
-/** Also the name of the server's folder. */
+/** Returns the name of the server at this position in the plan, which is also the name of its folder. */
 export function serverName(index: number): string {
   return `nats-${index + 1}`;
 }
@@ -173,7 +176,7 @@ function websocketUrls({ host, websocketPort, websocketUrl }: Plan): string[] {
   return websocketPort === undefined ? [] : host.map((name) => `wss://${address(name, websocketPort)}`);
 }
 
-/** Devices get every address, because nobody knows yet what their sites allow. */
+/** Returns the URLs for devices, both TLS and WebSocket, because it is not known which their networks allow. */
 export function deviceUrls(plan: Plan): string[] {
   return [...serverUrls(plan), ...websocketUrls(plan)];
 }

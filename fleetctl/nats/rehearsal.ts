@@ -1,6 +1,6 @@
 /**
- * Proves that this server and this login can restore a backup, while the current buckets are still there. The server
- * itself is asked wherever possible, in streams that exist only meanwhile.
+ * Proves that this server and this login can restore a backup, while the current buckets are still there. Wherever
+ * possible, it tries the real operations on temporary streams.
  *
  * @module
  */
@@ -19,20 +19,24 @@ const TRIAL_PREFIX = "FLEET_RESTORE_TRIAL_";
 
 const api = (verb: string, stream: unknown) => `${API_PREFIX}.STREAM.${verb}.${stream}`;
 
-/** Never the same twice: a cluster frees a name only some time after it has refused an archive. */
+/**
+ * Generates a new name for each trial stream: after refusing an archive, a cluster takes some time to free its name.
+ */
 const trialName = () => TRIAL_PREFIX + randomBytes(4).toString("hex");
 
-/** The start of an archive of nats-server 2.15 or newer. It is too short to be compressed. */
+/** The first bytes of an archive of nats-server 2.15 or newer. Compression leaves such a short text readable. */
 const NEWER_FORMAT = "NATSARC1";
 
 /** A stream as the restore will create it. */
 export interface RestoredStream extends StreamFacts {
   readonly bucket: string;
-  /** Absent if it starts empty. */
+  /** Reads the stream's archive. Absent if the stream starts empty. */
   readonly archive?: (() => AsyncIterable<Uint8Array>) | undefined;
 }
 
 /**
+ * Tries a restore on temporary streams, to check permissions, space and the archives.
+ *
  * @param current The streams that the restore will delete first
  * @returns what cleans up once the restore has streams of its own. Null if the login may not use trial streams, so that
  * only its permissions and the format were checked
@@ -52,7 +56,8 @@ export async function rehearse(
       return null;
     }
     await removeLeftovers(core);
-    // After an account's last stream, the server removes its folder in the background, even from under a new stream.
+    // This stream keeps the account from becoming empty. When an account's last stream is deleted, the server removes
+    // the account's folder in the background, even if a new stream is already using it.
     await create(
       core,
       { storage: "file", num_replicas: replicas },
@@ -87,17 +92,20 @@ async function remove(core: BusCore, stream: string): Promise<void> {
   await core.apiCall(api("DELETE", stream), null, `delete ${stream}`);
 }
 
-/** An interrupted rehearsal leaves streams behind, and a cluster may keep an empty one for each archive that it refused. */
+/**
+ * Deletes all trial streams. An interrupted rehearsal leaves streams behind, and a cluster may keep an empty one for
+ * each archive that it refused.
+ */
 async function removeLeftovers(core: BusCore): Promise<void> {
   const { streams } = await core.apiCall(`${API_PREFIX}.STREAM.NAMES`, null, "list the streams");
   for (const name of Array.isArray(streams) ? streams : []) {
-    // The server may be removing it already.
+    // The server may already be removing the stream.
     if (String(name).startsWith(TRIAL_PREFIX)) await remove(core, name).catch(() => {});
   }
 }
 
 /**
- * Takes what the backup needs beyond what the current buckets will free.
+ * Checks that the backup fits, by reserving and filling the space that it needs beyond what the current buckets free.
  *
  * @returns the stream that holds the disk space, to be kept while the archives are tried
  */
@@ -128,7 +136,7 @@ async function tryRoom(
   if (growth <= 0) return undefined;
   const what = `store the ${mib(growth)} by which the backup exceeds the current data`;
   const name = await create(core, { storage: "file", num_replicas: replicas }, what);
-  // Random, so that a file system cannot compress it.
+  // The filler is random, so that a file system cannot compress it away.
   const filler = randomBytes(BACKUP_CHUNK_BYTES / 2).toString("hex");
   for (let left = growth; left > 0; left -= filler.length) {
     await core.apiCall(name, filler.slice(0, left), what, BACKUP_STALL_MS);
@@ -136,7 +144,7 @@ async function tryRoom(
   return name;
 }
 
-/** Restores a stream under another name, without its subjects, its notices to devices and its reservation. */
+/** Restores a stream under a trial name, without its subjects, republishing and size limit, and deletes it again. */
 async function tryStream(core: BusCore, stream: RestoredStream): Promise<void> {
   const { archive, bucket, config: real, state } = stream;
   const name = trialName();
@@ -175,7 +183,10 @@ function restoreSubjects(streams: readonly RestoredStream[], current: readonly S
   ];
 }
 
-/** A hand-written login may be limited to the fleet's own streams, and must still be able to restore them. */
+/**
+ * Whether the login may use trial streams. A hand-written login may be limited to the fleet's own streams, and must
+ * still be able to restore them.
+ */
 async function mayUseTrials(core: BusCore): Promise<boolean> {
   const name = trialName();
   const subjects = [`${API_PREFIX}.STREAM.NAMES`, api("CREATE", name), api("DELETE", name), name];
@@ -188,7 +199,7 @@ async function mayUseTrials(core: BusCore): Promise<boolean> {
   }
 }
 
-/** Permissions go by subject, so each gets a request that the server rejects as malformed. */
+/** Checks that the login may publish to each subject, with a malformed request that changes nothing. */
 async function tryPermissions(core: BusCore, subjects: readonly string[]): Promise<void> {
   for (const subject of subjects) {
     await core.request({ subject, what: `publish to ${subject}`, data: "?" }).catch((error) => {

@@ -41,7 +41,7 @@ export function servedBy(folder: Folder) {
 
 /** The names by which devices reach the servers. */
 function hostsOf({ folder, plan }: Sources) {
-  // The server's own configuration lacks them, but the dashboard connects by the same names.
+  // The server's own configuration lacks the host names, but the dashboard connects by the same names as devices.
   const urls = [folder.json("dashboard/fleetctl.json", Object)?.servers ?? []].flat();
   const hosts = urls.flatMap((url) => SERVER_URL.exec(url)?.[1] ?? []);
   return {
@@ -85,17 +85,20 @@ function loginsOf(sources: Sources) {
   const { config, folder, plan } = sources;
   const { admitsKeys, asksCallout } = calloutOf(sources);
   const tokens = issuerTokensOf(sources);
-  // Without keys, a callout has nothing but an issuer to go by.
+  // A callout that admits no device keys can only be there for an issuer's tokens.
   const usesTokens = asksCallout && (tokens.hasIssuer || !admitsKeys);
   return {
-    /** The folder knows neither the devices of an issuer, nor those that have joined or carry a join token. */
+    /**
+     * Whether any device may be enrolled. Always true with a callout, because the folder does not list the devices that
+     * use an issuer or a join token.
+     */
     hasDevices: asksCallout || passwordDevices(folder).length > 0,
     admitsKeys,
     issuer: usesTokens ? tokens.issuer : undefined,
     claims: tokens.claims,
     admins: plan?.admin ?? [],
     viewers: plan?.viewer ?? [],
-    /** Changes whenever a user or a password does. */
+    /** A fingerprint of the logins, which changes whenever a user or a password does. */
     logins: String(config.match(LOGIN_LINES)),
   };
 }

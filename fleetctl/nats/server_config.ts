@@ -49,7 +49,11 @@ export interface ServerSecrets {
 
 export type ServerConfig = ReturnType<typeof serverConfig>;
 
-/** @param index The server's position in the plan */
+/**
+ * Builds the configuration of one NATS server.
+ *
+ * @param index The server's position in the plan
+ */
 export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) {
   const name = serverName(index);
   const file = (base: string) => `${plan.targetDir}/${name}/${base}`;
@@ -58,7 +62,7 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
   const timeout = LOGIN_TIMEOUT_MS / 1_000;
   const tls = { cert_file: file("cert.pem"), key_file: file("key.pem"), timeout };
   const accounts = allAccounts(secrets);
-  // The callout decides on every other user, even one that has the right password.
+  // These users bypass the callout. The callout decides on every other user, even one that has the right password.
   const auth_users = Object.values(accounts).flatMap(({ users }) => namedUsers(users).map(({ user }) => user));
   return {
     server_name: name,
@@ -70,8 +74,8 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
     // but it keeps the carrier's NAT from dropping the connection.
     write_deadline: `${WRITE_DEADLINE_S}s`,
     tls,
-    // Also behind a reverse proxy it has TLS, so that no login crosses a network in clear. It admits every login,
-    // because `fleetctl` and a remote operator may need it too.
+    // The WebSocket listener uses TLS even behind a reverse proxy, so that no login crosses a network unencrypted. It
+    // admits every login, because `fleetctl` and a remote operator may need it too.
     ...(plan.websocketPort !== undefined &&
       { websocket: { listen: address(listen, plan.websocketPort), tls, handshake_timeout: `${timeout}s` } }),
     jetstream: {
@@ -135,7 +139,7 @@ function storageBytes(storage: BucketSpec["storage"], fleetSize: number): number
   return SERVER_STORAGE_FACTOR * buckets.reduce((sum, bucket) => sum + bucketMaxBytes(bucket, fleetSize), 0);
 }
 
-/** The server's format is a superset of JSON. */
+/** Renders a configuration as the text of `nats.conf`, whose format is a superset of JSON. */
 export function configText(config: object): string {
   const settings = Object.entries(config).map(([name, value]) => `${name}: ${JSON.stringify(value, null, 2)}\n`);
   return `# Written by "fleetctl nats init", which overwrites any changes. Contains passwords.\n${settings.join("")}`;

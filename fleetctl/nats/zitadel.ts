@@ -24,7 +24,7 @@ interface Enrollment {
 const [OK, BAD_REQUEST, NOT_FOUND, CONFLICT] = [200, 400, 404, 409];
 const JWT = "ACCESS_TOKEN_TYPE_JWT";
 
-/** Zitadel omits default values. */
+/** A user as Zitadel returns it. Zitadel omits fields that have their default value. */
 interface User {
   readonly state?: string;
   readonly machine?: { readonly accessTokenType?: string };
@@ -37,7 +37,11 @@ function userProblem({ state, machine }: User): string | null {
   return machine.accessTokenType === JWT ? null : "it exists, but its access token type must be JWT";
 }
 
-/** @returns the text of the device's key file */
+/**
+ * Creates a device's service user in Zitadel, grants it the device role, and creates a key for it.
+ *
+ * @returns the text of the device's key file
+ */
 export async function enrollInZitadel(enrollment: Enrollment, signal: AbortSignal): Promise<string> {
   const { issuer, projectId, token, deviceId, newKey } = enrollment;
   const failure = (what: string, problem: unknown, code: string) =>

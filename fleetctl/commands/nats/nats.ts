@@ -183,7 +183,7 @@ async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld):
     for (const line of lines.length === 0 ? ["no differences"] : lines) {
       await terminal.out(`${url}: ${printable(line)}\n`);
     }
-    // Also after a failed login, which an expired certificate explains.
+    // The certificate is checked even after a failed login, because its expiry may be the cause.
     const endMs = await withDeadline(timeoutMs, "read the certificate", (signal) => certificateExpiryMs(url, signal))
       .catch(() => undefined);
     for (const warning of expiryWarnings(endMs, Date.now())) await note(terminal, `${url}: ${warning}`);
@@ -206,7 +206,7 @@ async function resumeCommand(
     const bus = new NatsBus(core);
     const history = await bus.bucket(BUCKETS.taskHistory);
     await recordResume(history);
-    // Schedules in a cluster were not restored, and still know their ticks.
+    // Schedules in Kubernetes were not restored, so their record of past ticks is still current.
     const isEmbedded = (await readActiveStore(bus))?.namespace === undefined;
     if (isEmbedded) await recordRestore(history, restoredAt);
   } catch (error) {

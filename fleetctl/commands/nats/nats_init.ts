@@ -69,7 +69,7 @@ function wholeNumber(value: string): number {
   return Number(value);
 }
 
-/** `none` withdraws a remembered option. */
+/** Extends an option's parser to return false for `none`, which clears the value saved by an earlier run. */
 function orNone<T>(parse: (value: string) => T): (value: string) => T | false {
   return (value) => value !== "none" && parse(value);
 }
@@ -175,7 +175,11 @@ async function initCommand(options: InitOptions, runner: CommandRunner): Promise
   return EXIT.ok;
 }
 
-/** @returns who would lose access, and what else the person should know */
+/**
+ * Prepares the control plane's files without saving them. Refuses to lock out devices without `--allow-lockout`.
+ *
+ * @returns who would lose access, and what else the person should know
+ */
 async function initialize(folder: Folder, options: InitOptions, site: SiteFiles, runner: CommandRunner) {
   const nowMs = Date.now();
   const isNew = folder.read(PLAN_FILE) === null;
@@ -224,7 +228,10 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
   return { lockedOut, notes };
 }
 
-/** Logs in as the operator, with the files that the folder has saved so far. */
+/**
+ * Asks the running servers which CAs the devices trust. Logs in as the operator, with the files that the folder has
+ * saved so far.
+ */
 async function askServers(folder: Folder, { hosts, port }: Served, runner: CommandRunner): Promise<FleetTrust> {
   const urls = hosts.map((host) => `tls://${address(host, Number(port))}`);
   const login = {
@@ -248,13 +255,16 @@ async function askServers(folder: Folder, { hosts, port }: Served, runner: Comma
   return trust;
 }
 
-/** Files that `init` can derive again, such as the permissions of a new release, need no backup. */
+/**
+ * Whether a change calls for a new backup of the folder. Files that `init` can derive again, such as the permissions of
+ * a new release, need no backup.
+ */
 function isBackupDue(folder: Folder, before: Served, after: Served): boolean {
   const isSource = (name: string) => [PLAN_FILE, RECEIPT_KEY].includes(name) || /^(?:ca|tls)\/|\.seed$/.test(name);
   return before.logins !== after.logins || [...folder.changes.keys()].some(isSource);
 }
 
-/** Options override the folder's plan, which overrides the defaults. */
+/** Builds the new plan. Options override the folder's plan, which overrides the defaults. */
 async function planOf(folder: Folder, options: InitOptions, served: Served): Promise<Plan> {
   const before = folder.json(PLAN_FILE, planDecoder);
   if (before === null && options.host === undefined) {
@@ -277,7 +287,7 @@ async function planOf(folder: Folder, options: InitOptions, served: Served): Pro
   }
 }
 
-/** Naming one kind of issuer replaces the other. */
+/** Drops the saved Zitadel settings if `--oidc-issuer` is given, and the saved OpenID settings for `--zitadel-url`. */
 function withoutOtherIssuer(saved: Plan | null, { oidcIssuer, zitadelUrl }: InitOptions): Partial<Plan> {
   const isReplaced = (field: string) =>
     field.startsWith("zitadel") ? oidcIssuer !== undefined : field.startsWith("oidc") && zitadelUrl !== undefined;
@@ -289,7 +299,7 @@ interface SiteFiles {
   readonly pair?: CertifiedKey;
 }
 
-/** Reads each file once, because it may be a pipe. */
+/** Reads the files of the `--tls-*` options. Each is read only once, because it may be a pipe. */
 async function siteFiles({ tlsCert, tlsKey, tlsCa }: InitOptions, world: FleetctlWorld): Promise<SiteFiles> {
   const read = async (file: string) => writtenText(await world.readInput(file));
   // Only the certificates: this file goes to every device, and the source may also hold a key.

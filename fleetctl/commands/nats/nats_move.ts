@@ -39,7 +39,7 @@ Examples:
 Within 30 minutes (6 hours on a metered link), each device tries the new settings on a second connection.
 The device adopts the new settings only if they work, and keeps the old settings as a fallback.`;
 
-/** Reasons shown for devices that have not moved. Each may name another address or errno. */
+/** Maximum number of reasons shown for devices that have not moved. Reasons vary by address and errno. */
 const REASONS_SHOWN_MAX = 10;
 
 interface MoveOptions extends ChangeOptions {
@@ -103,7 +103,7 @@ async function readAuthorities(file: string, { world }: CommandRunner): Promise<
   return certificates.flatMap((certificate) => certificatesIn(certificate.toString()));
 }
 
-/** A server's certificate may have no subject. */
+/** Formats a certificate's subject or issuer on one line. A server's certificate may have no subject. */
 function nameText(name: string | undefined): string {
   return name ? printable(name.replaceAll("\n", ", ")) : "without a name";
 }
@@ -183,7 +183,10 @@ function settingsBucket(bus: Bus): Promise<KvBucket> {
   });
 }
 
-/** Only a warning: devices may be on another network, and each tries for itself. */
+/**
+ * Warns of new servers that do not work from this machine. That is not an error, because devices may be on another
+ * network, and each device tests the servers itself.
+ */
 async function warnOfUnreachable({ authorities = [], servers = [] }: Change, core: BusCore, terminal: Terminal) {
   const { auth, bounds, caFile, name } = core.options;
   await Promise.all(servers.map(async (server) => {
@@ -213,7 +216,10 @@ async function readProgress(bus: Bus, fleet: FleetAccess, move: ServerMove): Pro
   return { total: devices.size, behind: Map.groupBy([...devices.keys()].filter(reasonOf).sort(), reasonOf) };
 }
 
-/** Null if the device has adopted the move. An agent that was rolled back to an older one reports no move at all. */
+/**
+ * Says why a device has not adopted a server move. Null if the device has adopted the move. An agent that was rolled
+ * back to an older one reports no move at all.
+ */
 export function whyBehind(
   { blocked = "", serverMove: adopted }: Pick<DeviceInfo, "blocked" | "serverMove">,
   generation: number,
