@@ -110,6 +110,7 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   remark(affected.filter(({ isUnlisted }) => isUnlisted), "not among the resources, and so in no group");
   remark(devices.filter(({ awaitsGroups }) => awaitsGroups), "in no group, so their containers run unmanaged");
   remark(affected.filter(({ isOnHold }) => isOnHold), "on hold, and changed only when the hold ends");
+  let unreported = 0;
   if (restoredAt === undefined) {
     const { found: heard } = await fleet.heartbeatTimes(affected.map(idOf));
     const offline = affected.filter((one) => nowMs > staleAtMs(heard.get(idOf(one)) ?? { atMs: 0 }));
@@ -120,6 +121,7 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
     remark(among(silent), `silent since the restore, ${doubt}`);
     const withContainers = among(restarted).filter((one) => reports.get(idOf(one))?.deployments.length);
     remark(withContainers, `back without a report on their containers, ${doubt}`);
+    unreported = among(silent).length + withContainers.length + unchanged.size;
     if (unchanged.size > 0) {
       lines.push(`back, with nothing new to report so far: ${counted(unchanged.size, "device")}; ${RECHECK}`);
     }
@@ -130,6 +132,10 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
     newAttempts: count("upgrade", "downgrade"),
     workloadsChanged: count("revert", "remove", "replace", "start"),
   };
+  if (unreported > 0 && impact.newAttempts + impact.workloadsChanged + runs.length === 0) {
+    const unknown = `${counted(unreported, "device")} with no report since the restore`;
+    return { lines, total: `have an unknown effect on ${unknown}, and change no other device` };
+  }
   const reached = (member: keyof TaskRun["spec"]) =>
     new Set(runs.flatMap(({ spec, targets }) => spec[member] ? targets : [])).size;
   const losses = { downgrades: count("downgrade"), removals: count("remove") };

@@ -79,11 +79,15 @@ async function settled(ids = ["d1"]) {
   return { fleet, importing };
 }
 
-async function resuming(fleet: MemoryFleet, deleted: string[] = []) {
+async function previewResume(fleet: MemoryFleet, deleted: string[] = []) {
   const after = (await Promise.all(RESOURCE_KINDS.map((kind) => fleet.store.list(kind)))).flat();
   const deletedDevices = await deletedNames(fleet.store, "Device", new AbortController().signal);
   const handover = { before: [], after, deleted: new Set(deleted), deletedDevices, restoredAt: ago(HOUR_MS) };
-  return (await previewTakeover(fleet.access, handover)).lines;
+  return await previewTakeover(fleet.access, handover);
+}
+
+async function resuming(fleet: MemoryFleet, deleted: string[] = []) {
+  return (await previewResume(fleet, deleted)).lines;
 }
 
 Deno.test("an import that changes no device shows nothing and asks nothing", async () => {
@@ -208,6 +212,19 @@ Deno.test("the preview of a resume tells a silent device from one that is back w
   assertEquals((await resuming(fleet)).map((line) => line.split(";")[0]), [
     "back, with nothing new to report so far: 1 device",
   ]);
+});
+
+Deno.test("the preview of a resume promises no change only once the devices have reported", async () => {
+  const { fleet } = await settled();
+  await reports(fleet, "d1", {}, 2 * HOUR_MS);
+  await runs(fleet, "d1", "web", await fleet.uidOf("web"), 1, {}, 2 * HOUR_MS);
+  assertStringIncludes((await previewResume(fleet)).total, "have an unknown effect on 1 device");
+  await fleet.report(BUCKETS.deviceHeartbeat, "d1", sampleHeartbeat("d1"), 0);
+  assertStringIncludes((await previewResume(fleet)).total, "have an unknown effect on 1 device");
+  await reports(fleet, "d1");
+  assertStringIncludes((await previewResume(fleet)).total, "have an unknown effect on 1 device");
+  await runs(fleet, "d1", "web", await fleet.uidOf("web"));
+  assertEquals((await previewResume(fleet)).total, "start no upgrades and change no containers");
 });
 
 const till = (tag: number) => ({
