@@ -62,7 +62,7 @@ export async function warnOfVolumeExchanges(
     await note(
       terminal,
       `warning: the volume ${to} replaces ${from} on ${counted(devices.length, "device")} (${someNames(devices)}), ` +
-        `and no data is copied; to keep using the data, name the volume ${from}`,
+        "and no data is copied; both volumes are kept, so use the name of the one that has the data you need",
     );
   }
 }

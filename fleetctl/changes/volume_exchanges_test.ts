@@ -3,7 +3,8 @@ import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { MemoryFleet, sampleDeviceStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 
-const WARNING = "warning: the volume pilot_data replaces till_data on 1 device (a), and no data is copied";
+const WARNING = "warning: the volume pilot_data replaces till_data on 1 device (a), and no data is copied; " +
+  "both volumes are kept, so use the name of the one that has the data you need";
 
 function specOf(track: string, source: string, name = "db") {
   const volumes = [{ type: "named" as const, source, target: "/data" }];
