@@ -5,7 +5,7 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { createReadStream } from "node:fs";
+import { createReadStream, existsSync } from "node:fs";
 import { join } from "node:path";
 import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.ts";
 import { type Decoded, list, map, object, oneOf, optional } from "../../contracts/core/codec.ts";
@@ -285,9 +285,16 @@ async function* chunksOf(folder: Folder, bucket: BucketName): AsyncIterable<Uint
   }
 }
 
+/** Explains why a folder without a manifest cannot be restored. */
+export function whyNotABackup(folder: Folder): string {
+  const backup = folder.list("").findLast((name) => existsSync(join(folder.path, name, MANIFEST_FILE)));
+  if (backup === undefined) return `it has no ${MANIFEST_FILE}, so it is not a complete backup`;
+  return `it is a folder of backups; pick one of them, such as ${join(folder.path, backup)}`;
+}
+
 async function verifiedManifest(folder: Folder): Promise<Decoded<typeof manifest>> {
   const backup = folder.json(MANIFEST_FILE, manifest);
-  if (backup === null) throw folder.unusable("", `it has no ${MANIFEST_FILE}, so it is not a complete backup`);
+  if (backup === null) throw folder.unusable("", whyNotABackup(folder));
   const names = new Set<BucketName>();
   for (const { name, sha256 } of backup.buckets) {
     if (names.has(name)) throw folder.unusable(MANIFEST_FILE, `it lists ${name} twice`);
