@@ -113,5 +113,5 @@ export function withPackageColumn<Row extends { readonly metadata: { readonly na
   matches: PackageVersions | undefined,
 ): Column<Row>[] {
   if (matches === undefined) return columns;
-  return columns.toSpliced(1, 0, { title: "PACKAGE", cell: ({ metadata }) => matches.get(metadata.name)?.join(",") });
+  return columns.toSpliced(1, 0, { title: "INSTALLED", cell: ({ metadata }) => matches.get(metadata.name)?.join(",") });
 }

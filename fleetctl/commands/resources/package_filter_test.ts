@@ -49,7 +49,7 @@ Deno.test("--package selects the devices that have any such version of the sourc
 Deno.test("--package shows the matching versions, and accounts for every other device", async () => {
   const fleet = await shop();
   const { err, out } = await ask(fleet, "openssl<3");
-  assertMatch(out, /^NAME +PACKAGE .*\nd +1\.1\.1w-0 /);
+  assertMatch(out, /^NAME +INSTALLED .*\nd +1\.1\.1w-0 /);
   assertStringIncludes(err, "openssl: 1 matching, 3 with another version, 1 without it, 1 not reported (f)\n");
   assertEquals(JSON.parse((await ask(fleet, "openssl<3 -o json")).out).packageVersions, { d: ["1.1.1w-0"] });
   assertStringIncludes((await ask(fleet, "linux<7")).err, "2 not reported (c, f)");
