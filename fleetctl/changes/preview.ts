@@ -115,7 +115,9 @@ export function renderPreview(
   // The remaining rollouts are those that the devices in the manifests would join.
   parts.push(...startLines([...starts.values()], paint).map((line) => `${line}\n`));
   const viable = tasks.filter((task) => earlyFailure(task) === undefined);
-  const total = impactText(impact, new Set(viable.flatMap(({ devices }) => devices)).size);
+  const upgraded = new Set(viable.flatMap(({ devices, reboot }) => reboot ? [] : devices));
+  const rebooted = new Set(viable.flatMap(({ devices, reboot }) => reboot ? devices : []));
+  const total = impactText(impact, upgraded.size, rebooted.size);
   return `${parts.join("")}nothing was changed; applying this would ${total}${schedules.length > 0 ? " now" : ""}\n`;
 }
 

@@ -5,12 +5,14 @@ import { FleetError } from "../../contracts/core/errors.ts";
 import { API_VERSION } from "../../contracts/resources/resource.ts";
 import { sampleDeviceStatus, sampleReleaseStatus } from "../../testing/fleetctl/memory_fleet.ts";
 import { ARTIFACT, digest, release } from "../../testing/samples/operator_samples.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
 import { renderProblems } from "../commands/resources/apply.ts";
 import type { ReleaseInput } from "../manifest/decode_manifest.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { plainPaint } from "../render/terminal.ts";
 import type { FleetImpact } from "./impact.ts";
 import { FIELD_CHANGE_MAX_CHARS, newBinaries, refuseRebuiltVersions, renderPreview } from "./preview.ts";
+import { previewRun } from "./task_preview.ts";
 
 const NO_IMPACT: FleetImpact = {
   groupsFrom: "Device.spec.groups",
@@ -57,6 +59,15 @@ Deno.test("renderPreview() shows gained, lost, tied and unaffected devices", () 
       "nothing was changed; applying this would start no upgrades and change no containers",
       "",
     ].join("\n"),
+  );
+});
+
+Deno.test("renderPreview() counts reboots apart from system upgrades", () => {
+  const upgrade = { ...previewRun(runSpec(), []), task: "patch", targets: 1, devices: ["a"] };
+  const reboot = { ...upgrade, task: "restart", reboot: true, targets: 2, devices: ["b", "c"] } as const;
+  assertEquals(
+    renderPreview([], NO_IMPACT, plainPaint, [upgrade, reboot]),
+    "nothing was changed; applying this would upgrade the operating system on 1 device and start a reboot on 2 devices\n",
   );
 });
 
