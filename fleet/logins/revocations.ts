@@ -35,9 +35,12 @@ export async function revokeDevice(
 ): Promise<RevocationRecord> {
   const again = ({ eviction: _, ...stored }: RevocationRecord) =>
     revokedSince(stored) === undefined ? defined({ reason, revokedAt }) : { ...stored, ...defined({ reason }) };
-  let record: RevocationRecord | null = defined({ reason, revokedAt });
-  if (!await REVOCATIONS.write(bucket, deviceId, record)) record = await REVOCATIONS.change(bucket, deviceId, again);
-  if (record === null) return await revokeDevice(bucket, deviceId, keys, defined({ reason, revokedAt }));
+  const entry = await bucket.get(REVOCATIONS.key(deviceId));
+  // A malformed revocation decodes to null, and is overwritten.
+  const earlier = entry && REVOCATIONS.decode(entry);
+  const record = earlier === null ? defined({ reason, revokedAt }) : again(earlier.record);
+  const isWritten = await REVOCATIONS.write(bucket, deviceId, record, entry?.revision);
+  if (!isWritten) return await revokeDevice(bucket, deviceId, keys, defined({ reason, revokedAt }));
   // A key that waits for approval is taken off the list. An admitted key is left unchanged, so that it works again
   // after `unrevoke`.
   for (const { name } of keys) {

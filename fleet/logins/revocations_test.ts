@@ -30,3 +30,13 @@ Deno.test("a key that another has replaced stays revoked when the revocation of 
   const replaced = { state: "revoked", replacedAt: LOGIN_TIME } as const;
   assertEquals(await revokeAndLift(replaced), { revoked: "revoked", lifted: "revoked" });
 });
+
+Deno.test("revoking a device replaces a malformed revocation, and keeps the time of a valid one", async () => {
+  const { bus } = await MemoryFleet.open();
+  const bucket = await bus.bucket(BUCKETS.logins);
+  await bucket.create(REVOCATIONS.key("pump-1"), new TextEncoder().encode("{"));
+  for (const revokedAt of [LOGIN_TIME, "2030-01-01T00:00:00.000Z"]) {
+    await revokeDevice(bucket, "pump-1", [], { revokedAt });
+    assertEquals((await REVOCATIONS.get(bucket, "pump-1"))?.record, { revokedAt: LOGIN_TIME });
+  }
+});
