@@ -158,7 +158,14 @@ put_programs() {
 # Installs this release's agent and records its digest. Restoring the selected agent also restarts it.
 put_agent_file() {
   agent_marks=''
-  [ "$agent_before" != "$agent_path" ] || has_content "$programs/fleet-agent" "$root$agent_path" || agent_marks=agent
+  if [ "$agent_before" = "$agent_path" ]; then
+    # An intact agent that the updater has installed gets no record, so that running install.sh again changes nothing.
+    if has_content "$programs/fleet-agent" "$root$agent_path"; then
+      put_release "$programs/fleet-agent" "$agent_path" 755 ''
+      return
+    fi
+    agent_marks=agent
+  fi
   put_release "$programs/fleet-agent" "$agent_path" 755 "$agent_marks"
   ! is_agent_recorded || return 0
   agent_record >"$work/agent-digests"
