@@ -39,6 +39,8 @@ export interface SlowLink extends Relay, AsyncDisposable {
    * forgotten them: a client that sends again gets a reset, and one that only listens hears nothing.
    */
   fallSilent(): Disposable;
+  /** Delays what the clients send until the result is disposed. Nothing is lost. */
+  pauseUplink(): Disposable;
 }
 
 interface Packet {
@@ -51,6 +53,7 @@ class Line {
   readonly #link: Link;
   #queue: Packet[] = [];
   #freeAtMs = 0;
+  #isPaused = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(link: Link) {
@@ -71,6 +74,18 @@ class Line {
     this.#freeAtMs = 0;
   }
 
+  pause(): Disposable {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    this.#isPaused = true;
+    return {
+      [Symbol.dispose]: () => {
+        this.#isPaused = false;
+        this.#awaitNext();
+      },
+    };
+  }
+
   #deliverDue(): void {
     while ((this.#queue[0]?.dueMs ?? Infinity) <= performance.now()) this.#queue.shift()?.deliver();
     this.#timer = undefined;
@@ -79,7 +94,7 @@ class Line {
 
   #awaitNext(): void {
     const [next] = this.#queue;
-    if (next === undefined || this.#timer !== undefined) return;
+    if (next === undefined || this.#timer !== undefined || this.#isPaused) return;
     this.#timer = setTimeout(() => this.#deliverDue(), Math.max(1, next.dueMs - performance.now()));
   }
 }
@@ -170,6 +185,7 @@ export async function startSlowLink(targetPort: number, link: Link): Promise<Slo
     relay,
     cut: () => void cut(),
     reset: () => void endAll((socket) => socket.connecting ? socket.destroy() : socket.resetAndDestroy()),
+    pauseUplink: () => up.pause(),
     fallSilent() {
       isSilent = true;
       for (const socket of sockets) dead.add(socket);

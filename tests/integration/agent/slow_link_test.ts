@@ -49,9 +49,11 @@ Deno.test("an agent on a slow link", (t) =>
       const entry = await (await operator.bucket(BUCKETS.deviceHeartbeat)).get(DEVICE_ID);
       return entry && decodeBytes(heartbeat, entry.value, 65_536);
     };
-    /** In one packet: a listing that ended between the two writes would download the entry as the newest write. */
-    const writeChange = (entry: Record<string, unknown>) =>
-      Promise.all([writer.writeEntry(entry), writer.writeGeneration(2)]);
+    const writeChange = async (entry: Record<string, unknown>) => {
+      // A listing that ended between the two writes would download the entry as the newest write.
+      using _paused = link.pauseUplink();
+      await Promise.all([writer.writeEntry(entry), writer.writeGeneration(2)]);
+    };
     const untilHeld = (generation: number) =>
       waitUntil(`generation ${generation}`, () => life.session()?.desired.held.generation === generation, WAIT_MS);
     /** How many entries arrive while `work` runs. All other traffic together is far smaller than one. */
