@@ -27,7 +27,12 @@ import { pure } from "../../testing/pure.ts";
 
 pure("a task run's status validates every field", () => {
   const awaitedDeployment = { name: "web", device: "pi-1" };
-  assertStrictDecoder(taskRunStatus, { ...taskRun.status, awaitedDeployment, unprovenCanary: "pi-1" });
+  assertStrictDecoder(taskRunStatus, {
+    ...taskRun.status,
+    awaitedDeployment,
+    unprovenCanary: "pi-1",
+    refusedCopy: true,
+  });
 });
 
 pure("a task run's spec requires every member, with the right type", () => {
