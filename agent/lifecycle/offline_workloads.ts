@@ -13,7 +13,7 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import type { Logger } from "../../lib/log.ts";
 import { type AgentConfig, UNUSED_IMAGES_KEPT } from "../config.ts";
-import { exposedBinds } from "../podman/exposed_binds.ts";
+import { exposedBinds } from "../podman/volumes/exposed_binds.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { Blockers } from "../reporting/heartbeat.ts";
 import { isCandidate, type UpdaterClient } from "../upgrade/updater_client.ts";

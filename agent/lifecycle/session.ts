@@ -18,7 +18,7 @@ import type { Notifier } from "../../lib/systemd/notify.ts";
 import type { AgentConfig } from "../config.ts";
 import type { LogService } from "../logs/log_service.ts";
 import { MoveFollower, type MovePorts } from "../moving/move_follower.ts";
-import type { PodmanSpace } from "../podman/podman_space.ts";
+import type { PodmanSpace } from "../podman/disk/podman_space.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { ClockSkew } from "../reporting/clock_skew.ts";
 import { type DeviceFacts, DeviceInfoPublisher } from "../reporting/device_info.ts";

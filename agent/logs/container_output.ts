@@ -6,8 +6,8 @@
 import { join } from "node:path";
 import { type Decoded, integer, map, nullable, object, optional } from "../../contracts/core/codec.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
-import { anyString } from "../podman/podman_answers.ts";
-import { containerPath, decoded, PodmanApi } from "../podman/podman_api.ts";
+import { anyString } from "../podman/api/podman_answers.ts";
+import { containerPath, decoded, PodmanApi } from "../podman/api/podman_api.ts";
 import { type Ownership, ownershipOf } from "../workloads/container_labels.ts";
 import type { FormerIds } from "../workloads/former_ids.ts";
 import { type LogBounds, type LogEnd, readLogFile } from "./log_file.ts";

@@ -19,7 +19,7 @@ import { type Clock, withDeadline } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { removeStaleTemps, replaceFile } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { Ending } from "../podman/past_runs.ts";
+import type { Ending } from "../podman/containers/past_runs.ts";
 import { STOPPED_EXIT_CODES } from "../podman/port.ts";
 import type { ContainerOutput } from "./container_output.ts";
 import { NewestLines } from "./newest_lines.ts";

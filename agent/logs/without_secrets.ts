@@ -10,8 +10,8 @@ import type { HostLogName, LogLine } from "../../contracts/containers/logs.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { REDACTED } from "../../lib/printable.ts";
 import { engineError } from "../podman/engine_error.ts";
-import { anyString } from "../podman/podman_answers.ts";
-import { PODMAN_ANSWER_MAX_BYTES } from "../podman/podman_http.ts";
+import { anyString } from "../podman/api/podman_answers.ts";
+import { PODMAN_ANSWER_MAX_BYTES } from "../podman/api/podman_http.ts";
 
 /** Minimum length of a secret's line for it to be hidden, in characters. A line such as `}` would match everywhere. */
 const SECRET_LINE_MIN_CHARS = 4;

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { refusalOf } from "./engine_error.ts";
-import { PODMAN_ANSWER_MAX_BYTES } from "./podman_http.ts";
+import { PODMAN_ANSWER_MAX_BYTES } from "./api/podman_http.ts";
 
 const codeOf = (text: string) => refusalOf("create web.app", 500, text).code;
 

@@ -8,8 +8,8 @@ import { dirname } from "node:path";
 import { errorText } from "../../contracts/core/errors.ts";
 import { DISK_NEARLY_FULL_PERCENT, type DiskPart, type DiskUse } from "../../contracts/devices/machine_health.ts";
 import type { Logger } from "../../lib/log.ts";
-import { isSameDisk, readDiskSpace } from "../podman/disk_space.ts";
-import type { PodmanSpace } from "../podman/podman_space.ts";
+import { isSameDisk, readDiskSpace } from "../podman/disk/disk_space.ts";
+import type { PodmanSpace } from "../podman/disk/podman_space.ts";
 
 const MIB = 1_024 * 1_024;
 /** Maximum number of entries visited in one folder tree. The rest is reported as `other`. */

@@ -19,7 +19,7 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { CA_BUNDLE_MAX_BYTES, certificatesIn } from "../../lib/http/trusted_authorities.ts";
 import { parseServiceKey } from "../../lib/identity/token_request.ts";
 import type { AgentConfig } from "../config.ts";
-import { readDiskSpace, STEP_ROOM } from "../podman/disk_space.ts";
+import { readDiskSpace, STEP_ROOM } from "../podman/disk/disk_space.ts";
 
 /**
  * Maximum number of entries scanned in the binaries directory, which is never pruned; the total size covers only these.

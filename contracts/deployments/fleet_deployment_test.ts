@@ -6,7 +6,7 @@ import {
   WORKLOAD_RETRY_MAX_MS,
   WORKLOAD_RETRY_MIN_MS,
 } from "../../agent/config.ts";
-import { PODMAN_ANSWER_MAX_BYTES, PODMAN_REQUEST_TIMEOUT_MS } from "../../agent/podman/podman_http.ts";
+import { PODMAN_ANSWER_MAX_BYTES, PODMAN_REQUEST_TIMEOUT_MS } from "../../agent/podman/api/podman_http.ts";
 import { WORKLOAD_SETTLE_MS } from "../../agent/workloads/act/apply_steps.ts";
 import { RESTART_STABLE_MS } from "../../agent/workloads/observe/restart_counts.ts";
 import { neededByRule, WHOLE_WORKLOAD } from "../../testing/samples/stack_container.ts";

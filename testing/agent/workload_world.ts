@@ -4,7 +4,7 @@
  * @module
  */
 import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../agent/config.ts";
-import type { ExposedBinds } from "../../agent/podman/exposed_binds.ts";
+import type { ExposedBinds } from "../../agent/podman/volumes/exposed_binds.ts";
 import { Blockers } from "../../agent/reporting/heartbeat.ts";
 import type { DeploymentView } from "../../agent/workloads/report/deployment_view.ts";
 import { type HeldEntry, type HeldState, NOTHING_HELD } from "../../agent/workloads/desired_state.ts";

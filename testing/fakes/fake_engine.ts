@@ -14,7 +14,7 @@ import type {
   PullOptions,
   SecretStore,
 } from "../../agent/podman/port.ts";
-import { engineReference, mountedVolumes } from "../../agent/podman/spec_generator.ts";
+import { engineReference, mountedVolumes } from "../../agent/podman/containers/spec_generator.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
 import { FakeNetworking } from "./fake_networking.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { PodmanEngine } from "../../agent/podman/podman_engine.ts";
+import { PodmanEngine } from "../../agent/podman/engine/podman_engine.ts";
 import { serveEngine } from "../../testing/fakes/engine_socket.ts";
 import { FakeEngine } from "../../testing/fakes/fake_engine.ts";
 import { ENGINE_SUITE, type EngineWorld } from "./container_engine.ts";

@@ -8,7 +8,7 @@ import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { bounded } from "../../../contracts/core/formats.ts";
 import type { DeploymentReason } from "../../../contracts/deployments/fleet_deployment.ts";
 import { DiskFullError, engineError, ignoreRefusal } from "../../podman/engine_error.ts";
-import type { ExposedBinds } from "../../podman/exposed_binds.ts";
+import type { ExposedBinds } from "../../podman/volumes/exposed_binds.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import { containerSpec } from "../container_labels.ts";
 import type { ImagePuller } from "../images/image_puller.ts";

@@ -6,7 +6,7 @@
  */
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
-import type { ExposedBinds } from "../../podman/exposed_binds.ts";
+import type { ExposedBinds } from "../../podman/volumes/exposed_binds.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
 import type { Blockers } from "../../reporting/heartbeat.ts";
 import type { Applied } from "../act/apply_steps.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 import { dirname } from "node:path";
-import { podmanUserFiles } from "../../../agent/podman/podman_user_files.ts";
-import type { DownloadSettings } from "../../../agent/podman/resuming_pull.ts";
+import { podmanUserFiles } from "../../../agent/podman/registry/podman_user_files.ts";
+import type { DownloadSettings } from "../../../agent/podman/pull/resuming_pull.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { silentLogger } from "../../../lib/log.ts";
 import { waitUntil } from "../../wait_until.ts";

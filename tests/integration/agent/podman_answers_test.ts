@@ -1,7 +1,7 @@
 /** The Podman adapter against malformed responses and a missing or hung service. */
 import { assertEquals, assertMatch, assertRejects } from "@std/assert";
-import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
-import { PODMAN_ANSWER_MAX_BYTES } from "../../../agent/podman/podman_http.ts";
+import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
+import { PODMAN_ANSWER_MAX_BYTES } from "../../../agent/podman/api/podman_http.ts";
 import type { ContainerSpec } from "../../../agent/podman/port.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 

@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { PodmanHttp } from "../../../agent/podman/podman_http.ts";
+import { PodmanHttp } from "../../../agent/podman/api/podman_http.ts";
 
 const LINE_MAX = 8;
 

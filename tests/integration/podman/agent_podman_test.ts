@@ -1,7 +1,7 @@
 /** The real agent as a process, with a real broker and a real Podman. */
 import { assert, assertEquals, assertNotMatch } from "@std/assert";
 import { DRAIN_MUTATION_TIMEOUT_MS } from "../../../agent/config.ts";
-import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import type { EngineContainer } from "../../../agent/podman/port.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
 import { managedPaths } from "../../../contracts/core/managed_paths.ts";

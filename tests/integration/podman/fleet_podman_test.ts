@@ -1,6 +1,6 @@
 /** A person at `fleetctl`, the operator and the agent as processes, a real broker and a real Podman. */
 import { assertEquals, assertNotEquals, assertStringIncludes } from "@std/assert";
-import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import { OPERATOR, ProcessDevice } from "../../../testing/agent/agent_process.ts";
 import { fromBundle } from "../../../testing/builds/from_bundle.ts";
 import { keptScript } from "../../../testing/builds/kept_script.ts";

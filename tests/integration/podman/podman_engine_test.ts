@@ -1,8 +1,8 @@
 /** The port's conformance suite on a real Podman. */
 import { assertEquals, assertRejects, assertStringIncludes } from "@std/assert";
-import { cgroupInfo } from "../../../agent/podman/podman_answers.ts";
-import { PodmanApi } from "../../../agent/podman/podman_api.ts";
-import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import { cgroupInfo } from "../../../agent/podman/api/podman_answers.ts";
+import { PodmanApi } from "../../../agent/podman/api/podman_api.ts";
+import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import { containerContent } from "../../../contracts/containers/container_content.ts";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";

@@ -1,7 +1,7 @@
 /** What takes the space of Podman's storage, on a real Podman. */
 import { assert, assertEquals } from "@std/assert";
-import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
-import { podmanSpace } from "../../../agent/podman/podman_space.ts";
+import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
+import { podmanSpace } from "../../../agent/podman/disk/podman_space.ts";
 import { containerContent } from "../../../contracts/containers/container_content.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 

@@ -1,7 +1,7 @@
 /** What failed and aborted pulls leave in a real Podman's storage, and how it comes back. */
 import { assertEquals, assertRejects } from "@std/assert";
-import { DownloadFolder } from "../../../agent/podman/download_folder.ts";
-import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import { DownloadFolder } from "../../../agent/podman/pull/download_folder.ts";
+import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import type { OnPulled } from "../../../agent/podman/port.ts";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";

@@ -1,8 +1,8 @@
 /** Pulls over a link that breaks, with a real Podman and a real registry. */
 import { assert, assertEquals, assertLess, assertRejects, assertStringIncludes } from "@std/assert";
 import { LostDownloadError, RegistryLimitError } from "../../../agent/podman/engine_error.ts";
-import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
-import { PODMAN_METADATA_IDLE_MAX_MS } from "../../../agent/podman/podman_pull.ts";
+import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
+import { PODMAN_METADATA_IDLE_MAX_MS } from "../../../agent/podman/pull/podman_pull.ts";
 import type { PullOptions, PullProgress } from "../../../agent/podman/port.ts";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";

@@ -1,6 +1,6 @@
 /** The script that stops containers at shutdown, and checks that hang, on a real Podman. The lab adds the real systemd. */
 import { assertEquals } from "@std/assert";
-import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import { containerSpec } from "../../../agent/workloads/container_labels.ts";
 import { REPOSITORY_ROOT } from "../../../build/bundle.ts";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";

@@ -1,6 +1,6 @@
 /** Files that are mounted inside a volume, on a real Podman. */
 import { assertEquals } from "@std/assert";
-import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import { containerContent } from "../../../contracts/containers/container_content.ts";
 import { podmanMissing, PodmanService } from "../../../testing/servers/podman/podman_service.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { assertEquals, assertGreater, assertRejects } from "@std/assert";
-import { RESERVE } from "../../../agent/podman/disk_reserve.ts";
+import { RESERVE } from "../../../agent/podman/disk/disk_reserve.ts";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 import { AGENT, DEVICE_ID, type LabFleet, UPDATER } from "../lab_fleet.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { assertMatch } from "@std/assert";
-import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import type { EngineContainer } from "../../../agent/podman/port.ts";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { ENGINE_SUITE, type EngineWorld } from "../../conformance/container_engine.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { assert, assertEquals, assertMatch } from "@std/assert";
-import { PodmanEngine } from "../../../agent/podman/podman_engine.ts";
+import { PodmanEngine } from "../../../agent/podman/engine/podman_engine.ts";
 import { containerContent } from "../../../contracts/containers/container_content.ts";
 import type { WorkloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import { DesiredStateWriter } from "../../../testing/agent/desired_state_writer.ts";

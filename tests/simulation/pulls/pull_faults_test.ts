@@ -1,6 +1,6 @@
 /** Each kind of passing failure, at each request of a pull. `PULL_SEED` repeats a run. */
 import { assert, assertEquals, assertLessOrEqual } from "@std/assert";
-import { PODMAN_METADATA_IDLE_MAX_MS } from "../../../agent/podman/podman_pull.ts";
+import { PODMAN_METADATA_IDLE_MAX_MS } from "../../../agent/podman/pull/podman_pull.ts";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import { report } from "../../../testing/report.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";

@@ -1,8 +1,8 @@
 /** Pulls that meet a lasting limit, a moved tag, a blocked host or a full disk. */
 import { assertEquals, assertInstanceOf, assertStringIncludes } from "@std/assert";
 import { DiskFullError, RegistryLimitError } from "../../../agent/podman/engine_error.ts";
-import { PULL_DOUBT_MS } from "../../../agent/podman/pull_patience.ts";
-import { LIMIT_WAIT_MAX_MS, RETRY_AFTER_MAX_MS } from "../../../agent/podman/registry_limits.ts";
+import { PULL_DOUBT_MS } from "../../../agent/podman/pull/pull_patience.ts";
+import { LIMIT_WAIT_MAX_MS, RETRY_AFTER_MAX_MS } from "../../../agent/podman/registry/registry_limits.ts";
 import { sha256Hex } from "../../../contracts/core/digest.ts";
 import type { Asked } from "./hosted_registry.ts";
 import { PullingDevice } from "./pulling_device.ts";

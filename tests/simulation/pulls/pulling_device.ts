@@ -3,11 +3,11 @@
  *
  * @module
  */
-import type { LayerStorage } from "../../../agent/podman/carrier_pull.ts";
-import type { PodmanRequest } from "../../../agent/podman/podman_http.ts";
-import { podmanUserFiles } from "../../../agent/podman/podman_user_files.ts";
+import type { LayerStorage } from "../../../agent/podman/pull/carrier_pull.ts";
+import type { PodmanRequest } from "../../../agent/podman/api/podman_http.ts";
+import { podmanUserFiles } from "../../../agent/podman/registry/podman_user_files.ts";
 import type { PullOptions } from "../../../agent/podman/port.ts";
-import { ResumingPull } from "../../../agent/podman/resuming_pull.ts";
+import { ResumingPull } from "../../../agent/podman/pull/resuming_pull.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { FETCH_RESUME_MAX_MS, FETCH_RESUME_MIN_MS } from "../../../lib/http/fetch_run.ts";
 import { silentLogger } from "../../../lib/log.ts";

@@ -1,0 +1,76 @@
+/**
+ * Edits Podman's files, such as those in a volume. The agent's sandbox cannot write there, and Podman has no request
+ * that deletes a file. So a short-lived container makes the edits. It runs the device's own shell on an empty root,
+ * because an image may have no shell.
+ *
+ * @module
+ */
+import { existsSync } from "node:fs";
+import { object } from "../../../contracts/core/codec.ts";
+import { engineError } from "../engine_error.ts";
+import { anyString } from "./podman_answers.ts";
+import { decoded, type PodmanApi } from "./podman_api.ts";
+import { ScratchContainer } from "./scratch_container.ts";
+
+/** The name of the container, and of the empty volume that is its root. */
+const EDITOR = "fleet-volume-editor";
+const PROGRAM_FOLDERS = ["/usr", "/bin", "/lib", "/lib64"];
+
+export interface FileEdit {
+  readonly script: string;
+  readonly args?: readonly string[];
+  /** The volumes to mount. The script finds each at `/volumes/NAME`. */
+  readonly volumes?: readonly string[];
+  /** A file or folder of the device, which the script finds as `/file`. */
+  readonly file?: string;
+  /** Additional fields of Podman's create request, such as a network namespace to join. */
+  readonly settings?: Readonly<Record<string, unknown>>;
+}
+
+export class FileEditor {
+  readonly #api: PodmanApi;
+  readonly #machineRoot: string;
+  readonly #container: ScratchContainer;
+
+  constructor(api: PodmanApi, machineRoot: string) {
+    this.#api = api;
+    this.#machineRoot = machineRoot;
+    this.#container = new ScratchContainer(api, EDITOR, { hasVolume: true });
+  }
+
+  /**
+   * Runs an edit's script in the short-lived container, and waits for it to finish.
+   *
+   * @throws `E_ENGINE_*`, also if the script fails
+   */
+  run(what: string, edit: FileEdit): Promise<void> {
+    const post = (path: string, status: number, body?: unknown) =>
+      this.#api.expect({ what, method: "POST", path, body }, [status]);
+    return this.#container.use(what, async (path) => {
+      const root = await post("/libpod/volumes/create", 201, { Name: EDITOR });
+      const { Mountpoint } = decoded(what, object({ Mountpoint: anyString }), root);
+      await post("/libpod/containers/create", 201, this.#spec(Mountpoint, edit));
+      await post(`${path}/start`, 204);
+      const code = (await post(`${path}/wait`, 200)).body.trim();
+      if (code !== "0") throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: ${EDITOR} exited with code ${code}`);
+    });
+  }
+
+  #spec(rootfs: string, { args = [], file, script, settings, volumes = [] }: FileEdit): Record<string, unknown> {
+    const mounts = PROGRAM_FOLDERS.filter((folder) => existsSync(this.#machineRoot + folder))
+      .map((source) => ({ type: "bind", source, destination: source, options: ["rbind", "ro"] }));
+    if (file !== undefined) mounts.push({ type: "bind", source: file, destination: "/file", options: ["rbind", "rw"] });
+    return {
+      name: EDITOR,
+      rootfs,
+      command: ["/bin/sh", "-c", script, "sh", ...args],
+      env: { PATH: "/usr/bin:/bin:/usr/sbin" },
+      httpproxy: false,
+      netns: { nsmode: "none" },
+      log_configuration: { driver: "none" },
+      mounts,
+      volumes: volumes.map((Name) => ({ Name, Dest: `/volumes/${Name}` })),
+      ...settings,
+    };
+  }
+}

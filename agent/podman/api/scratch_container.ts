@@ -1,0 +1,50 @@
+/**
+ * A short-lived container that the agent needs for a task of its own, such as a probe or an edit of Podman's files.
+ *
+ * It always has the same name, so that each use removes what a killed agent has left behind. Uses therefore run one at
+ * a time: a rollback creates containers while the loop runs.
+ *
+ * @module
+ */
+import { Mutex } from "../../../lib/mutex.ts";
+import { containerPath, type PodmanApi } from "./podman_api.ts";
+
+export class ScratchContainer {
+  readonly #api: Pick<PodmanApi, "ask">;
+  readonly #name: string;
+  readonly #hasVolume: boolean;
+  readonly #uses = new Mutex();
+
+  /**
+   * Sets up the container's name without creating the container.
+   *
+   * @param options `hasVolume` if a volume of the same name comes and goes with the container
+   */
+  constructor(api: Pick<PodmanApi, "ask">, name: string, { hasVolume = false } = {}) {
+    this.#api = api;
+    this.#name = name;
+    this.#hasVolume = hasVolume;
+  }
+
+  /**
+   * Removes the container before and after `work`, which creates it.
+   *
+   * @param work Gets the container's path in Podman's API
+   */
+  use<T>(what: string, work: (path: string) => Promise<T>): Promise<T> {
+    return this.#uses.hold(async () => {
+      await this.#remove(what);
+      try {
+        return await work(containerPath(this.#name));
+      } finally {
+        await this.#remove(what);
+      }
+    });
+  }
+
+  async #remove(what: string): Promise<void> {
+    const query = { force: "true", timeout: "0" };
+    await this.#api.ask({ what, method: "DELETE", path: containerPath(this.#name), query });
+    if (this.#hasVolume) await this.#api.ask({ what, method: "DELETE", path: `/libpod/volumes/${this.#name}` });
+  }
+}

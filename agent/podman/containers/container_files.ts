@@ -1,0 +1,59 @@
+/**
+ * Gives a new container its configuration files, as Podman secrets that exist only while it is being created.
+ *
+ * Podman copies a secret into the container's own folder at creation, and mounts that copy. So a container never exists
+ * without its files, they go when it goes, and they work with a read-only root and inside a volume.
+ *
+ * @module
+ */
+import { FILE_MODE_DEFAULT } from "../../../contracts/containers/container_settings.ts";
+import { bytesOf, filesOf } from "../../../lib/packed_files.ts";
+import type { ContainerSpec, SecretStore } from "../port.ts";
+import type { MountedSecret } from "./spec_generator.ts";
+
+const PREFIX = "fleet-file-";
+/** Matches the whole name, because the name of a user's own secret could begin with the same prefix. */
+const LENT_NAME = new RegExp(`^${PREFIX}[0-9a-f-]{36}$`);
+
+export class ContainerFiles {
+  readonly #store: SecretStore;
+  /** The names of the secrets that belong to containers that are still being created. */
+  readonly #inUse = new Set<string>();
+
+  constructor(store: SecretStore) {
+    this.#store = store;
+  }
+
+  /**
+   * Stores the container's files as temporary secrets, calls `create`, and removes the secrets again.
+   *
+   * @param create Creates the container, with these secrets mounted
+   */
+  async lend<T>(spec: ContainerSpec, create: (secrets: readonly MountedSecret[]) => Promise<T>): Promise<T> {
+    const all = filesOf(spec);
+    if (all.length === 0) return await create([]);
+    const secrets: MountedSecret[] = [];
+    try {
+      for (const file of all) {
+        const { gid = 0, mode = FILE_MODE_DEFAULT, target, uid = 0 } = file;
+        const name = PREFIX + crypto.randomUUID();
+        this.#inUse.add(name);
+        secrets.push({ Source: name, Target: target, UID: uid, GID: gid, Mode: parseInt(mode, 8) });
+        const bytes = bytesOf(file);
+        // Podman refuses an empty secret.
+        await this.#store.create(name, bytes.length === 0 ? new TextEncoder().encode("\n") : bytes);
+      }
+      return await create(secrets);
+    } finally {
+      for (const { Source } of secrets) this.#inUse.delete(Source);
+      // If this removal fails, the leftover secrets are removed after the next container is created.
+      await this.#removeUnused().catch(() => {});
+    }
+  }
+
+  async #removeUnused(): Promise<void> {
+    for (const name of await this.#store.names()) {
+      if (LENT_NAME.test(name) && !this.#inUse.has(name)) await this.#store.remove(name);
+    }
+  }
+}

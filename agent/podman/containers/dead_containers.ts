@@ -1,0 +1,106 @@
+/**
+ * Finds containers that Podman lists as running or stopping although their process has ended.
+ *
+ * Podman learns of an exit from the container's monitor, conmon. If the disk is full at that moment, or conmon was
+ * killed too, the exit is never recorded. Podman's option `sync` would notice only the first case, and writes an event
+ * for each container. So the agent asks the kernel whether the process exists, which needs neither a request nor a
+ * write.
+ *
+ * @module
+ */
+import { getPriority } from "node:os";
+import { type Decoded, integer, object, optional } from "../../../contracts/core/codec.ts";
+import { anyString, type listed } from "../api/podman_answers.ts";
+import { containerPath, inspectContainer, type PodmanApi } from "../api/podman_api.ts";
+import { type EngineContainer, KILLED_EXIT_CODE } from "../port.ts";
+import type { WithRoom } from "../disk/reserve_loans.ts";
+
+type Listed = Decoded<typeof listed>;
+
+const inspectedProcesses = object({
+  State: object({ Status: anyString, Pid: optional(integer(0)), ConmonPid: optional(integer(0)) }),
+});
+
+/** Whether no process has this ID. Asking for its priority needs the least permissions, unlike a signal or `/proc`. */
+export function isProcessGone(pid: number): boolean {
+  try {
+    getPriority(pid);
+    return false;
+  } catch (error) {
+    if (error instanceof Deno.errors.NotCapable) throw error;
+    return /ESRCH|no such process/i.test(String(error));
+  }
+}
+
+/** Why Podman has not recorded an exit. `stuck`: Podman 4 leaves a container `stopping` for ever if conmon is gone. */
+export type Death = "unrecorded" | "stuck";
+
+/** Shows a dead container as killed, since its real exit code is unknown. */
+export function asKilled(container: EngineContainer, death: Death): EngineContainer {
+  const exit = { exitCode: KILLED_EXIT_CODE, exitedAtS: container.startedAtS };
+  return { ...container, phase: "exited", state: "exited", ...exit, ...death === "stuck" && { isStuck: true } };
+}
+
+export class DeadContainers {
+  readonly #api: Pick<PodmanApi, "ask">;
+  readonly #withRoom: WithRoom;
+
+  constructor(api: Pick<PodmanApi, "ask">, withRoom: WithRoom) {
+    this.#api = api;
+    this.#withRoom = withRoom;
+  }
+
+  /**
+   * Lists containers with `list`, after making Podman record the exits that it has missed. A dead container whose exit
+   * Podman still has not recorded is marked with `death`.
+   */
+  async corrected(list: () => Promise<Listed[]>, signal?: AbortSignal): Promise<(Listed & { death?: Death })[]> {
+    const containers = await list();
+    const suspects = containers.filter(seemsDead);
+    if (suspects.length === 0) return containers;
+    const deadPids = new Set<Listed["Pid"]>();
+    for (const suspect of suspects) if (await this.#recordExit(suspect, signal)) deadPids.add(suspect.Pid);
+    return (await list()).map((one) => {
+      if (!deadPids.has(one.Pid) || !seemsDead(one)) return one;
+      return { ...one, death: one.State === "stopping" ? "stuck" : "unrecorded" };
+    });
+  }
+
+  /**
+   * Tries to make Podman record the exit of a container that seems dead.
+   *
+   * @returns false if the container is alive after all, or Podman or conmon is dealing with its exit
+   */
+  async #recordExit({ Id: id }: Listed, signal?: AbortSignal): Promise<boolean> {
+    // An inspection makes Podman record an exit that conmon has seen. The inspection fails if Podman cannot write.
+    const inspect = () => inspectContainer(this.#api, id, inspectedProcesses, signal);
+    const found = await inspect() ?? await this.#withRoom(inspect);
+    if (found === null) return true;
+    const { ConmonPid, Pid, Status } = found.State;
+    if (!Pid || !ConmonPid || !isProcessGone(Pid) || !isProcessGone(ConmonPid)) return false;
+    if (Status !== "running") return Status === "stopping";
+    if (await this.#hasProcesses(id, signal)) return false;
+    // Without conmon, only a stop makes Podman look for the process. Podman 5 records the exit and answers with an
+    // error.
+    const stop = {
+      what: `stop ${id.slice(0, 12)}`,
+      method: "POST",
+      path: `${containerPath(id)}/stop`,
+      signal,
+    } as const;
+    await this.#withRoom(() => this.#api.ask(stop));
+    return true;
+  }
+
+  /** Asks Podman for a container's processes, because an agent in another PID namespace sees none of them. */
+  async #hasProcesses(id: string, signal?: AbortSignal): Promise<boolean> {
+    const request = { what: `look into ${id.slice(0, 12)}`, method: "GET", path: `${containerPath(id)}/top` } as const;
+    const { body, status } = await this.#api.ask({ ...request, query: { ps_args: "pid" }, signal });
+    // For a dead container, Podman 4 answers with an empty body, and Podman 5 with an error.
+    return status === 200 && body.trim() !== "";
+  }
+}
+
+function seemsDead({ Pid = 0, State }: Listed): boolean {
+  return (State === "running" || State === "stopping") && Pid > 0 && isProcessGone(Pid);
+}

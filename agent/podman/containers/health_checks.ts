@@ -1,0 +1,154 @@
+/**
+ * Corrects the health that Podman lists, in the cases where Docker would report another health.
+ *
+ * Before 5.6, Podman never ends a check that hangs, and starts no other check meanwhile, so a frozen program stays
+ * healthy. The agent then runs the check itself. If the agent's check hangs too, the container counts as unhealthy once
+ * its retries would have been used up. If the agent's check answers, only Podman's check was stuck, and the agent
+ * continues checking instead of Podman.
+ *
+ * @module
+ */
+import { type Decoded, integer, list, nullable, object, optional } from "../../../contracts/core/codec.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import { anyString } from "../api/podman_answers.ts";
+import { containerPath, inspectContainer, type PodmanApi } from "../api/podman_api.ts";
+import type { ContainerHealth, EngineContainer } from "../port.ts";
+
+const NS_PER_MS = 1_000_000;
+/** How much later than its interval a check may begin on a busy device, in ms. */
+const START_DELAY_MS = 2_000;
+/**
+ * The first wait before the agent repeats its own hung check, in ms. It doubles, because each hung check leaves a
+ * process.
+ */
+const RECHECK_MIN_MS = 5 * 60_000;
+
+const inspectedChecks = object({
+  /** The commands that run in the container besides its program, such as a check. */
+  ExecIDs: optional(nullable(list(anyString, Number.MAX_SAFE_INTEGER))),
+  State: object({
+    StartedAt: anyString,
+    Health: optional(nullable(object({
+      FailingStreak: integer(0),
+      /** The results of recent checks, newest last. They survive a restart of the container. */
+      Log: optional(nullable(list(object({ Start: anyString, End: anyString }), Number.MAX_SAFE_INTEGER))),
+    }))),
+  }),
+  Config: object({
+    /** The settings of the health check, with times in ns. */
+    Healthcheck: optional(nullable(object({
+      Interval: optional(integer(0)),
+      Timeout: optional(integer(0)),
+      StartPeriod: optional(integer(0)),
+      Retries: optional(integer(0)),
+    }))),
+  }),
+});
+
+/** A container's check and its last result. Points in time are on the wall clock. */
+interface Checks {
+  readonly intervalMs: number;
+  readonly timeoutMs: number;
+  /** How many more failures would make the container unhealthy. */
+  readonly retriesLeft: number;
+  readonly startedMs: number;
+  /** The period after the container's start in which failures do not count, in ms. */
+  readonly graceMs: number;
+  /** When the last check with a result began; NaN if there is none. */
+  readonly checkedMs: number;
+  /** When the last result came, or else the container started. */
+  readonly silentSinceMs: number;
+  readonly mayBeChecking: boolean;
+}
+
+function checksOf({ Config, ExecIDs, State }: Decoded<typeof inspectedChecks>): Checks {
+  const { Interval = 0, Retries = 0, StartPeriod = 0, Timeout = 0 } = Config.Healthcheck ?? {};
+  const last = State.Health?.Log?.at(-1);
+  const startedMs = Date.parse(State.StartedAt);
+  return {
+    intervalMs: Interval / NS_PER_MS,
+    timeoutMs: Timeout / NS_PER_MS,
+    retriesLeft: Retries - (State.Health?.FailingStreak ?? 0),
+    startedMs,
+    graceMs: Math.max(Interval, StartPeriod) / NS_PER_MS,
+    checkedMs: Date.parse(last?.Start ?? ""),
+    silentSinceMs: Math.max(startedMs, Date.parse(last?.End ?? State.StartedAt)),
+    mayBeChecking: Interval > 0 && Timeout > 0 && Boolean(ExecIDs?.length),
+  };
+}
+
+function isInGrace({ graceMs, startedMs }: Checks, atMs: number): boolean {
+  return atMs >= startedMs && atMs < startedMs + graceMs;
+}
+
+/**
+ * The agent's own checks of a container since its last result. Times are monotonic, so a clock step fails no container
+ * that answers them.
+ */
+interface Probe {
+  /** Identifies the container's last result, so that the agent notices when a new result has come. */
+  readonly silence: string;
+  readonly firstMs: number;
+  nextMs: number;
+}
+
+export class HealthChecks {
+  readonly #api: Pick<PodmanApi, "ask">;
+  readonly #clock: Pick<Clock, "monotonicMs" | "nowMs">;
+  /** The agent's own checks, keyed by container ID. */
+  readonly #probes = new Map<string, Probe>();
+
+  constructor(api: Pick<PodmanApi, "ask">, clock: Pick<Clock, "monotonicMs" | "nowMs">) {
+    this.#api = api;
+    this.#clock = clock;
+  }
+
+  /** The health of a listed container. @throws `E_ENGINE_*` */
+  async of({ health, id, phase }: EngineContainer, signal?: AbortSignal): Promise<ContainerHealth | null> {
+    if (health === null || phase !== "running") return health;
+    const found = await inspectContainer(this.#api, id, inspectedChecks, signal);
+    if (found === null) return health;
+    const checks = checksOf(found);
+    if (this.#hangs(id, checks)) return "unhealthy";
+    // An earlier agent created containers without a minimum start period, so Podman counts a failure in their first
+    // interval.
+    return health === "unhealthy" && isInGrace(checks, checks.checkedMs) ? "starting" : health;
+  }
+
+  forget(id: string): void {
+    this.#probes.delete(id);
+  }
+
+  #hangs(id: string, checks: Checks): boolean {
+    const { checkedMs, intervalMs, mayBeChecking, retriesLeft, silentSinceMs, startedMs, timeoutMs } = checks;
+    const nowMs = this.#clock.monotonicMs();
+    const silence = `${startedMs} ${checkedMs}`;
+    let probe = this.#probes.get(id);
+    if (probe?.silence !== silence || !mayBeChecking) {
+      this.#probes.delete(id);
+      // A clock that was set back must not hide a check that hangs.
+      const isOverdue = Math.abs(this.#clock.nowMs() - silentSinceMs) > intervalMs + timeoutMs + START_DELAY_MS;
+      if (!mayBeChecking || !isOverdue || isInGrace(checks, this.#clock.nowMs())) return false;
+      probe = { silence, firstMs: nowMs, nextMs: nowMs };
+      this.#probes.set(id, probe);
+    }
+    const waitedMs = nowMs - probe.firstMs;
+    if (nowMs >= probe.nextMs) {
+      probe.nextMs = nowMs + Math.max(RECHECK_MIN_MS, waitedMs);
+      this.#check(id, timeoutMs);
+    }
+    // Podman's check is the first failure, and the agent's is the second.
+    const secondFailureMs = START_DELAY_MS + timeoutMs;
+    if (waitedMs <= secondFailureMs) return false;
+    // An agent without NATS exits every three minutes, so it also counts the silence from before its own start.
+    const overdueMs = this.#clock.nowMs() - silentSinceMs - (intervalMs + timeoutMs + START_DELAY_MS);
+    const hungMs = Math.max(waitedMs, overdueMs);
+    return hungMs > secondFailureMs + Math.max(0, retriesLeft - 2) * (intervalMs + timeoutMs);
+  }
+
+  /** Starts a health check without waiting for the answer, since Podman records the result like any other. */
+  #check(id: string, timeoutMs: number): void {
+    const what = `check ${id.slice(0, 12)}`;
+    this.#api.ask({ what, method: "GET", path: `${containerPath(id)}/healthcheck`, timeoutMs }).catch(() => {});
+  }
+}

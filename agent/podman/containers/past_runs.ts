@@ -1,0 +1,120 @@
+/**
+ * What Podman's list does not show about the earlier runs of a container, or not in every version: how often it was
+ * restarted, how it last failed, and whether it ran out of memory. That takes an inspection, whose result is kept until
+ * the container starts or exits again.
+ *
+ * @module
+ */
+import type { Decoded } from "../../../contracts/core/codec.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { exitCodeBeforeRestart, memoryVerdict } from "./memory_kills.ts";
+import { inspectedRuns, type listed } from "../api/podman_answers.ts";
+import { inspectContainer, type PodmanApi } from "../api/podman_api.ts";
+import type { EngineContainer } from "../port.ts";
+
+type Listed = Decoded<typeof listed>;
+
+interface Runs {
+  readonly restarts: number;
+  readonly outOfMemory: EngineContainer["outOfMemory"];
+}
+
+/** What the agent knows about the end of a container, besides the exit code that Podman shows. */
+export interface Ending {
+  /** The exit code of the last failed run that a listing has shown. Podman resets the code at each restart. */
+  readonly failedWith?: number | undefined;
+  /** Whether the agent has stopped the container, and not started it since. */
+  readonly wasStopped?: boolean;
+}
+
+export class PastRuns {
+  readonly #api: Pick<PodmanApi, "ask">;
+  /**
+   * Cached results, keyed by container ID, with the container's state when they were read. A null state marks a result
+   * as outdated.
+   */
+  readonly #known = new Map<string, { readonly state: string | null; readonly runs: Runs }>();
+  /** Containers that the agent has stopped, and not started since. */
+  readonly #stopped = new Set<string>();
+  readonly #failedWith = new Map<string, number>();
+
+  constructor(api: Pick<PodmanApi, "ask">) {
+    this.#api = api;
+  }
+
+  /**
+   * Returns a container's restart count, and whether the container ran out of memory.
+   *
+   * @param found The container as Podman has listed it
+   */
+  async of(container: EngineContainer, found: Listed, signal?: AbortSignal): Promise<Runs> {
+    const { exitedAtS, id, phase, startedAtS } = container;
+    // The listed exit code is used, because `container` has a made-up code if it was stopped between two runs.
+    if (found.ExitCode > 0 && !this.#stopped.has(id)) this.#failedWith.set(id, found.ExitCode);
+    const hasExited = exitedAtS !== 0;
+    if (!hasExited) return { restarts: found.Restarts ?? 0, outOfMemory: undefined };
+    const state = `${phase} ${startedAtS} ${exitedAtS} ${found.Restarts}`;
+    const known = this.#known.get(id);
+    if (known?.state === state) return known.runs;
+
+    const inspected = await inspectContainer(this.#api, id, inspectedRuns, signal);
+    const restarts = found.Restarts ?? inspected?.RestartCount ?? 0;
+    // A run that the agent has stopped, or that is still going, says nothing new about why the container fails.
+    const hasFailed = !this.#stopped.has(id) && (found.ExitCode > 0 || restarts > 0);
+    const outOfMemory = hasFailed
+      ? await this.#judgeFailure(container, found, inspected, signal)
+      : known?.runs.outOfMemory;
+    const runs = { restarts, outOfMemory };
+    this.#known.set(id, { state, runs });
+    return runs;
+  }
+
+  /** Whether the last run that failed was killed for lack of memory. */
+  async #judgeFailure(
+    container: EngineContainer,
+    found: Listed,
+    inspected: Decoded<typeof inspectedRuns> | null,
+    signal?: AbortSignal,
+  ): Promise<Runs["outOfMemory"]> {
+    const facts = {
+      isMarked: inspected?.State.OOMKilled ?? false,
+      hasLimit: Boolean(inspected?.HostConfig.Memory),
+      // The Podman versions that list no restart count are those that lose the `OOMKilled` flag.
+      canMark: found.Restarts !== undefined,
+    };
+    // A restart has reset the exit code. Podman's events still have it, but are read only if memory may be the cause.
+    const needsEvents = found.ExitCode <= 0 && (facts.isMarked || facts.hasLimit);
+    const exitCode = needsEvents ? await exitCodeBeforeRestart(this.#api, container, signal) : found.ExitCode;
+    return memoryVerdict(facts, exitCode);
+  }
+
+  endingOf(id: string): Ending {
+    return { failedWith: this.#failedWith.get(id), wasStopped: this.#stopped.has(id) };
+  }
+
+  /** Runs `start`, which starts the container, and updates what is remembered about the container's runs. */
+  async duringStart(id: string, start: () => Promise<void>): Promise<void> {
+    const wasStopped = this.#stopped.delete(id);
+    // A start resets Podman's count, so the next listing must inspect the container again.
+    const known = this.#known.get(id);
+    if (known !== undefined) this.#known.set(id, { ...known, state: null });
+    try {
+      await start();
+    } catch (error) {
+      // After a refusal, Podman still shows the exit code of the stop. Without an answer, a new run may have begun.
+      const mayHaveStarted = isFleetError(error, "E_ENGINE_TIMEOUT") || isFleetError(error, "E_ENGINE_UNREACHABLE");
+      if (wasStopped && !mayHaveStarted) this.#stopped.add(id);
+      throw error;
+    }
+  }
+
+  beforeStop(id: string): void {
+    this.#stopped.add(id);
+  }
+
+  forget(id: string): void {
+    this.#known.delete(id);
+    this.#failedWith.delete(id);
+    this.#stopped.delete(id);
+  }
+}

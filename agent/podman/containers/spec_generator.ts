@@ -1,0 +1,229 @@
+/**
+ * Translates a container spec into Podman's create request (`SpecGenerator`, Podman 4 and 5).
+ *
+ * @module
+ */
+import { join } from "node:path";
+import type { ContentVolume } from "../../../contracts/containers/container_content.ts";
+import { SECRET_MODE_DEFAULT, STOP_SIGNALS } from "../../../contracts/containers/container_settings.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { mountRecordText, MOUNTS_ANNOTATION } from "../volumes/mount_points.ts";
+import type { AnonymousVolume, ContainerSpec } from "../port.ts";
+
+function mountOptions({ readOnly }: ContentVolume): string[] {
+  return [readOnly ? "ro" : "rw"];
+}
+
+/** The mount options that Podman gives an image's volume. */
+const IMAGE_VOLUME_OPTIONS = ["rprivate", "rw", "nodev", "exec"];
+
+/** The inherited volumes that a container mounts. Any other would hide files of its image, or collide with a mount. */
+export function mountedVolumes(spec: ContainerSpec, declared: readonly string[]): AnonymousVolume[] {
+  const clean = (path: string) => join("/", path, ".");
+  const taken = [...spec.volumes, ...spec.tmpfs ?? []].map(({ target }) => clean(target));
+  const free = new Set(declared.map(clean)).difference(new Set(taken));
+  return (spec.inheritedVolumes ?? []).filter(({ target }) => free.has(clean(target)));
+}
+
+export interface LogSettings {
+  /** Limit of the log file, in bytes; journald has its own limits. */
+  readonly size: number;
+  /** The log driver. The default is Podman's own, which is journald under systemd. */
+  readonly driver?: "k8s-file";
+}
+
+/** A secret that is mounted as a file, in the format of Podman's API. */
+export interface MountedSecret {
+  readonly Source: string;
+  readonly Target: string;
+  readonly UID: number;
+  readonly GID: number;
+  readonly Mode: number;
+}
+
+/**
+ * Builds the body of Podman's request to create a container.
+ *
+ * @param declared The paths of the image's `VOLUME`s
+ * @param files The secrets that hold the container's files
+ */
+export function specGenerator(
+  spec: ContainerSpec,
+  log: LogSettings,
+  declared: readonly string[] = [],
+  files: readonly MountedSecret[] = [],
+): Record<string, unknown> {
+  const volumes = [
+    ...spec.volumes.filter(({ type }) => type === "named")
+      .map((volume) => ({ Name: volume.source, Dest: volume.target, Options: mountOptions(volume) })),
+    // IsAnonymous matters only if someone has removed the volume, and Podman creates it again.
+    ...mountedVolumes(spec, declared)
+      .map(({ name, target }) => ({ Name: name, Dest: target, Options: IMAGE_VOLUME_OPTIONS, IsAnonymous: true })),
+  ];
+  return {
+    name: spec.name,
+    image: engineReference(spec.image),
+    labels: spec.labels,
+    env: spec.env,
+    // Otherwise Podman would pass its own proxy settings, including the password, on to the container.
+    httpproxy: false,
+    restart_policy: spec.restartPolicy,
+    stop_timeout: spec.stopTimeoutS,
+    log_configuration: log,
+    ...defined({ entrypoint: spec.entrypoint, command: spec.command, user: spec.user }),
+    ...networkOf(spec),
+    ...mountsOf(withSecretsFolder(spec, files)),
+    annotations: annotationsOf(spec, files),
+    ...processOf(spec),
+    ...limitsOf(spec),
+    ...healthOf(spec),
+    ...secretsOf(spec, files),
+    ...(spec.ports.length === 0 ? {} : {
+      portmappings: spec.ports.map(({ containerPort, hostIp, hostPort, protocol }) => ({
+        container_port: containerPort,
+        host_port: hostPort,
+        protocol,
+        ...(hostIp === "" ? {} : { host_ip: hostIp }),
+      })),
+    }),
+    ...(volumes.length === 0 ? {} : { volumes }),
+  };
+}
+
+function networkOf({ extraHosts, hostname, network, networkMode, sysctls }: ContainerSpec): Record<string, unknown> {
+  const nsmode = network === undefined ? networkMode : "bridge";
+  return defined({
+    netns: nsmode && { nsmode },
+    Networks: network && { [network.name]: { aliases: network.names } },
+    hostname,
+    hostadd: extraHosts?.map(({ address, name }) => `${name}:${address}`),
+    sysctl: sysctls,
+  });
+}
+
+const MIB = 1_048_576;
+
+const SECRETS_FOLDER = { target: "/run/secrets", sizeMiB: 1, mode: "0755" };
+
+/**
+ * Adds a tmpfs at `/run/secrets` if a container with a read-only root needs one. Podman's own folder for secrets is
+ * read-only if the root is, and runc then cannot mount a file in it.
+ */
+function withSecretsFolder(spec: ContainerSpec, files: readonly MountedSecret[]): ContainerSpec {
+  const { readOnlyRoot, secrets = [], tmpfs = [], volumes } = spec;
+  const isTaken = [...volumes, ...tmpfs].some(({ target }) => join(target, ".") === SECRETS_FOLDER.target);
+  if (!readOnlyRoot || secrets.length + files.length === 0 || isTaken) return spec;
+  return { ...spec, tmpfs: [...tmpfs, SECRETS_FOLDER] };
+}
+
+function mountsOf(spec: ContainerSpec): Record<string, unknown> {
+  const { devices = [], readOnlyRoot, shmSizeMiB, tmpfs = [], volumes } = spec;
+  const mounts = [
+    ...volumes.filter(({ type }) => type === "bind").map((volume) => ({
+      type: "bind",
+      source: volume.source,
+      destination: volume.target,
+      options: ["rbind", ...mountOptions(volume)],
+    })),
+    // Device nodes are bind-mounted. Podman's own `devices` field follows a link and lists a folder only at creation,
+    // but nodes can get other numbers at the next boot.
+    ...devices.map(({ source, target = source }) => ({
+      type: "bind",
+      source,
+      destination: target,
+      options: ["rbind", "rw", "nosuid", "noexec"],
+    })),
+    ...tmpfs.map(({ mode, sizeMiB, target }) => ({
+      type: "tmpfs",
+      source: "tmpfs",
+      destination: target,
+      options: [...sizeMiB === undefined ? [] : [`size=${sizeMiB}m`], ...mode === undefined ? [] : [`mode=${mode}`]],
+    })),
+  ];
+  return defined({
+    mounts: mounts.length === 0 ? undefined : mounts,
+    shm_size: shmSizeMiB && shmSizeMiB * MIB,
+    read_only_filesystem: readOnlyRoot,
+    // Podman 5 would add a writable /tmp and /run, and Podman 4 would not.
+    read_write_tmpfs: readOnlyRoot && false,
+  });
+}
+
+function annotationsOf(spec: ContainerSpec, files: readonly MountedSecret[]): Record<string, string> {
+  const mounted = [...mountedSecrets(spec), ...files].map(({ Target }) => Target);
+  return {
+    [MOUNTS_ANNOTATION]: mountRecordText(spec, mounted),
+    // Hardware is granted to a group of Podman's user, which the container's user would otherwise lose.
+    ...spec.devices?.length ? { "run.oci.keep_original_groups": "1" } : {},
+  };
+}
+
+function processOf(spec: ContainerSpec): Record<string, unknown> {
+  const { capabilities, noNewPrivileges, stopSignal, ulimits, workingDir } = spec;
+  return defined({
+    cap_add: capabilities?.add,
+    cap_drop: capabilities?.drop,
+    no_new_privileges: noNewPrivileges,
+    r_limits: ulimits?.map(({ hard, name, soft }) => ({ type: name, soft, hard })),
+    work_dir: workingDir,
+    create_working_dir: workingDir === undefined ? undefined : true,
+    stop_signal: stopSignal && STOP_SIGNALS[stopSignal],
+  });
+}
+
+function limitsOf({ cpuPercent, memoryMiB }: ContainerSpec): Record<string, unknown> {
+  if (cpuPercent === undefined && memoryMiB === undefined) return {};
+  const limit = (memoryMiB ?? 0) * MIB;
+  const period = 100_000;
+  return {
+    resource_limits: {
+      // Memory plus swap is twice the limit, as with podman run --memory.
+      ...(memoryMiB === undefined ? {} : { memory: { limit, swap: 2 * limit } }),
+      ...(cpuPercent === undefined ? {} : { cpu: { quota: cpuPercent * period / 100, period } }),
+    },
+  };
+}
+
+const SECOND_NS = 1_000_000_000;
+
+function healthOf({ healthCheck }: ContainerSpec): Record<string, unknown> {
+  if (healthCheck === undefined) return {};
+  const { command, intervalS, retries, startPeriodS, timeoutS } = healthCheck;
+  return {
+    healthconfig: {
+      Test: ["CMD", ...command],
+      Interval: intervalS * SECOND_NS,
+      Timeout: timeoutS * SECOND_NS,
+      // Podman checks at once, where Docker first waits for one interval.
+      StartPeriod: Math.max(startPeriodS, intervalS) * SECOND_NS,
+      Retries: retries,
+    },
+  };
+}
+
+function mountedSecrets({ secrets = [] }: ContainerSpec): MountedSecret[] {
+  return secrets.filter(({ env }) => env === "")
+    .map(({ gid = 0, mode = SECRET_MODE_DEFAULT, name, target = name, uid = 0 }) => ({
+      Source: name,
+      Target: target,
+      UID: uid,
+      GID: gid,
+      Mode: parseInt(mode, 8),
+    }));
+}
+
+function secretsOf(spec: ContainerSpec, files: readonly MountedSecret[]): Record<string, unknown> {
+  const mounted = mountedSecrets(spec);
+  const variables = (spec.secrets ?? []).filter(({ env }) => env !== "");
+  return {
+    ...(mounted.length + files.length === 0 ? {} : { secrets: [...mounted, ...files] }),
+    ...(variables.length === 0
+      ? {}
+      : { secret_env: Object.fromEntries(variables.map(({ env, name }) => [env, name])) }),
+  };
+}
+
+/** Drops the tag from a reference that also has a digest: the digest wins, and not every Podman accepts both. */
+export function engineReference(image: string): string {
+  return image.replace(/:[^:/@]+(@sha256:[0-9a-f]{64})$/, "$1");
+}

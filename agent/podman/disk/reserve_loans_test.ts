@@ -1,0 +1,153 @@
+import { assert, assertEquals, assertRejects } from "@std/assert";
+import { existsSync, readdirSync, statSync } from "node:fs";
+import { silentLogger } from "../../../lib/log.ts";
+import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
+import { inTempDir } from "../../../testing/temp_files.ts";
+import { DiskReserve, NO_ROOM, RESERVE } from "./disk_reserve.ts";
+import { type Room, STEP_ROOM } from "./disk_space.ts";
+import { DiskFullError } from "../engine_error.ts";
+import { FREEZE_MAX_MS, ReserveLoans, THAW_TRIES_MAX } from "./reserve_loans.ts";
+
+/** A simulated disk that holds a real reserve, and an application that can take all free room unless it is frozen. */
+class Disk {
+  readonly clock = new FakeClock();
+  readonly reserve: DiskReserve;
+  readonly loans: ReserveLoans;
+  /** The room that others have left for the reserve. */
+  readonly left = { bytes: 1e9, inodes: 1e6 };
+  /** What the application takes. */
+  fills: keyof Room | null = null;
+  isFrozen = false;
+  /** How many of the next thaws fail. */
+  failingThaws = 0;
+  readonly #file: string;
+
+  constructor(folder: string) {
+    this.#file = `${folder}/reserve`;
+    this.reserve = new DiskReserve(this.#file, () => ({ totalBytes: 1e9, used: NO_ROOM, free: this.free() }));
+    const freezer = { freeze: async () => void (this.isFrozen = true), thaw: async () => this.#thaw() };
+    this.loans = new ReserveLoans({ reserve: this.reserve, freezer, clock: this.clock, log: silentLogger });
+  }
+
+  #thaw(): boolean {
+    if (this.failingThaws > 0) {
+      this.failingThaws--;
+      return false;
+    }
+    this.isFrozen = false;
+    return true;
+  }
+
+  free(): Room {
+    const file = this.#file;
+    const held = existsSync(file) ? { bytes: statSync(file).size, inodes: readdirSync(`${file}.d`).length } : NO_ROOM;
+    if (this.fills && !this.isFrozen) this.left[this.fills] = Math.min(this.left[this.fills], held[this.fills]);
+    return { bytes: Math.max(0, this.left.bytes - held.bytes), inodes: this.left.inodes - held.inodes };
+  }
+}
+
+function diskTest(name: string, story: (disk: Disk) => Promise<void>): void {
+  Deno.test(name, () =>
+    inTempDir(async (folder) => {
+      const disk = new Disk(folder);
+      await disk.loans.keep(folder);
+      disk.fills = "bytes";
+      await story(disk);
+      assert(!disk.isFrozen, "the containers are left frozen");
+    }));
+}
+
+for (const kind of ["bytes", "inodes"] as const) {
+  diskTest(`a step gets room while an application takes all ${kind}, and costs only what it uses`, async (disk) => {
+    disk.fills = kind;
+    await disk.loans.withRoom(async () => {
+      assertEquals(disk.free()[kind], STEP_ROOM[kind]);
+      disk.left[kind] -= 10;
+    });
+    assertEquals(await disk.reserve.held(), { ...RESERVE, [kind]: RESERVE[kind] - 10 });
+    disk.fills = null;
+    disk.left[kind] = 1e9;
+    await disk.loans.keep("/");
+    assertEquals(await disk.reserve.held(), RESERVE);
+  });
+}
+
+diskTest(
+  "a disk with room needs no loan, and containers that an earlier agent has left frozen are thawed",
+  async (disk) => {
+    disk.fills = null;
+    disk.isFrozen = true;
+    await disk.loans.withRoom(async () => assertEquals([disk.isFrozen, await disk.reserve.held()], [false, RESERVE]));
+  },
+);
+
+diskTest("a step gets room although root has written beyond the limit for other users", async (disk) => {
+  disk.left.bytes = RESERVE.bytes / 4;
+  assertEquals(await disk.loans.withRoom(async () => disk.free().bytes), STEP_ROOM.bytes);
+});
+
+diskTest("a crash loop that takes all room at each start leaves half of the reserve for the cure", async (disk) => {
+  const start = async () => {
+    const { bytes } = disk.free();
+    disk.left.bytes -= bytes;
+  };
+  for (let starts = 0; starts < 20; starts++) await disk.loans.withRoom(start, { isRoutine: true });
+  assertEquals((await disk.reserve.held()).bytes, RESERVE.bytes / 2);
+  assertEquals(await disk.loans.withRoom(async () => disk.free().bytes), STEP_ROOM.bytes);
+});
+
+diskTest("the room of a failed step is taken back, unless its terms leave it free", async ({ loans, reserve }) => {
+  const fail = () => Promise.reject(new Error("refused"));
+  await assertRejects(() => loans.withRoom(fail), Error, "refused");
+  assertEquals(await reserve.held(), RESERVE);
+  await assertRejects(() => loans.withRoom(fail, { leavesRoom: "on-failure" }), Error, "refused");
+  assertEquals((await reserve.held()).bytes, RESERVE.bytes - STEP_ROOM.bytes);
+});
+
+diskTest(
+  "a loan outlasts a step within it, but a step that hangs does not keep the containers frozen",
+  (disk) =>
+    disk.loans.withRoom(async () => {
+      await disk.loans.withRoom(async () => {});
+      await disk.clock.advance(FREEZE_MAX_MS - 1);
+      assertEquals([disk.isFrozen, disk.free().bytes], [true, STEP_ROOM.bytes]);
+      await disk.clock.advance(1);
+      assertEquals(disk.isFrozen, false);
+    }),
+);
+
+diskTest(
+  "a step is tried again if it has waited for a frozen container, which has then taken its room",
+  async (disk) => {
+    let tries = 0;
+    await disk.loans.withRoom(async () => {
+      if (++tries === 1) await disk.clock.advance(FREEZE_MAX_MS);
+      if (disk.free().bytes === 0) throw new DiskFullError("Cannot create app: no space left on device");
+    });
+    assertEquals(tries, 2);
+  },
+);
+
+diskTest("a thaw that has failed is repeated, although no other step follows", async (disk) => {
+  await disk.loans.withRoom(async () => disk.failingThaws = 1);
+  assertEquals(disk.isFrozen, true);
+  await disk.loans.retryThaw();
+  assertEquals(disk.isFrozen, false);
+});
+
+diskTest("a machine that cannot freeze containers is not asked to thaw them for ever", async (disk) => {
+  await disk.loans.withRoom(async () => {
+    disk.isFrozen = false;
+    disk.failingThaws = 100;
+  });
+  for (let passes = 0; passes < 2 * THAW_TRIES_MAX; passes++) await disk.loans.retryThaw();
+  assertEquals(disk.failingThaws, 100 - THAW_TRIES_MAX);
+});
+
+diskTest("an agent that exits during a step thaws the containers, and does not freeze them again", async (disk) => {
+  await disk.loans.withRoom(async () => {
+    await disk.loans[Symbol.asyncDispose]();
+    assertEquals(disk.isFrozen, false);
+    await disk.loans.withRoom(async () => assertEquals(disk.isFrozen, false));
+  });
+});

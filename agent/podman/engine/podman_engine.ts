@@ -1,0 +1,597 @@
+/**
+ * The container engine, implemented on the libpod API of Podman 4 and 5.
+ *
+ * @module
+ */
+import { type Decoded, integer, list, object } from "../../../contracts/core/codec.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { CONTAINER_STOP_MAX_S } from "../../../contracts/core/limits.ts";
+import { OWN_LABEL_PREFIX } from "../../../contracts/containers/podman_workload.ts";
+import { systemClock, withDeadline } from "../../../lib/deadline.ts";
+import { CONTAINER_LOG_MAX_BYTES } from "../../config.ts";
+import { ContainerFiles } from "../containers/container_files.ts";
+import { asKilled, DeadContainers } from "../containers/dead_containers.ts";
+import { isNodeRemoved } from "../containers/device_nodes.ts";
+import { isFull, readDiskSpace } from "../disk/disk_space.ts";
+import {
+  engineError,
+  ignoreRefusal,
+  isHostNetworkRefusal,
+  isOtherRefusal,
+  isPortTakenForPasta,
+} from "../engine_error.ts";
+import { FileEditor } from "../api/file_editor.ts";
+import { HealthChecks } from "../containers/health_checks.ts";
+import { LogLimit } from "../containers/log_limit.ts";
+import { type Ending, PastRuns } from "../containers/past_runs.ts";
+import {
+  anyString,
+  cgroupInfo,
+  containerOf,
+  info,
+  inspectedContainer,
+  inspectedImage,
+  inspectedRuns,
+  inspectedSize,
+  isBefore,
+  keepsRunning,
+  lacksMemoryController,
+  listed,
+  listedVolumes,
+} from "../api/podman_answers.ts";
+import { containerPath, decoded, inspectContainer, inspection, PodmanApi, readVersions } from "../api/podman_api.ts";
+import { PODMAN_REQUEST_TIMEOUT_MS } from "../api/podman_http.ts";
+import { PodmanNetworking } from "../network/podman_networking.ts";
+import { pullImage } from "../pull/podman_pull.ts";
+import { PodmanSecrets } from "../containers/podman_secrets.ts";
+import {
+  hasStrayDamagedLayer,
+  hasTruncatedFile,
+  imagesSharingDamage,
+  type StorageLocation,
+  syncStorage,
+} from "../disk/podman_storage.ts";
+import { PodmanVolumes } from "../volumes/podman_volumes.ts";
+import type {
+  AnonymousVolume,
+  ContainerDetails,
+  ContainerEngine,
+  ContainerSpec,
+  EngineContainer,
+  OnPulled,
+  PullOptions,
+} from "../port.ts";
+import { freeBytesAt } from "../pull/pull_space.ts";
+import { storedLogin } from "../registry/registry_login.ts";
+import type { LoanTerms, ReserveLoans } from "../disk/reserve_loans.ts";
+import { type DownloadSettings, ResumingPull } from "../pull/resuming_pull.ts";
+import { engineReference, type LogSettings, specGenerator } from "../containers/spec_generator.ts";
+import { signalAndWait } from "../containers/stop_signal.ts";
+import { deleteVolume, keepVolume } from "../volumes/volume_keepers.ts";
+
+/**
+ * Timeout for a step of a pull that downloads no layer, in ms: a slow card takes long to unpack and write gigabytes.
+ */
+const PODMAN_PULL_TIMEOUT_MS = 120 * 60_000;
+
+/** How long the files of one image are checked, in ms. Other workloads wait meanwhile. */
+const IMAGE_CHECK_MS = 20_000;
+/** How long to wait for a new container to reach the disk, in ms. Two such waits and a replacement fit in a drain. */
+const CONTAINER_SYNC_MS = 5_000;
+/**
+ * How many times to try stopping a container that Podman keeps restarting. A try fails only if the container starts and
+ * exits between two requests.
+ */
+const STOP_TRIES_MAX = 10;
+
+/**
+ * How long a start waits for a port, in ms. pasta checks only once a second whether its container has ended, and holds
+ * the container's ports until then.
+ */
+const PORT_RELEASE_MS = 3_000;
+const PORT_RETRY_MS = 300;
+
+/** Names the version of Podman that has created a container. */
+const VERSION_LABEL = `${OWN_LABEL_PREFIX}podman-version`;
+
+interface PodmanEngineOptions {
+  /** Size limit of a new container's log, if Podman logs to a file. */
+  readonly logMaxBytes?: number;
+  /** Registry logins, as written by `podman login --authfile`. */
+  readonly registryAuthFile?: string | undefined;
+  /** The settings for resumable downloads. Without them, Podman downloads every image itself, within a fixed time. */
+  readonly downloads?: DownloadSettings | undefined;
+  /** Makes room on a full disk. Without it, no space is reserved. */
+  readonly loans?: ReserveLoans | undefined;
+  /**
+   * Saves a container's last log lines before its removal. If set, new containers log to a file, which a system user
+   * can read. The log driver is not part of a container's digest, so no container is recreated to change the driver.
+   */
+  readonly lastWords?: { save(id: string, ending: Ending): Promise<void> } | undefined;
+  /** Where this process sees the root of Podman's machine, for tests. */
+  readonly machineRoot?: string;
+  /** Shorter timeouts, for tests. */
+  readonly requestTimeoutMs?: number;
+  readonly pullTimeoutMs?: number;
+}
+
+export class PodmanEngine implements ContainerEngine {
+  readonly secretStore: PodmanSecrets;
+  readonly networking: PodmanNetworking;
+  readonly #api: PodmanApi;
+  readonly #volumes: PodmanVolumes;
+  readonly #logLimit: LogLimit;
+  readonly #files: ContainerFiles;
+  readonly #health: HealthChecks;
+  readonly #pastRuns: PastRuns;
+  readonly #pullTimeoutMs: number;
+  readonly #resuming: ResumingPull | undefined;
+  readonly #loans: ReserveLoans | undefined;
+  readonly #dead: DeadContainers;
+  readonly #logSettings: LogSettings;
+  readonly #registryAuthFile: string | undefined;
+  readonly #machineRoot: string;
+  readonly #lastWords: PodmanEngineOptions["lastWords"];
+  /** The IDs of the containers that this engine has created and not yet started. */
+  readonly #unstarted = new Set<string>();
+  #storage: StorageLocation | undefined;
+  /** Whether Podman has answered the last request for its version or its containers. */
+  #isAnswering = false;
+
+  constructor(socketPath: string, options: PodmanEngineOptions = {}) {
+    this.#api = new PodmanApi(socketPath, options.requestTimeoutMs);
+    this.secretStore = new PodmanSecrets(this.#api, () => this.#trySync(), (step) => this.withRoom(step));
+    this.#dead = new DeadContainers(this.#api, (step) => this.withRoom(step));
+    this.#health = new HealthChecks(this.#api, systemClock);
+    this.#pastRuns = new PastRuns(this.#api);
+    this.#pullTimeoutMs = options.pullTimeoutMs ?? PODMAN_PULL_TIMEOUT_MS;
+    this.#lastWords = options.lastWords;
+    const size = options.logMaxBytes ?? CONTAINER_LOG_MAX_BYTES;
+    this.#logSettings = { size, ...options.lastWords && { driver: "k8s-file" } };
+    this.#loans = options.loans;
+    this.#registryAuthFile = options.registryAuthFile;
+    this.#machineRoot = options.machineRoot ?? "";
+    const editor = new FileEditor(this.#api, this.#machineRoot);
+    this.networking = new PodmanNetworking(this.#api, this.#machineRoot, editor);
+    this.#volumes = new PodmanVolumes(this.#api, editor, this.#machineRoot);
+    this.#logLimit = new LogLimit({
+      api: this.#api,
+      editor,
+      clock: systemClock,
+      machineRoot: this.#machineRoot,
+      maxBytes: size,
+    });
+    // These temporary secrets are not synced to disk, because one sync follows the container's creation.
+    this.#files = new ContainerFiles(new PodmanSecrets(this.#api, () => Promise.resolve()));
+    this.#resuming = options.downloads && new ResumingPull(options.downloads, {
+      api: this.#api,
+      unpackTimeoutMs: this.#pullTimeoutMs,
+      machineRoot: this.#machineRoot,
+      isIntact: async (id, signal) => await this.imageId(id, signal) !== null,
+      sync: (image, signal) => this.#syncImage(image, signal),
+      locate: () => this.#locateStorage(),
+      lookUp: (image) => this.#lookUp(image),
+      removeImage: (id) => this.#removeImage(id),
+    });
+  }
+
+  async version(signal?: AbortSignal): Promise<string> {
+    return (await this.#reach(() => readVersions(this.#api, signal))).Version;
+  }
+
+  /** Sends a request that starts Podman's service. The first start after a boot needs room on the disk. */
+  async #reach<T>(request: () => Promise<T>): Promise<T> {
+    try {
+      // After a failure, the space freed from the reserve stays free, so that Podman can start at the next boot.
+      const answer = await (this.#isAnswering ? request() : this.withRoom(request, { leavesRoom: "on-failure" }));
+      this.#isAnswering = true;
+      return answer;
+    } catch (error) {
+      this.#isAnswering = false;
+      throw error;
+    }
+  }
+
+  async lacksMemoryController(): Promise<boolean> {
+    try {
+      const request = { what: "read Podman's cgroups", path: "/libpod/info" };
+      return lacksMemoryController(await this.#api.get(request, cgroupInfo));
+    } catch (error) {
+      // The request also probes the host, and can fail for unrelated reasons.
+      ignoreRefusal(error);
+      return false;
+    }
+  }
+
+  async list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]> {
+    // Podman would list a container that is still frozen as running.
+    await this.#loans?.retryThaw();
+    const label = Object.entries(labels).map(([key, value]) => value === null ? key : `${key}=${value}`);
+    const containers: EngineContainer[] = [];
+    const listAll = () => this.#reach(() => this.#listed({ label }, signal));
+    for (const found of await this.#dead.corrected(listAll, signal)) {
+      const asListed = found.death ? asKilled(containerOf(found), found.death) : containerOf(found);
+      const one = { ...asListed, health: await this.#health.of(asListed, signal) };
+      const { outOfMemory, restarts } = await this.#pastRuns.of(one, found, signal);
+      containers.push({ ...one, ...restarts > 0 && { restarts }, ...outOfMemory && { outOfMemory } });
+    }
+    return containers;
+  }
+
+  #listed(filters: Readonly<Record<string, readonly string[]>>, signal?: AbortSignal) {
+    const query = { all: "true", filters: JSON.stringify(filters) };
+    const request = { what: "list containers", path: "/libpod/containers/json", query };
+    return this.#api.get(request, list(listed, Number.MAX_SAFE_INTEGER), signal);
+  }
+
+  async inspect(id: string, signal?: AbortSignal): Promise<ContainerDetails> {
+    try {
+      const mounts = (await this.#api.get(inspection(id), inspectedContainer, signal)).Mounts ?? [];
+      const volumes = mounts.flatMap(({ Destination: target, Name: name }) => name ? [{ name, target }] : []);
+      const anonymous = volumes.length === 0 ? [] : await this.#anonymousVolumes(signal);
+      return { volumes: volumes.filter(({ name }) => anonymous.includes(name)), isDamaged: false };
+    } catch (error) {
+      const isDamaged = isFleetError(error, "E_ENGINE_DAMAGED");
+      if (!isDamaged && !isOtherRefusal(error)) throw error;
+      return { volumes: await this.#searchVolumes(id, signal), isDamaged };
+    }
+  }
+
+  async layerBytes(id: string): Promise<number> {
+    return (await this.#api.get({ ...inspection(id), query: { size: "true" } }, inspectedSize)).SizeRw ?? 0;
+  }
+
+  async hasLostHardware(container: EngineContainer, paths: readonly string[]): Promise<boolean> {
+    for (const path of paths) if (await isNodeRemoved(this.#api, container, path)) return true;
+    return false;
+  }
+
+  async isFromOtherVersion({ labels }: EngineContainer): Promise<boolean> {
+    return labels[VERSION_LABEL] !== await this.version();
+  }
+
+  limitLogs(ids: readonly string[]): Promise<void> {
+    return this.#logLimit.enforce(ids);
+  }
+
+  async #anonymousVolumes(signal?: AbortSignal): Promise<string[]> {
+    const volumes = await this.#api.get({ what: "list volumes", path: "/libpod/volumes/json" }, listedVolumes, signal);
+    return volumes.filter(({ Anonymous }) => Anonymous).map(({ Name }) => Name);
+  }
+
+  /**
+   * Finds the anonymous volumes of a damaged container by binary search. Podman cannot inspect such a container, but
+   * still tells whether the container has a given volume at a given path.
+   */
+  async #searchVolumes(id: string, signal?: AbortSignal): Promise<AnonymousVolume[]> {
+    const targets = (await this.#listed({ id: [id] }, signal))[0]?.Mounts ?? [];
+    const anonymous = targets.length === 0 ? [] : await this.#anonymousVolumes(signal);
+    const search = async (names: readonly string[], target: string): Promise<AnonymousVolume[]> => {
+      const volume = names.map((name) => `${name}:${target}`);
+      if (names.length === 0 || (await this.#listed({ id: [id], volume }, signal)).length === 0) return [];
+      if (names.length === 1) return names.map((name) => ({ name, target }));
+      const half = names.length >> 1;
+      return [...await search(names.slice(0, half), target), ...await search(names.slice(half), target)];
+    };
+    const found: AnonymousVolume[] = [];
+    for (const target of targets) found.push(...await search(anonymous, target));
+    return found;
+  }
+
+  async imageId(image: string, signal?: AbortSignal): Promise<string | null> {
+    try {
+      const found = await this.#image(image, signal);
+      return found === null || await this.#isTruncated(found.Id, signal) ? null : found.Id;
+    } catch (error) {
+      if (!isOtherRefusal(error)) throw error;
+      // Podman fails on a damaged image in many ways, even with a panic. For a reference, "missing" is a safe answer:
+      // the image is pulled again, which yields its ID. For an ID, "missing" can get containers removed, so the damage
+      // must be confirmed first.
+      if (image.includes("/") || await this.#isTruncated(image, signal)) return null;
+      throw error;
+    }
+  }
+
+  async imageDigest(id: string, signal?: AbortSignal): Promise<string | null> {
+    const { Digest = "" } = await this.#image(id, signal) ?? {};
+    return /^sha256:[0-9a-f]{64}$/.test(Digest) ? Digest : null;
+  }
+
+  async imagesSharingDamage(id: string): Promise<string[]> {
+    const storage = await this.#locateStorage();
+    const found = storage && await imagesSharingDamage(storage, id, AbortSignal.timeout(IMAGE_CHECK_MS));
+    return found?.length ? found : [id];
+  }
+
+  async #isTruncated(id: string, signal?: AbortSignal): Promise<boolean> {
+    const storage = await this.#locateStorage(signal);
+    const limit = AbortSignal.any([AbortSignal.timeout(IMAGE_CHECK_MS), ...signal === undefined ? [] : [signal]]);
+    return storage !== undefined && await hasTruncatedFile(storage, id, limit);
+  }
+
+  /** Inspects an image. Returns null if Podman does not have the image or cannot read it. */
+  async #image(image: string, signal?: AbortSignal): Promise<Decoded<typeof inspectedImage> | null> {
+    const what = `look for ${image}`;
+    const path = `/libpod/images/${encodeURIComponent(engineReference(image))}/json`;
+    try {
+      const inspect = () => this.#api.expect({ what, method: "GET", path }, [200, 404], signal);
+      // Podman 4 writes a temporary file in order to inspect an image.
+      const answer = await (this.#loans?.retryWithRoom(inspect) ?? inspect());
+      return answer.status === 404 ? null : decoded(what, inspectedImage, answer);
+    } catch (error) {
+      if (isFleetError(error, "E_ENGINE_DAMAGED")) return null;
+      throw error;
+    }
+  }
+
+  /**
+   * Finds Podman's storage folder and driver. Undefined if Podman does not say: the request also probes the host, and
+   * can fail for unrelated reasons.
+   */
+  async #locateStorage(signal?: AbortSignal): Promise<StorageLocation | undefined> {
+    if (this.#storage !== undefined) return this.#storage;
+    try {
+      const { store } = await this.#api.get({ what: "locate Podman's storage", path: "/libpod/info" }, info, signal);
+      return this.#storage = { root: this.#machineRoot + store.graphRoot, driver: store.graphDriverName };
+    } catch (error) {
+      if (signal?.aborted || !isFleetError(error)) throw error;
+      return undefined;
+    }
+  }
+
+  async #sync(timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    const root = (await this.#locateStorage(signal))?.root;
+    await withDeadline(timeoutMs, "sync", (limit) => syncStorage(root, limit), defined({ signal }));
+  }
+
+  /**
+   * Syncs Podman's storage to disk and ignores a failure. A container works without the sync, and is recreated if a
+   * power failure damages it.
+   */
+  async #trySync(): Promise<void> {
+    await this.#sync(CONTAINER_SYNC_MS).catch(() => {});
+  }
+
+  async pull(image: string, signal: AbortSignal, options: PullOptions = {}): Promise<string> {
+    await this.#removeStrayLayers(signal);
+    const login = options.login ?? await storedLogin(this.#registryAuthFile, image);
+    const id = this.#resuming === undefined
+      ? await pullImage(this.#api, { image, login, signal }, { timeoutMs: this.#pullTimeoutMs })
+      : await this.#resuming.pull(image, signal, { ...options, login });
+    await this.#syncImage(image, signal);
+    // The pull has succeeded even if this cleanup fails. Leftover downloads are removed once the image is no longer
+    // wanted.
+    await this.#resuming?.discard((record) => record.image === image, options.onPulled).catch(() => {});
+    return id;
+  }
+
+  async discardDownloads(isWanted: (image: string) => boolean, onPulled?: OnPulled): Promise<void> {
+    await this.#resuming?.discard(({ image }) => !isWanted(image), onPulled);
+  }
+
+  async discardLayers(image: string): Promise<void> {
+    await this.#resuming?.leftovers.discardLayers(image);
+  }
+
+  /** Returns the ID of an image. Null if the image is missing, or too damaged for Podman to describe. */
+  async #lookUp(image: string): Promise<string | null> {
+    try {
+      return (await this.#image(image))?.Id ?? null;
+    } catch (error) {
+      if (!isOtherRefusal(error)) throw error;
+      return null;
+    }
+  }
+
+  async #syncImage(image: string, signal: AbortSignal): Promise<void> {
+    try {
+      await this.#sync(this.#pullTimeoutMs, signal);
+    } catch (error) {
+      signal.throwIfAborted();
+      throw engineError("E_ENGINE_PULL", `Cannot write ${image} to the disk: ${errorText(error)}`, error);
+    }
+  }
+
+  /**
+   * Removes the damaged layers that a power failure during a pull has left without an image. Only Podman's
+   * `system check` can do that. The check also removes unused damaged images, but no container or volume. Podman 4
+   * lacks the check and does not need it: its pull succeeds, and the layers are removed with the image.
+   */
+  async #removeStrayLayers(signal: AbortSignal): Promise<void> {
+    const storage = await this.#locateStorage(signal);
+    if (storage === undefined || !await hasStrayDamagedLayer(storage)) return;
+    const query = { quick: "true", repair: "true", unreferenced_layer_max_age: "0s" };
+    const request = { what: "remove damaged layers", method: "POST", path: "/libpod/system/check", query } as const;
+    // The response is ignored, because the pull may not need the damaged layers.
+    await this.#api.ask({ ...request, timeoutMs: this.#pullTimeoutMs, signal });
+  }
+
+  async freeBytes(): Promise<number | null> {
+    const storage = await this.#locateStorage();
+    return storage === undefined ? null : await freeBytesAt(storage.root);
+  }
+
+  removeImage(id: string): Promise<boolean> {
+    const remove = () => this.withRoom(() => this.#removeImage(id));
+    return this.#resuming?.leftovers.whileRemoving(id, remove) ?? remove();
+  }
+
+  async #removeImage(id: string): Promise<boolean> {
+    const what = `remove the image ${id.slice(0, 12)}`;
+    // Without noprune Podman also removes dangling parent images, which may be someone else's.
+    const query = { images: id, force: "false", noprune: "true" };
+    // Exit codes of podman rmi: 1 if there is no such image, 2 if it is in use, 125 if it has several names.
+    const remove = async () => {
+      const answer = await this.#api.expect({ what, method: "DELETE", path: "/libpod/images/remove", query }, [200]);
+      return decoded(what, object({ ExitCode: integer(0) }), answer).ExitCode;
+    };
+    const code = await remove();
+    if (code <= 2 || await this.imageId(id) !== null) return code <= 1;
+    // Forcing the removal would also remove containers, whoever owns them.
+    await this.#api.expect({ what, method: "POST", path: `/libpod/images/${encodeURIComponent(id)}/untag` }, [201]);
+    return await remove() <= 1;
+  }
+
+  create(spec: ContainerSpec): Promise<string> {
+    return this.withRoom(() => this.#create(spec));
+  }
+
+  async #create(given: ContainerSpec): Promise<string> {
+    const what = `create ${given.name}`;
+    const image = given.inheritedVolumes?.length ? await this.#image(given.image) : null;
+    const versions = await readVersions(this.#api);
+    const labels = { ...given.labels, [VERSION_LABEL]: versions.Version };
+    const spec = await this.networking.adapted({ ...given, labels }, versions);
+    // If a power failure has lost the container's network, the container would never start. So a new network is synced
+    // to disk.
+    if (spec.network !== undefined && await this.networking.ensure(spec.network)) await this.#trySync();
+    const send = (sent: ContainerSpec) =>
+      this.#files.lend(sent, (files) => {
+        const body = specGenerator(sent, this.#logSettings, Object.keys(image?.Config?.Volumes ?? {}), files);
+        return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
+      });
+    const answer = await send(await this.networking.withLowPorts(spec, versions)).catch((error) => {
+      // The device's `containers.conf` can make the device's own network the default, and Podman's API does not tell.
+      if (!isHostNetworkRefusal(error)) throw error;
+      return send(spec);
+    });
+    const { Id } = decoded(what, object({ Id: anyString }), answer);
+    this.#unstarted.add(Id);
+    await this.#trySync();
+    return Id;
+  }
+
+  async start(id: string): Promise<void> {
+    // A new container may be the fix for a full disk, and may have to write before it can delete anything.
+    const terms: LoanTerms = this.#unstarted.has(id) ? { leavesRoom: "always" } : { isRoutine: true };
+    await this.withRoom(() => this.#start(id), terms);
+  }
+
+  async #start(id: string): Promise<void> {
+    await this.#pastRuns.duringStart(id, async () => {
+      await this.#volumes.beforeStart(id);
+      await this.#startOncePortsAreFree(id).catch(async (error) => {
+        if (isOtherRefusal(error)) await this.#stopIfHalfStarted(id).catch(ignoreRefusal);
+        throw error;
+      });
+    });
+    // The first start copies files of the image into new volumes, which no later pull would repair.
+    if (this.#unstarted.delete(id)) await this.#trySync();
+  }
+
+  /**
+   * Stops a container whose start Podman could not record, because the disk was full. Podman would call the container
+   * `initialized` for ever, and refuse every further start.
+   */
+  async #stopIfHalfStarted(id: string): Promise<void> {
+    const found = await inspectContainer(this.#api, id, inspectedRuns);
+    if (found?.State.Status === "initialized") await this.stop(id, true);
+  }
+
+  async #startOncePortsAreFree(id: string): Promise<void> {
+    const request = { what: `start ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/start` } as const;
+    const endsMs = systemClock.monotonicMs() + PORT_RELEASE_MS;
+    while (true) {
+      try {
+        return void await this.#api.expect(request, [204, 304]);
+      } catch (error) {
+        if (!isPortTakenForPasta(error) || systemClock.monotonicMs() >= endsMs) throw error;
+      }
+      await systemClock.sleep(PORT_RETRY_MS);
+    }
+  }
+
+  async unpause(id: string): Promise<void> {
+    const request = {
+      what: `unpause ${id.slice(0, 12)}`,
+      method: "POST",
+      path: `${containerPath(id)}/unpause`,
+    } as const;
+    await this.withRoom(() => this.#api.expect(request, [204]));
+  }
+
+  async rename(id: string, name: string): Promise<void> {
+    const path = `${containerPath(id)}/rename`;
+    const request = { what: `rename ${id.slice(0, 12)} to ${name}`, method: "POST", path, query: { name } } as const;
+    await this.withRoom(() => this.#api.expect(request, [204]));
+  }
+
+  async stop(id: string, kill = false): Promise<void> {
+    this.#pastRuns.beforeStop(id);
+    if (!await this.#loans?.wouldLend()) return await this.#stop(id, kill);
+    if (!kill) await signalAndWait(this.#api, id, systemClock, (step) => this.withRoom(step));
+    await this.withRoom(() => this.#stop(id, true));
+  }
+
+  async #stop(id: string, kill: boolean): Promise<void> {
+    const what = `stop ${id.slice(0, 12)}`;
+    // Without a timeout parameter Podman uses the container's own.
+    const timeoutMs = CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS;
+    const request = { what, method: "POST", path: `${containerPath(id)}/stop`, timeoutMs } as const;
+    for (let tries = 0; tries < STOP_TRIES_MAX; tries++) {
+      const query = kill || tries > 0 ? { query: { timeout: "0" } } : {};
+      const { status } = await this.#api.expect({ ...request, ...query }, [204, 304, 404]);
+      if (status === 404) return;
+      // Podman 4.3 ignores a stop between two runs, which is where a crash loop spends most of its time. It also
+      // forgets a stop that it has accepted, if the run ends by itself at that moment and the next one begins.
+      const runs = await inspectContainer(this.#api, id, inspectedRuns);
+      if (runs === null || !keepsRunning(runs)) return;
+      if (status === 204 && !runs.RestartCount) return;
+      // This prepares the next run without starting it, and such a container can be stopped.
+      await this.#api.ask({ what, method: "POST", path: `${containerPath(id)}/init` });
+    }
+    throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: Podman keeps restarting it`);
+  }
+
+  remove(id: string): Promise<void> {
+    return this.withRoom(() => this.#remove(id));
+  }
+
+  async #remove(id: string): Promise<void> {
+    await this.#lastWords?.save(id, this.#pastRuns.endingOf(id));
+    // A refusal must not prevent the removal, which may be what frees a full disk.
+    await this.#keepVolumes(id).catch(ignoreRefusal);
+    await this.#volumes.beforeRemoval(id);
+    this.#unstarted.delete(id);
+    this.#pastRuns.forget(id);
+    this.#health.forget(id);
+    const query = { force: "false", volumes: "false", ignore: "true" };
+    const what = `remove ${id.slice(0, 12)}`;
+    await this.#api.expect({ what, method: "DELETE", path: containerPath(id), query }, [200, 204, 404]);
+  }
+
+  async reserveSpace(): Promise<void> {
+    const storage = this.#loans && await this.#locateStorage();
+    if (storage !== undefined) await this.#loans?.keep(storage.root);
+  }
+
+  get storageFolder(): string | undefined {
+    return this.#storage?.root;
+  }
+
+  isDiskFull(): boolean {
+    const storage = this.#storage && readDiskSpace(this.#storage.root);
+    return storage ? isFull(storage.free) : this.#loans?.isDiskFull ?? false;
+  }
+
+  withRoom<T>(step: () => Promise<T>, terms?: LoanTerms): Promise<T> {
+    return this.#loans?.withRoom(step, terms) ?? step();
+  }
+
+  /** Protects a container's anonymous volumes from a power cut during its removal. Podman 4 needs no protection. */
+  async #keepVolumes(id: string): Promise<void> {
+    if (isBefore(await this.version(), 5, 0)) return;
+    for (const { name } of (await this.inspect(id)).volumes) {
+      if (await keepVolume(this.#api, name)) await this.#trySync();
+    }
+  }
+
+  restoreOwners(id: string): Promise<void> {
+    return this.withRoom(() => this.#volumes.restoreOwners(id));
+  }
+
+  removeVolume(name: string): Promise<boolean> {
+    return this.withRoom(() => deleteVolume(this.#api, name));
+  }
+}

@@ -1,0 +1,78 @@
+import { assertEquals, assertRejects } from "@std/assert";
+import { inTempDir } from "../../../testing/temp_files.ts";
+import { PodmanEngine } from "./podman_engine.ts";
+
+Deno.test("PodmanEngine passes the last failed exit code to the saved lines, after a restart or a stop has replaced it", async () => {
+  const folder = await Deno.makeTempDir();
+  const path = `${folder}/podman.sock`;
+  const container = { Id: "a", Names: ["app"], State: "exited", StartedAt: 1, ExitedAt: 2, ExitCode: 7, Restarts: 1 };
+  let refusal = "";
+  const server = Deno.serve({ path, onListen() {} }, ({ url }) => {
+    if (new URL(url).pathname.endsWith("/containers/json")) return Response.json([container]);
+    if (url.endsWith("/start")) return Response.json({ message: refusal }, { status: 500 });
+    return Response.json({ message: "no such container" }, { status: 404 });
+  });
+  try {
+    const saved: unknown[] = [];
+    const engine = new PodmanEngine(path, { lastWords: { save: async (...given) => void saved.push(given) } });
+    await engine.list({});
+    // This is how Podman 4.3 lists a container that was stopped between two runs.
+    Object.assign(container, { State: "created", ExitCode: 0 });
+    await engine.list({});
+    await engine.stop("a");
+    Object.assign(container, { State: "exited", ExitCode: 137 });
+    await engine.list({});
+    for (refusal of ["address already in use", "no space left on device"]) {
+      await assertRejects(() => engine.start("a"), Error, refusal);
+      await engine.list({});
+    }
+    await engine.remove("a");
+    assertEquals(saved, [["a", { failedWith: 7, wasStopped: true }]]);
+  } finally {
+    await server.shutdown();
+    await Deno.remove(folder, { recursive: true });
+  }
+});
+
+Deno.test("a stop is repeated if Podman accepts it and restarts a crashing container all the same", async () => {
+  const folder = await Deno.makeTempDir();
+  const path = `${folder}/podman.sock`;
+  let stops = 0;
+  const server = Deno.serve({ path, onListen() {} }, ({ url }) => {
+    if (url.includes("/stop")) stops++;
+    if (!url.endsWith("/json")) return new Response(null, { status: 204 });
+    const State = { Status: stops < 2 ? "running" : "exited", ExitCode: 3 };
+    return Response.json({ RestartCount: 5, State, HostConfig: { RestartPolicy: { Name: "on-failure" } } });
+  });
+  try {
+    await new PodmanEngine(path).stop("a", true);
+    assertEquals(stops, 2);
+  } finally {
+    await server.shutdown();
+    await Deno.remove(folder, { recursive: true });
+  }
+});
+
+Deno.test("a container whose start Podman has not recorded starts at the second try", () =>
+  inTempDir(async (folder) => {
+    const path = `${folder}/podman.sock`;
+    const State = { Status: "initialized", ExitCode: 0, StartedAt: "" };
+    const inspected = {
+      Id: "a",
+      Config: {},
+      RestartCount: 0,
+      State,
+      HostConfig: { RestartPolicy: { Name: "always" } },
+    };
+    await using _server = Deno.serve({ path, onListen() {} }, ({ url }) => {
+      if (url.endsWith("/json")) return Response.json(inspected);
+      const isStart = url.endsWith("/start");
+      if (isStart && State.Status === "initialized") return Response.json({ message: "crun failed" }, { status: 500 });
+      State.Status = isStart ? "running" : "exited";
+      return new Response(null, { status: 204 });
+    });
+    const engine = new PodmanEngine(path);
+    await assertRejects(() => engine.start("a"), Error, "crun failed");
+    await engine.start("a");
+    assertEquals(State.Status, "running");
+  }));

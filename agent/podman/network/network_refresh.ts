@@ -1,0 +1,123 @@
+/**
+ * Keeps a running container connected when the device's network changes. Podman copies the device's name servers only
+ * when it starts a container. pasta, which connects the rootless containers of Podman 5, does the same with the routes.
+ *
+ * Options for pasta could supply the route, but they would reach neither existing containers nor bridge networks.
+ *
+ * @module
+ */
+import { existsSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { type Decoded, list, nullable, object, optional } from "../../../contracts/core/codec.ts";
+import type { FileEdit } from "../api/file_editor.ts";
+import { anyString } from "../api/podman_answers.ts";
+import {
+  headingFor,
+  isStaleBehindPasta,
+  isStaleCopy,
+  readDeviceResolvConf,
+  readResolvConf,
+  textBehindPasta,
+} from "./resolv_conf.ts";
+
+/**
+ * The relative path from a container's `resolv.conf` to the one that the bridge networks of rootless Podman 5 share.
+ */
+export const SHARED_RESOLV_CONF = "../../../../networks/rootless-netns/resolv.conf";
+
+/**
+ * The script that copies the editor container's `resolv.conf` over the outdated one. Podman writes the editor's file as
+ * it would for a restarted container, so `containers.conf` still applies.
+ */
+const COPY_SCRIPT = `text=$(cat /etc/resolv.conf) && printf '%s%s\\n' "$1" "$text" >/file`;
+
+/**
+ * The script that rewrites the `resolv.conf` of a network that pasta serves. pasta gives a namespace the device's own
+ * address, so a name server on the device is reached as 169.254.1.2. The name server of the bridge networks,
+ * aardvark-dns, reads the shared file again when it gets SIGHUP.
+ */
+const PASTA_SCRIPT = `text=$1
+for own in $(hostname -I); do text=$(echo "$text" | sed "s/^nameserver $own$/nameserver 169.254.1.2/"); done
+echo "$text" >"/file/$2" || exit
+pid=$(cat /file/aardvark-dns/aardvark.pid) && grep -qx aardvark-dns "/proc/$pid/comm" || exit 0
+kill -HUP "$pid"`;
+
+/**
+ * The script that adds a missing default route to a network that pasta serves. pasta answers for any gateway, and sends
+ * the traffic on by the device's current routes. So a default route can be added before the uplink is there, which
+ * matters because the agent's sandbox hides the device's routes.
+ */
+const ROUTE_SCRIPT = `if ! cut -f 2,8 /proc/net/route | grep -qx '00000000.00000000'; then
+  ip route add default via 169.254.2.2 onlink dev $(ip -o link show type tun | cut -d : -f 2 | head -n 1) || exit
+fi
+rm -f /file/fleet-routed-*
+: >"/file/$1"`;
+
+export const inspectedNetwork = object({
+  ResolvConfPath: optional(anyString),
+  State: object({ StartedAt: anyString }),
+  HostConfig: object({ NetworkMode: optional(anyString), CapAdd: optional(nullable(list(anyString, 256))) }),
+  NetworkSettings: optional(nullable(object({
+    SandboxKey: optional(anyString),
+    /** The container's networks. `podman` is the default bridge, which has no name server of its own. */
+    Networks: optional(nullable(object({ podman: optional(object({})) }))),
+  }))),
+});
+type Inspected = Decoded<typeof inspectedNetwork>;
+
+/** A network namespace that pasta serves. */
+interface PastaNetwork {
+  readonly namespace: string;
+  readonly resolvConf: string;
+}
+
+function pastaNetworkOf(container: Inspected, machineRoot: string): PastaNetwork | undefined {
+  const { HostConfig: { NetworkMode }, NetworkSettings, ResolvConfPath: own } = container;
+  if (!own || !NetworkSettings?.SandboxKey) return undefined;
+  if (NetworkMode === "pasta") return { namespace: NetworkSettings.SandboxKey, resolvConf: own };
+  const shared = join(own, SHARED_RESOLV_CONF);
+  if (NetworkMode !== "bridge" || !existsSync(machineRoot + shared)) return undefined;
+  return { namespace: join(shared, "../rootless-netns"), resolvConf: shared };
+}
+
+/** The edits that give a running container the device's current name servers. Empty if they are up to date. */
+export function nameServerEdits(container: Inspected, machineRoot: string): FileEdit[] {
+  const { HostConfig: { NetworkMode: nsmode }, NetworkSettings, ResolvConfPath: own, State } = container;
+  const device = readDeviceResolvConf(machineRoot);
+  if (!own || device === undefined) return [];
+  const network = pastaNetworkOf(container, machineRoot);
+  const isOnDefaultBridge = nsmode === "bridge" && NetworkSettings?.Networks?.podman !== undefined;
+  if (nsmode === "host" || isOnDefaultBridge && network === undefined) {
+    const file = readResolvConf(machineRoot + own);
+    // Without pasta, a container on a bridge cannot reach the device's own resolver.
+    const reachable = { ...device, hasLocalResolver: device.hasLocalResolver && nsmode === "host" };
+    if (file === undefined || !isStaleCopy(file, Date.parse(State.StartedAt), reachable)) return [];
+    return [{ script: COPY_SCRIPT, args: [headingFor(device)], file: own, settings: { netns: { nsmode } } }];
+  }
+  if (network === undefined) return [];
+  return [...new Set([own, network.resolvConf])].flatMap((path) => {
+    const file = readResolvConf(machineRoot + path);
+    if (file === undefined || !isStaleBehindPasta(file, device)) return [];
+    // For the shared file, this folder also holds the process ID of aardvark-dns.
+    const folder = join(path, "../..");
+    const settings = { netns: { nsmode: "path", value: network.namespace }, pidns: { nsmode: "host" } };
+    return { script: PASTA_SCRIPT, args: [textBehindPasta(device), path.slice(folder.length)], file: folder, settings };
+  });
+}
+
+/**
+ * The edit that gives a running container a default route if it has none. The edit leaves a mark among Podman's runtime
+ * files, so that each namespace is visited once, however often the agent restarts.
+ */
+export function routeEdits(container: Inspected, machineRoot: string): FileEdit[] {
+  const { CapAdd, NetworkMode } = container.HostConfig;
+  // A program that may change its routes, such as a VPN client, may have deleted the default route on purpose.
+  if (NetworkMode === "pasta" && CapAdd?.includes("CAP_NET_ADMIN")) return [];
+  const network = pastaNetworkOf(container, machineRoot);
+  if (network === undefined) return [];
+  const folder = dirname(network.resolvConf);
+  const mark = `fleet-routed-${basename(network.namespace)}`;
+  if (existsSync(machineRoot + join(folder, mark))) return [];
+  const settings = { netns: { nsmode: "path", value: network.namespace }, cap_add: ["NET_ADMIN"] };
+  return [{ script: ROUTE_SCRIPT, args: [mark], file: folder, settings }];
+}

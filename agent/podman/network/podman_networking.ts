@@ -1,0 +1,228 @@
+/**
+ * What Podman's containers need to reach each other, the device and its name servers.
+ *
+ * @module
+ */
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { flag, list, nullable, object, optional } from "../../../contracts/core/codec.ts";
+import { HOST_GATEWAY } from "../../../contracts/containers/container_settings.ts";
+import { engineError, ignoreRefusal } from "../engine_error.ts";
+import { FileEditor } from "../api/file_editor.ts";
+import { inspectedNetwork, nameServerEdits, routeEdits, SHARED_RESOLV_CONF } from "./network_refresh.ts";
+import { anyString, isBefore, type PodmanVersions } from "../api/podman_answers.ts";
+import { inspection, type PodmanApi, readVersions } from "../api/podman_api.ts";
+import type { ContainerNetwork, ContainerSpec, Networking } from "../port.ts";
+import { predatesNameServers, readDeviceResolvConf, readResolvConf, type ResolvConf } from "./resolv_conf.ts";
+import { ScratchContainer } from "../api/scratch_container.ts";
+import { engineReference } from "../containers/spec_generator.ts";
+
+const PROBE = "fleet-gateway-probe";
+
+/**
+ * The sysctls that make a container refresh its ARP cache quickly. Before netavark 1.9, a bridge may change its MAC
+ * address whenever a container starts or stops. The other containers then lose their gateway, which is also their name
+ * server, until they look up its address again. With these settings they do so within three seconds.
+ */
+const QUICK_ARP = {
+  "net.ipv4.neigh.eth0.base_reachable_time_ms": "1000",
+  "net.ipv4.neigh.eth0.delay_first_probe_time": "1",
+  "net.ipv4.neigh.eth0.ucast_solicit": "0",
+  "net.ipv4.neigh.eth0.mcast_resolicit": "3",
+};
+
+/**
+ * The sysctl that lets users other than root listen on low ports. Docker sets it to 0 by default, and images rely on
+ * that to serve port 80.
+ */
+const LOW_PORTS_SETTING = "ip_unprivileged_port_start";
+const LOW_PORTS = { [`net.ipv4.${LOW_PORTS_SETTING}`]: "0" };
+
+const DNS_PORT = 53;
+/**
+ * The IPv4 wildcard address in IPv6 notation, used to publish port 53. Rootless Podman listens on it as on `0.0.0.0`.
+ * But netavark adds no forwarding rule for this address, whereas a rule for port 53 would catch the queries of every
+ * container to Podman's name server. Unlike `::`, this address also works if the kernel has no IPv6. Refusing port 53
+ * instead would force users to give a `hostIp`, which differs by device.
+ */
+const UNFORWARDED_WILDCARD = "::ffff:0.0.0.0";
+
+const security = object({ host: object({ security: object({ rootless: flag }) }) });
+const inspectedFiles = object({
+  ResolvConfPath: optional(anyString),
+  HostsPath: optional(anyString),
+  HostConfig: object({ NetworkMode: optional(anyString), ExtraHosts: optional(nullable(list(anyString, 4_096))) }),
+});
+
+export class PodmanNetworking implements Networking {
+  readonly #api: PodmanApi;
+  readonly #machineRoot: string;
+  readonly #probeContainer: ScratchContainer;
+  readonly #editor: FileEditor;
+  #canOpenLowPorts: boolean | undefined;
+
+  constructor(api: PodmanApi, machineRoot: string, editor = new FileEditor(api, machineRoot)) {
+    this.#api = api;
+    this.#machineRoot = machineRoot;
+    this.#editor = editor;
+    this.#probeContainer = new ScratchContainer(api, PROBE);
+  }
+
+  /**
+   * Creates a network unless it exists.
+   *
+   * @returns whether the network was created
+   */
+  async ensure({ labels, name }: ContainerNetwork): Promise<boolean> {
+    const what = `create the network ${name}`;
+    const exists = await this.#api.expect({ what, method: "GET", path: `/libpod/networks/${name}/exists` }, [204, 404]);
+    if (exists.status === 204) return false;
+    const body = { name, labels, driver: "bridge", dns_enabled: true, options: { isolate: "true" } };
+    await this.#api.expect({ what, method: "POST", path: "/libpod/networks/create", body }, [200, 409]);
+    return true;
+  }
+
+  async prune(labels: Readonly<Record<string, string>>): Promise<void> {
+    const label = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
+    const query = { filters: JSON.stringify({ label }) };
+    const request = { what: "remove unused networks", method: "POST", path: "/libpod/networks/prune", query } as const;
+    // Podman 3.0 lacks this request.
+    await this.#api.expect(request, [200, 404, 405]);
+  }
+
+  /** Adapts a container's spec to work around Podman's networking bugs. */
+  async adapted(spec: ContainerSpec, versions: PodmanVersions): Promise<ContainerSpec> {
+    return await this.#forOlderPodman(await this.#sparingNames(spec), versions);
+  }
+
+  /**
+   * Lets every user of a container listen on any port of the container's own network. The setting is not a part of the
+   * container's digest, so no existing container is replaced for it.
+   */
+  async withLowPorts(spec: ContainerSpec, { KernelVersion = "" }: PodmanVersions): Promise<ContainerSpec> {
+    if (spec.networkMode === "host") return spec;
+    // An earlier kernel lacks the setting.
+    if (isBefore(KernelVersion, 4, 11)) return spec;
+    this.#canOpenLowPorts ??= await this.#tryLowPorts(spec.image);
+    return this.#canOpenLowPorts === false ? spec : { ...spec, sysctls: { ...LOW_PORTS, ...spec.sysctls } };
+  }
+
+  /**
+   * Probes whether a container can start with the sysctl for low ports. It cannot if the device's `/proc/sys` is
+   * read-only, as in some system containers. Returns undefined if the probe fails for another reason.
+   */
+  async #tryLowPorts(image: string): Promise<boolean | undefined> {
+    try {
+      const settings = { netns: { nsmode: "none" }, sysctl: LOW_PORTS };
+      return await this.#probe("try opening low ports", image, settings, () => Promise.resolve(true));
+    } catch (error) {
+      ignoreRefusal(error);
+      return error.message.includes(LOW_PORTS_SETTING) ? false : undefined;
+    }
+  }
+
+  /** Changes the address on which port 53 is published, so that containers can still resolve each other's names. */
+  async #sparingNames(spec: ContainerSpec): Promise<ContainerSpec> {
+    const taking = spec.ports.filter(({ hostIp, hostPort }) =>
+      hostPort === DNS_PORT && ["", "0.0.0.0"].includes(hostIp)
+    );
+    if (taking.length === 0 || spec.network === undefined && spec.networkMode !== "bridge") return spec;
+    const { host } = await this.#api.get({ what: "reach Podman", path: "/libpod/info" }, security);
+    // A Podman that runs as root needs netavark's forwarding rule, which is its only way to forward ports.
+    if (!host.security.rootless) return spec;
+    const ports = spec.ports.map((port) => taking.includes(port) ? { ...port, hostIp: UNFORWARDED_WILDCARD } : port);
+    return { ...spec, ports };
+  }
+
+  async #forOlderPodman(given: ContainerSpec, { KernelVersion = "", Version }: PodmanVersions): Promise<ContainerSpec> {
+    const { extraHosts = [], image, network, sysctls } = given;
+    const needsGateway = extraHosts.some(({ address }) => address === HOST_GATEWAY);
+    let spec = given;
+    // Before Linux 5.10, a rootless container may lack these settings, and would not start.
+    if (network !== undefined && isBefore(Version, 5, 0) && !isBefore(KernelVersion, 5, 10)) {
+      spec = { ...spec, sysctls: { ...QUICK_ARP, ...sysctls } };
+    }
+    // Before 4.7, Podman writes the word `host-gateway` into /etc/hosts instead of an address.
+    if (needsGateway && isBefore(Version, 4, 7)) {
+      const address = await this.#deviceAddress(image);
+      spec = {
+        ...spec,
+        extraHosts: extraHosts.map((host) => host.address === HOST_GATEWAY ? { ...host, address } : host),
+      };
+    }
+    return spec;
+  }
+
+  /** Finds the device's address in a probe container's hosts file, because the agent's sandbox hides the interfaces. */
+  #deviceAddress(image: string): Promise<string> {
+    const what = `find the address of ${HOST_GATEWAY}`;
+    return this.#probe(what, image, { netns: { nsmode: "host" } }, async (path) => {
+      const { HostsPath = "" } = await this.#api.get({ what, path: `${path}/json` }, inspectedFiles);
+      const address = await this.#deviceAddressIn(HostsPath);
+      if (address === undefined) throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: the device has no address yet`);
+      return address;
+    });
+  }
+
+  /** Prepares a container that never runs, and lets `read` look at it. */
+  #probe<T>(what: string, image: string, settings: object, read: (path: string) => Promise<T>): Promise<T> {
+    const body = {
+      name: PROBE,
+      image: engineReference(image),
+      // The runtime insists on a program that exists, and the image may have none. This one is the runtime itself.
+      entrypoint: ["/proc/self/exe"],
+      image_volume_mode: "ignore",
+      ...settings,
+    };
+    return this.#probeContainer.use(what, async (path) => {
+      await this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
+      await this.#api.expect({ what, method: "POST", path: `${path}/init` }, [204]);
+      return await read(path);
+    });
+  }
+
+  /** The device's address in a container's hosts file. Podman writes that file at each start of the container. */
+  async #deviceAddressIn(hostsPath: string): Promise<string | undefined> {
+    const hosts = await readFile(this.#machineRoot + hostsPath, "utf8").catch(() => "");
+    return /^(\S+)\s.*\bhost\.containers\.internal\b/m.exec(hosts)?.[1];
+  }
+
+  /**
+   * Whether a container's entry for `host-gateway` no longer leads to the device. A container from before Podman 4.7
+   * has the device's own address in place of `host-gateway`. Podman 5 connects bridge networks through pasta, which
+   * takes that address for itself. Other containers keep the kind of network that they had.
+   */
+  async hasStaleGateway(id: string, name: string): Promise<boolean> {
+    const { HostConfig, HostsPath = "" } = await this.#api.get(inspection(id), inspectedFiles);
+    const entries = HostConfig.ExtraHosts ?? [];
+    if (HostConfig.NetworkMode !== "bridge" || entries.includes(`${name}:${HOST_GATEWAY}`)) return false;
+    const address = await this.#deviceAddressIn(HostsPath);
+    if (address === undefined || entries.includes(`${name}:${address}`)) return false;
+    return !isBefore((await readVersions(this.#api)).Version, 4, 7);
+  }
+
+  async nameServers(): Promise<string[]> {
+    return readDeviceResolvConf(this.#machineRoot)?.servers ?? [];
+  }
+
+  async lacksNameServers(id: string): Promise<boolean> {
+    const device = readDeviceResolvConf(this.#machineRoot);
+    if (device === undefined) return false;
+    const { HostConfig, ResolvConfPath: own } = await this.#api.get(inspection(id), inspectedFiles);
+    if (!own) return false;
+    const paths = HostConfig.NetworkMode === "bridge" ? [own, join(own, SHARED_RESOLV_CONF)] : [own];
+    const files = paths.flatMap((path) => readResolvConf(this.#machineRoot + path) ?? []);
+    // pasta serves no IPv4 if it started while the device had only IPv6. The device's own network has no such fault.
+    const isServedByIpv6 = ({ servers, text }: ResolvConf) =>
+      HostConfig.NetworkMode === "host" && servers.length === 0 && /^nameserver\s/m.test(text);
+    return files.some((file) => predatesNameServers(file, device) && !isServedByIpv6(file));
+  }
+
+  async refresh(id: string): Promise<boolean> {
+    const what = `refresh the network of ${id.slice(0, 12)}`;
+    const container = await this.#api.get(inspection(id), inspectedNetwork);
+    const edits = nameServerEdits(container, this.#machineRoot);
+    for (const edit of [...edits, ...routeEdits(container, this.#machineRoot)]) await this.#editor.run(what, edit);
+    return edits.length > 0;
+  }
+}

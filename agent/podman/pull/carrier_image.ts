@@ -1,0 +1,132 @@
+/**
+ * Hands downloaded layers to Podman through a carrier: an image that has the layers of the real image and nothing to
+ * run. Podman pulls the carrier from a registry on the loopback interface. When Podman then pulls the real image, it
+ * finds all layers present.
+ *
+ * With an archive in place of a carrier, the agent would have to read Podman's private files to know which layers are
+ * missing. Loading the real image from an archive would also bypass the signature policy for its registry. And for a
+ * layer of 100 MiB, Podman 4.3 needs 301 MiB of temporary files with an archive, instead of 106 MiB.
+ *
+ * The agent could also act as a true mirror. That needs a line in `registries.conf`, which the agent's sandbox cannot
+ * write.
+ *
+ * @module
+ */
+import { Buffer } from "node:buffer";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { OCI_MANIFEST_TYPE, type OciDescriptor } from "../../../contracts/releases/oci_artifact.ts";
+import type { ImageManifest } from "../../../lib/oci/image_manifest.ts";
+import type { StoredLayer } from "../disk/podman_storage.ts";
+
+export interface Carrier {
+  /** The image ID that Podman will give the carrier. */
+  readonly id: string;
+  readonly manifest: ImageManifest;
+  readonly config: string;
+}
+
+/**
+ * Builds the carrier for an image: the same layers, with a configuration that runs nothing.
+ *
+ * @param diffIds The digests of the decompressed layers
+ */
+export function carrierOf(
+  image: string,
+  { config: real, layers, mediaType }: ImageManifest,
+  diffIds: readonly string[],
+  architecture: string,
+): Carrier {
+  const config = JSON.stringify({
+    architecture,
+    os: "linux",
+    rootfs: { type: "layers", diff_ids: diffIds },
+    // The carrier has its own history. Otherwise Podman would treat it as the real image's parent, and refuse to remove
+    // it.
+    history: layers.map(() => ({ comment: `Holds the layers of ${image} during its pull` })),
+  });
+  const id = sha256Hex(config);
+  const descriptor = { mediaType: real.mediaType, digest: `sha256:${id}`, size: Buffer.byteLength(config) };
+  return { id, config, manifest: { mediaType, config: descriptor, layers } };
+}
+
+/** A carrier of layers that Podman has already. Podman finds them by their diff IDs, and asks for none. */
+export function carrierOfStored(stored: readonly StoredLayer[]): Carrier {
+  const mediaType = "application/vnd.oci.image.layer.v1.tar";
+  const layers = stored.map(({ diffId, sizeBytes }) => ({ mediaType, digest: diffId, size: sizeBytes }));
+  const config = { mediaType: "application/vnd.oci.image.config.v1+json", digest: "", size: 0 };
+  const diffIds = stored.map(({ diffId }) => diffId);
+  const architecture = Deno.build.arch === "aarch64" ? "arm64" : "amd64";
+  return carrierOf("an unwanted image", { mediaType: OCI_MANIFEST_TYPE, config, layers }, diffIds, architecture);
+}
+
+/** The files of the layers that have been downloaded. */
+export interface LayerFiles {
+  /** The path of each file, keyed by the layer's digest. */
+  readonly paths: ReadonlyMap<string, string>;
+  /** Whether to delete each file as Podman reads it, because the disk has no room for both copies. */
+  readonly areGivenAway: boolean;
+}
+
+export const NO_FILES: LayerFiles = { paths: new Map(), areGivenAway: false };
+
+/** Serves one carrier, for one pull. */
+export class CarrierRegistry implements AsyncDisposable {
+  readonly #carrier: Carrier;
+  readonly #files: LayerFiles;
+  /** A random repository name. Other users of the device can reach the port, but cannot guess the name. */
+  readonly #repository = `fleet-agent/${crypto.randomUUID()}`;
+  readonly #closing = new AbortController();
+  readonly #server: Deno.HttpServer<Deno.NetAddr>;
+  readonly #refused = new Set<string>();
+
+  constructor(carrier: Carrier, files: LayerFiles) {
+    this.#carrier = carrier;
+    this.#files = files;
+    const options = { hostname: "127.0.0.1", port: 0, signal: this.#closing.signal, onListen: () => {} };
+    this.#server = Deno.serve(options, (request) => this.#answer(new URL(request.url).pathname));
+  }
+
+  get reference(): string {
+    return `127.0.0.1:${this.#server.addr.port}/${this.#repository}:carrier`;
+  }
+
+  /**
+   * The layers that Podman has asked for and that are not downloaded yet. Podman asks only for layers that it lacks.
+   */
+  get lacking(): OciDescriptor[] {
+    const layers = new Map(this.#carrier.manifest.layers.map((layer) => [layer.digest, layer]));
+    return [...layers.values()].filter(({ digest }) => this.#refused.has(digest));
+  }
+
+  async #answer(path: string): Promise<Response> {
+    const { config, manifest } = this.#carrier;
+    const base = `/v2/${this.#repository}`;
+    if (path === "/v2/") return Response.json({});
+    if (path === `${base}/manifests/carrier`) {
+      return Response.json({ schemaVersion: 2, ...manifest }, { headers: { "content-type": manifest.mediaType } });
+    }
+    if (path === `${base}/blobs/${manifest.config.digest}`) return new Response(config);
+    const layer = manifest.layers.find(({ digest }) => path === `${base}/blobs/${digest}`);
+    const file = layer && await this.#open(layer);
+    if (file !== undefined) return new Response(file.readable, { headers: { "content-length": `${layer?.size}` } });
+    if (layer !== undefined) this.#refused.add(layer.digest);
+    // Podman would retry, with pauses, after most other codes.
+    return Response.json({ errors: [{ code: "NAME_UNKNOWN", message: "not downloaded yet" }] }, { status: 404 });
+  }
+
+  async #open({ digest }: OciDescriptor): Promise<Deno.FsFile | undefined> {
+    const path = this.#files.paths.get(digest);
+    if (path === undefined) return undefined;
+    const file = await Deno.open(path).catch(() => undefined);
+    // An image can contain the same layer several times, and Podman may request the file for each occurrence.
+    const isShared = this.#carrier.manifest.layers.filter((layer) => layer.digest === digest).length > 1;
+    // The space is freed when the file is closed, after its last byte.
+    if (this.#files.areGivenAway && !isShared) await Deno.remove(path).catch(() => {});
+    return file;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#closing.abort();
+    await this.#server.finished;
+  }
+}

@@ -1,0 +1,227 @@
+/**
+ * One try to get the layers of an image into Podman's storage: it finds the manifest, downloads the layers that Podman
+ * lacks, and hands them over in a carrier. The next try continues from the pull's record and files.
+ *
+ * @module
+ */
+import { decodeBytes } from "../../../contracts/core/codec.ts";
+import { defined } from "../../../contracts/core/defined.ts";
+import { sha256Hex } from "../../../contracts/core/digest.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import type { OciDescriptor } from "../../../contracts/releases/oci_artifact.ts";
+import { osFileSystem } from "../../../lib/durable/os_file_system.ts";
+import { isRetryable } from "../../../lib/http/fetch_error.ts";
+import { imageConfig, type ImageManifest } from "../../../lib/oci/image_manifest.ts";
+import { type Carrier, carrierOf, CarrierRegistry, type LayerFiles, NO_FILES } from "./carrier_image.ts";
+import type { PullRecord } from "./download_folder.ts";
+import { DiskFullError } from "../engine_error.ts";
+import { downloadBlob, type DownloadContext, type FoundImage, ImageSearch } from "./image_download.ts";
+import { type PodmanPull, pullImage } from "./podman_pull.ts";
+import type { PullOptions } from "../port.ts";
+import type { LeftoverStorage, PullLeftovers } from "./pull_leftovers.ts";
+import { isManifestStale } from "./pull_patience.ts";
+import { canHold, measureSpace, shortfallBytes } from "./pull_space.ts";
+
+/** Maximum size of an image's configuration, in bytes. Podman has the same limit. */
+const IMAGE_CONFIG_MAX_BYTES = 4 * 1_024 * 1_024;
+
+/** What a pull needs of the engine. */
+export interface LayerStorage extends LeftoverStorage {
+  /** Where this process sees the root of Podman's machine. */
+  readonly machineRoot: string;
+  /** Whether Podman has an image, and no power failure has damaged it. */
+  isIntact(id: string, signal: AbortSignal): Promise<boolean>;
+  sync(image: string, signal: AbortSignal): Promise<void>;
+}
+
+export interface Pull extends DownloadContext, PullOptions {
+  /** Podman's folder for images. */
+  readonly graphRoot: string;
+  /** Time since the last byte of a layer, or the last read of the tag, in ms. */
+  idleMs(): number;
+  onTagRead(): void;
+}
+
+/** Thrown when the agent leaves the download of an image to Podman. The message gives the reason. */
+export class LeftToPodman extends Error {}
+
+export class CarrierPull {
+  /** Whether a registry or mirror has confirmed that it has the image. */
+  isAnswered = false;
+  readonly #pull: Pull;
+  readonly #storage: LayerStorage;
+  readonly #leftovers: PullLeftovers;
+
+  constructor(pull: Pull, storage: LayerStorage, leftovers: PullLeftovers) {
+    this.#pull = pull;
+    this.#storage = storage;
+    this.#leftovers = leftovers;
+  }
+
+  async run(): Promise<void> {
+    const { architecture, folder, image, isWanted = () => true, onPulled, signal } = this.#pull;
+    const discard = (matches: (record: PullRecord) => boolean) => this.#leftovers.discard(matches, onPulled);
+    const { found, stored } = await this.#find();
+    this.isAnswered = true;
+    // An earlier try already unpacked the carrier, and Podman's own pull then failed, perhaps on a limit or a
+    // signature. The carrier is not offered again, because each offer would add to its history.
+    if (stored.isUnpacked && await this.#storage.isIntact(stored.id, signal)) return;
+    const diffIds = await this.#diffIdsOf(found);
+    const carrier = carrierOf(image, found.manifest, diffIds, architecture);
+    const earlier = (await folder.records()).find(({ id }) => id === carrier.id);
+    const { discardedAtMs, isUnpacked: wasUnpacked = false, openRequests = 0 } = earlier ?? {};
+    const isUnpacked = wasUnpacked && discardedAtMs === undefined && await this.#storage.isIntact(carrier.id, signal);
+    const record = { ...stored, id: carrier.id, isUnpacked, layers: diffIds, openRequests };
+    // The record is saved first, so that the blobs that this pull shares with a superseded pull are not discarded.
+    await folder.save(record);
+    if (stored.id !== record.id) await folder.remove(stored.id);
+    if (isUnpacked) return;
+    const isSuperseded = (other: PullRecord) =>
+      other.id !== record.id && (other.image === image || !isWanted(other.image));
+    // A superseded pull that is already unpacked stays for now, because its carrier may hold layers that this pull
+    // needs.
+    await discard((other) => isSuperseded(other) && !other.isUnpacked);
+    try {
+      await this.#fill(found, carrier, record, false);
+    } catch (error) {
+      // Only the check before a download knows how much is missing. Otherwise Podman has run out of space while it
+      // unpacked, and the layers may still fit without the agent's copy of them.
+      if (!(error instanceof DiskFullError) || error.missingBytes > 0) throw error;
+      await discard((other) => other.image !== image && isSuperseded(other));
+      await this.#pull.makeRoom?.();
+      await this.#fill(found, carrier, record, true);
+    }
+    await this.#storage.sync(image, signal);
+    await folder.save({ ...record, isUnpacked: true });
+    await discard(isSuperseded);
+  }
+
+  /**
+   * Looks for the image, reusing the manifest of an earlier try unless that manifest is stale.
+   *
+   * @returns a source that has the image, and the record that holds the image's manifest
+   */
+  async #find(): Promise<{ found: FoundImage; stored: PullRecord }> {
+    const pull = this.#pull;
+    const stored = (await pull.folder.recordsOf(pull.image)).find(({ manifest }) => manifest !== undefined);
+    if (stored !== undefined && !isManifestStale(stored, pull.generation, pull.idleMs())) {
+      try {
+        return { found: await new ImageSearch(pull, stored.manifest).find(), stored };
+      } catch (error) {
+        // Any other failure may mean that the tag has moved, and that the registry has deleted the stored image.
+        if (!isFleetError(error) || isRetryable(error)) throw error;
+      }
+    }
+    const found = await new ImageSearch(pull).find();
+    pull.onTagRead();
+    return { found, stored: await this.#store(found.manifest) };
+  }
+
+  /**
+   * Saves a pull record with the manifest. The record has a provisional ID, because the carrier's ID depends on the
+   * image's configuration, which is not downloaded yet.
+   */
+  async #store(manifest: ImageManifest): Promise<PullRecord> {
+    const { folder, generation, image } = this.#pull;
+    const digests = [manifest.config, ...manifest.layers].map(({ digest }) => digest);
+    const id = sha256Hex(`manifest ${image}`);
+    const record = defined({ id, image, digests, isUnpacked: false, manifest, generation });
+    await folder.create();
+    await folder.forgetManifest(image);
+    await folder.save(record);
+    return record;
+  }
+
+  async #diffIdsOf(found: FoundImage): Promise<string[]> {
+    const { config } = found.manifest;
+    if (config.size > IMAGE_CONFIG_MAX_BYTES) throw new LeftToPodman("its configuration is too large");
+    const path = await downloadBlob(this.#pull, found, config);
+    const bytes = await osFileSystem.readFile(path, IMAGE_CONFIG_MAX_BYTES);
+    const { rootfs } = decodeBytes(imageConfig, bytes ?? new Uint8Array(), IMAGE_CONFIG_MAX_BYTES);
+    return rootfs.diff_ids;
+  }
+
+  /**
+   * Gets the carrier into Podman. The carrier is first offered without layer files, so that Podman's requests show
+   * which layers must be downloaded.
+   */
+  async #fill(found: FoundImage, carrier: Carrier, record: PullRecord, areGivenAway: boolean): Promise<void> {
+    const { image, signal } = this.#pull;
+    let files = NO_FILES;
+    const needed = new Map<string, OciDescriptor>();
+    for (let mayRepair = true;;) {
+      const lacking = await this.#leftovers.whileOffering(
+        record,
+        (watcher) => this.#offer({ ...watcher, image, signal }, carrier, files),
+      );
+      if (lacking.length === 0) {
+        // A power failure during an earlier offer leaves truncated files. Removing the carrier also removes those
+        // layers.
+        if (!mayRepair || await this.#storage.isIntact(carrier.id, signal)) return;
+        mayRepair = false;
+        await this.#storage.removeImage(carrier.id);
+        continue;
+      }
+      // A second round of downloads is rare. It follows a repair, or the removal of an image during the first round.
+      if (lacking.every(({ digest }) => needed.has(digest))) throw new LeftToPodman("a downloaded layer has gone");
+      for (const layer of lacking) needed.set(layer.digest, layer);
+      files = { paths: await this.#download(found, [...needed.values()]), areGivenAway };
+    }
+  }
+
+  /**
+   * Has Podman pull the carrier.
+   *
+   * @returns the layers that Podman needs besides `files`; none once Podman has the carrier
+   */
+  async #offer(pull: PodmanPull, carrier: Carrier, files: LayerFiles): Promise<OciDescriptor[]> {
+    const { image, signal } = pull;
+    const { api, unpackTimeoutMs } = this.#storage;
+    await using registry = new CarrierRegistry(carrier, files);
+    try {
+      await pullImage(api, pull, { timeoutMs: unpackTimeoutMs, from: registry.reference });
+    } catch (error) {
+      if (!isFleetError(error, "E_ENGINE_PULL")) throw error;
+      if (registry.lacking.length > 0) return registry.lacking;
+      throw new LeftToPodman(`Podman takes no layers from the agent: ${error.message}`);
+    }
+    // Each offer gives the carrier another name, and Podman does not remove an image that has several names.
+    const what = `pull ${image}`;
+    await api.expect({ what, method: "POST", path: `/libpod/images/${carrier.id}/untag` }, [201], signal);
+    return [];
+  }
+
+  /**
+   * Downloads the layers, after checking that the disk has room for them.
+   *
+   * @returns the layers' files, by digest
+   */
+  async #download(found: FoundImage, layers: readonly OciDescriptor[]): Promise<Map<string, string>> {
+    const pull = this.#pull;
+    const totalBytes = sum(layers.map(({ size }) => size));
+    let receivedBytes = sum(await Promise.all(layers.map((layer) => pull.folder.heldBytes(layer))));
+    await this.#requireSpace(totalBytes, receivedBytes);
+    const onKept = (sizeBytes: number) => {
+      receivedBytes += sizeBytes;
+      pull.onProgress?.({ receivedBytes, totalBytes });
+    };
+    const paths = new Map<string, string>();
+    for (const layer of layers) paths.set(layer.digest, await downloadBlob(pull, found, layer, onKept));
+    return paths;
+  }
+
+  async #requireSpace(totalBytes: number, heldBytes: number): Promise<void> {
+    const { folder, graphRoot, image } = this.#pull;
+    const space = await measureSpace(this.#storage.machineRoot + graphRoot, folder.path);
+    const missingBytes = shortfallBytes(space, totalBytes, heldBytes);
+    if (missingBytes > 0) {
+      const problem = `no space left on device: it needs at least ${Math.ceil(missingBytes / 2 ** 20)} MiB more`;
+      throw new DiskFullError(`Cannot pull ${image}: ${problem}`, missingBytes);
+    }
+    if (!canHold(space, totalBytes - heldBytes)) throw new LeftToPodman(`${folder.path} has too little space`);
+  }
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}

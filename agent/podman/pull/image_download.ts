@@ -1,0 +1,287 @@
+/**
+ * Reads an image from its registry as Podman would, but resumes each blob where it broke off.
+ *
+ * @module
+ */
+import { type FleetError, isFleetError } from "../../../contracts/core/errors.ts";
+import type { OciDescriptor } from "../../../contracts/releases/oci_artifact.ts";
+import { backoffMs, type Clock, IdleLimit } from "../../../lib/deadline.ts";
+import { transfer, type TransferSource } from "../../../lib/fetch/transfer.ts";
+import {
+  BusyError,
+  fetchError,
+  type FetchSubject,
+  isCertificateError,
+  isRetryable,
+} from "../../../lib/http/fetch_error.ts";
+import {
+  type ClientTls,
+  FETCH_RESUME_MAX_MS,
+  FETCH_RESUME_MIN_MS,
+  type FetchBounds,
+  type FetchRun,
+  openFetchRun,
+} from "../../../lib/http/fetch_run.ts";
+import { type ImageManifest, readImageManifest } from "../../../lib/oci/image_manifest.ts";
+import type { RegistryLogin } from "../../../lib/oci/registry_auth.ts";
+import { type KeptAuthorization, RegistrySession } from "../../../lib/oci/registry_session.ts";
+import { BLOB_CHUNK_BYTES, type DownloadFolder } from "./download_folder.ts";
+import { LostDownloadError, RegistryLimitError } from "../engine_error.ts";
+import { type ImageSource, isOwnRegistry } from "../registry/image_sources.ts";
+import type { RegistryLimits } from "../registry/registry_limits.ts";
+
+/**
+ * How long a blob's download may receive nothing, in ms. This ends the retries on a dead link, whose timeouts keep
+ * doubling.
+ */
+const BLOB_IDLE_MAX_MS = 5 * 60_000;
+/** How long a blob waits for a busy registry, as a multiple of the longest pause between two tries: a minute. */
+const BUSY_PAUSES_MAX = 4;
+/** How many bytes may be downloaded twice before the agent concludes that the download cannot be resumed. */
+const BLOB_REPEATED_MAX_BYTES = 256 * 1_024;
+
+/** A registry or mirror, with the login and the TLS settings for it. */
+export interface SourceAccess extends ImageSource {
+  readonly login: RegistryLogin | undefined;
+  readonly tls: ClientTls;
+}
+
+export interface DownloadContext {
+  readonly image: string;
+  /** The login that the agent was given for the image's own registry. */
+  readonly login?: RegistryLogin | undefined;
+  /** The image's mirrors and registry, in the order in which Podman tries them. */
+  readonly sources: readonly SourceAccess[];
+  /** The device's architecture by its OCI name, such as `amd64`. */
+  readonly architecture: string;
+  readonly limits: RegistryLimits;
+  /** Cached authorizations, keyed by repository and login. Retries share them, so a token is used until it expires. */
+  readonly authorizations: Map<string, KeptAuthorization>;
+  readonly folder: DownloadFolder;
+  readonly clock: Clock;
+  readonly bounds?: FetchBounds | undefined;
+  readonly signal: AbortSignal;
+}
+
+/** A source that has the image. */
+export interface FoundImage {
+  readonly manifest: ImageManifest;
+  readonly access: SourceAccess;
+  readonly isPlainHttp: boolean;
+}
+
+type Route = Omit<FoundImage, "manifest">;
+
+/** Describes a pull for error messages. A mirror is named, so that its failures are not blamed on the registry. */
+function subjectOf(image: string, source: ImageSource): FetchSubject {
+  return { action: "pull", shownUrl: isOwnRegistry(image, source) ? image : `${image} from ${source.registry}` };
+}
+
+function openRun({ bounds = {}, clock, image, signal }: DownloadContext, { access }: Route): FetchRun & Disposable {
+  const options = { bounds, clock, tls: access.tls, limitMs: Infinity, userAgent: "harmony-fleet-agent" };
+  return openFetchRun(subjectOf(image, access), options, signal);
+}
+
+function openSession({ authorizations }: DownloadContext, run: FetchRun, route: Route): RegistrySession {
+  const { access: { isInsecure, login, registry, repository }, isPlainHttp } = route;
+  const host = registry === "docker.io" ? "registry-1.docker.io" : registry;
+  // The scheme is part of the key, because a token that came over TLS must not be sent in the clear.
+  const key = JSON.stringify([isPlainHttp, host, repository, login]);
+  const authorization = authorizations.get(key) ?? {};
+  authorizations.set(key, authorization);
+  const insecure = isInsecure ? { isPlainHttp } : undefined;
+  return new RegistrySession(run, { host, repository }, { authorization, insecure, login });
+}
+
+/**
+ * Starts a wait for the registry if the error is a rate limit.
+ *
+ * @returns the error to throw
+ */
+function noteLimit(context: DownloadContext, { access }: Route, error: unknown): unknown {
+  if (!(error instanceof BusyError && error.isLimit)) return error;
+  return context.limits.begin(access.registry, context, error.retryAfterMs);
+}
+
+function isAnswer(error: FleetError): boolean {
+  return error.code === "E_FETCH_STATUS" || error.code === "E_FETCH_LOGIN";
+}
+
+/**
+ * Whether Podman would also fail on this route, and try the next route. If Podman could use the route, skipping it
+ * would bypass a mirror that works.
+ */
+function failsForPodmanToo(error: unknown): error is FleetError {
+  if (!isFleetError(error) || isCertificateError(error)) return false;
+  return isRetryable(error) || isAnswer(error);
+}
+
+/** Whether the error is a temporary failure of the link or of a server. */
+export function isInterruption(error: unknown): error is FleetError {
+  return isFleetError(error) && error.code.startsWith("E_FETCH_") && isRetryable(error);
+}
+
+/** One search among an image's sources, which may ask each of them several times. */
+export class ImageSearch {
+  readonly #context: DownloadContext;
+  readonly #stored: ImageManifest | undefined;
+  /** The sources that have answered over TLS. They are never tried with plain HTTP, which would expose the login. */
+  readonly #speaksTls = new Set<SourceAccess>();
+
+  /**
+   * Creates a search.
+   *
+   * @param stored The manifest from an earlier try. With it, the search reads no manifest, so the registry counts no
+   * pull
+   */
+  constructor(context: DownloadContext, stored?: ImageManifest) {
+    this.#context = context;
+    this.#stored = stored;
+  }
+
+  /**
+   * Finds the first source that has the image. Retries through a short outage, and leaves longer pauses to the workload
+   * loop.
+   *
+   * @throws {FleetError} `E_FETCH_*`, or a {@link RegistryLimitError}
+   */
+  async find(): Promise<FoundImage> {
+    const { bounds = {}, clock, signal } = this.#context;
+    const { resumeMinMs: minMs = FETCH_RESUME_MIN_MS, resumeMaxMs: maxMs = FETCH_RESUME_MAX_MS } = bounds;
+    let endsAtMs = Infinity;
+    for (let failures = 0;; failures++) {
+      try {
+        return await this.askOnce();
+      } catch (error) {
+        // The retry period starts at the first failure, because on a dead link one request can take the whole period.
+        endsAtMs = Math.min(endsAtMs, clock.monotonicMs() + maxMs);
+        if (clock.monotonicMs() >= endsAtMs || !this.#mayPassBy(error, endsAtMs)) throw error;
+      }
+      await clock.sleep(backoffMs(failures, { minMs, maxMs }), signal);
+    }
+  }
+
+  #mayPassBy(error: unknown, atMs: number): boolean {
+    if (!(error instanceof RegistryLimitError)) return isInterruption(error) && !isCertificateError(error);
+    return this.#context.limits.endsAtMs(error.registry ?? "", this.#context) < atMs;
+  }
+
+  /** Asks each source once. If none has the image, throws the failure that is most likely to be temporary. */
+  async askOnce(): Promise<FoundImage> {
+    const failures: FleetError[] = [];
+    for (const access of this.#context.sources) {
+      try {
+        return await this.#askSource(access);
+      } catch (error) {
+        if (!failsForPodmanToo(error)) throw error;
+        failures.push(error);
+      }
+    }
+    const limit = failures.find((error) => error instanceof RegistryLimitError);
+    throw limit ?? failures.findLast(isRetryable) ?? failures.at(-1);
+  }
+
+  async #askSource(access: SourceAccess): Promise<FoundImage> {
+    this.#context.limits.throwIfWaiting(access.registry, this.#context);
+    try {
+      return await this.#ask({ access, isPlainHttp: false });
+    } catch (error) {
+      if (!failsForPodmanToo(error)) throw error;
+      if (isAnswer(error) || error instanceof RegistryLimitError) this.#speaksTls.add(access);
+      if (!access.isInsecure || this.#speaksTls.has(access)) throw error;
+      return await this.#ask({ access, isPlainHttp: true });
+    }
+  }
+
+  async #ask(route: Route): Promise<FoundImage> {
+    const [context, stored] = [this.#context, this.#stored];
+    using run = openRun(context, route);
+    const session = openSession(context, run, route);
+    try {
+      if (stored !== undefined) await session.requireBlob(stored.config.digest);
+      const manifest = stored ?? await readImageManifest(session, run, route.access.target, context.architecture);
+      return { ...route, manifest };
+    } catch (error) {
+      throw noteLimit(context, route, error);
+    }
+  }
+}
+
+/**
+ * Downloads the rest of a blob and verifies the blob. There is no time limit as long as bytes arrive.
+ *
+ * @param onKept Receives the size of each new piece
+ * @returns the path of the blob's file
+ * @throws {FleetError} `E_FETCH_*`, `E_FS_*`, a {@link LostDownloadError} or a {@link RegistryLimitError}
+ */
+export async function downloadBlob(
+  context: DownloadContext,
+  found: FoundImage,
+  blob: OciDescriptor,
+  onKept: (sizeBytes: number) => void = () => {},
+): Promise<string> {
+  const { folder, image, signal } = context;
+  const heldBytes = await folder.heldBytes(blob);
+  if (heldBytes < blob.size) await folder.append(blob, remainder(context, found, blob, heldBytes, onKept));
+  const path = await folder.verified(blob, signal);
+  if (path !== undefined) return path;
+  await folder.discard(blob);
+  const { shownUrl } = subjectOf(image, found.access);
+  throw new LostDownloadError(`Cannot pull ${shownUrl}: the downloaded data does not have the digest ${blob.digest}`);
+}
+
+async function* remainder(
+  context: DownloadContext,
+  found: FoundImage,
+  { digest, size }: OciDescriptor,
+  offsetBytes: number,
+  onKept: (sizeBytes: number) => void,
+): AsyncGenerator<Uint8Array> {
+  const subject = subjectOf(context.image, found.access);
+  const silent = fetchError(subject, "E_FETCH_TIMEOUT", `no data within ${BLOB_IDLE_MAX_MS} ms`, "environment");
+  using idle = new IdleLimit(context.clock, BLOB_IDLE_MAX_MS, silent);
+  let [heldBytes, repeatedBytes] = [offsetBytes, 0];
+  using run = openRun({ ...context, signal: AbortSignal.any([context.signal, idle.signal]) }, found);
+  const session = openSession(context, run, found);
+  let receivedAtMs = context.clock.monotonicMs();
+  // Only the transfer reports its bytes. The session's tokens are neither progress nor a repeated part of the blob.
+  const onReceived = (sizeBytes: number) => {
+    repeatedBytes += sizeBytes;
+    receivedAtMs = context.clock.monotonicMs();
+    idle.renew();
+  };
+  const isLost = () => repeatedBytes > BLOB_REPEATED_MAX_BYTES;
+  const source: TransferSource = {
+    run: {
+      ...run,
+      onReceived,
+      // A busy registry is retried until this time. A longer wait ends the try, so that other images can be pulled.
+      get endsAtMs() {
+        return receivedAtMs + BUSY_PAUSES_MAX * run.resumeMaxMs;
+      },
+    },
+    offsetBytes,
+    maxBytes: size,
+    chunkBytes: BLOB_CHUNK_BYTES,
+    progressMinBytes: 1,
+    isWhole: () => heldBytes === size,
+    send(headers, connection) {
+      // A registry that ignores ranges sends everything again after each break.
+      if (isLost()) throw fetchError(subject, "E_FETCH_RANGE", "the registry cannot resume a download", "environment");
+      return session.openBlob(digest, headers, connection);
+    },
+  };
+  try {
+    for await (const chunk of transfer(source)) {
+      yield chunk;
+      heldBytes += chunk.byteLength;
+      repeatedBytes -= chunk.byteLength;
+      onKept(chunk.byteLength);
+    }
+  } catch (error) {
+    context.signal.throwIfAborted();
+    idle.signal.throwIfAborted();
+    if (isLost() && isFleetError(error)) throw new LostDownloadError(error.message, error);
+    throw noteLimit(context, found, error);
+  }
+}

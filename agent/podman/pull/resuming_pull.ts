@@ -1,0 +1,307 @@
+/**
+ * Downloads the layers of an image into Podman's storage, and resumes after a broken link, which Podman's own pull
+ * cannot do. Podman's pull runs afterwards, and still decides what the image is and whether it may run
+ * (docs/design/downloads.md#image-pulls).
+ *
+ * The download runs in the agent's own process. A child process would return its memory when it ends, but the agent
+ * would need the permission to start the runtime, which amounts to all permissions. A worker thread leaves more memory
+ * behind than it saves.
+ *
+ * Some faults of Podman and of registries remain:
+ *
+ * - Podman repeats a refused request by itself, at least once a minute whatever `Retry-After` says, and may go on for
+ *   some minutes after the agent has hung up.
+ * - Podman takes an image's configuration from the first source that delivers the manifest, and its API cannot skip a
+ *   mirror. So a mirror that serves only manifests blocks the pull, even if the agent got the layers from the registry.
+ * - If Distribution, as a mirror, loses its source in the middle of a layer, it appends its error text to the body.
+ *   Only the digest shows that, so the layer starts over. Dropping the last bytes after every break would keep the
+ *   worst links from advancing.
+ *
+ * @module
+ */
+import type { Decoded } from "../../../contracts/core/codec.ts";
+import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
+import { registryOf } from "../../../contracts/containers/secrets.ts";
+import type { Clock } from "../../../lib/deadline.ts";
+import type { FetchBounds } from "../../../lib/http/fetch_run.ts";
+import type { Logger } from "../../../lib/log.ts";
+import type { KeptAuthorization } from "../../../lib/oci/registry_session.ts";
+import { CarrierPull, type LayerStorage, LeftToPodman, type Pull } from "./carrier_pull.ts";
+import { DownloadFolder, type PullRecord } from "./download_folder.ts";
+import {
+  DiskFullError,
+  engineError,
+  ignoreRefusal,
+  LostDownloadError,
+  pullFailure,
+  RegistryLimitError,
+  SilentPullError,
+} from "../engine_error.ts";
+import { ImageSearch, isInterruption, type SourceAccess } from "./image_download.ts";
+import { imageSources, isOwnRegistry, registryRule } from "../registry/image_sources.ts";
+import { pullSettings } from "../api/podman_answers.ts";
+import { confirmPull, downloadWithPodman, type PodmanPull } from "./podman_pull.ts";
+import { isRejectedByPolicy, type PodmanUserFiles, registryTls, userLogin } from "../registry/podman_user_files.ts";
+import type { OnPulled, PullOptions } from "../port.ts";
+import { PullLeftovers } from "./pull_leftovers.ts";
+import { afterInterruption } from "./pull_patience.ts";
+import { RegistryLimits } from "../registry/registry_limits.ts";
+import { engineReference } from "../containers/spec_generator.ts";
+
+/**
+ * Timeout for reading Podman's settings, in ms. Podman also searches the installed packages, which is slow on a card.
+ */
+const PODMAN_SETTINGS_TIMEOUT_MS = 5 * 60_000;
+
+export interface DownloadSettings {
+  /** The folder for partial downloads. Nothing else may be stored in it. */
+  readonly folder: string;
+  readonly userFiles: PodmanUserFiles;
+  readonly clock: Clock;
+  readonly log: Logger;
+  /** Called after a pull has succeeded or failed, but not after it was aborted: the agent may be about to exit. */
+  readonly onPullEnded?: () => void;
+  /** Shorter timeouts, for tests. */
+  readonly bounds?: FetchBounds;
+}
+
+interface Request extends PullOptions {
+  readonly image: string;
+  readonly signal: AbortSignal;
+  /** The image's mirrors and registry. Empty if the agent does not know where Podman gets the image. */
+  readonly sources: readonly SourceAccess[];
+}
+
+/** What the tries of one image share until the agent restarts. Times are monotonic. */
+interface Memory {
+  readonly authorizations: Map<string, KeptAuthorization>;
+  /** When the last byte of a layer arrived, or the tag was read. */
+  activeAtMs: number;
+  /** Set while one try after another is interrupted without progress. */
+  outage: { readonly sinceMs: number; readonly podmanTries: number } | undefined;
+}
+
+/** The registry that Podman asks last, after all mirrors. */
+function lastRegistryOf({ image, sources }: Request): string {
+  return sources.at(-1)?.registry ?? registryOf(image);
+}
+
+export class ResumingPull {
+  readonly leftovers: PullLeftovers;
+  readonly #settings: DownloadSettings;
+  readonly #storage: LayerStorage;
+  readonly #folder: DownloadFolder;
+  readonly #limits: RegistryLimits;
+  /** The state that the tries of a pull share, keyed by image. */
+  readonly #memories = new Map<string, Memory>();
+
+  constructor(settings: DownloadSettings, storage: LayerStorage) {
+    this.#settings = settings;
+    this.#storage = storage;
+    this.#folder = new DownloadFolder(settings.folder, settings.clock);
+    this.#limits = new RegistryLimits(settings.clock);
+    this.leftovers = new PullLeftovers(this.#folder, storage, settings);
+  }
+
+  /**
+   * Pulls an image, resuming an earlier download if there is one.
+   *
+   * @returns the image's ID
+   */
+  async pull(image: string, signal: AbortSignal, options: PullOptions): Promise<string> {
+    const { isWanted = () => true, onPulled } = options;
+    const request = { ...options, image, signal, sources: [] };
+    for (const other of this.#memories.keys()) if (other !== image && !isWanted(other)) this.#memories.delete(other);
+    try {
+      return await this.#pull(request);
+    } catch (error) {
+      // Unwanted pulls were kept for the layers that they may share with this one, but now their disk space is needed.
+      const isInTheWay = (other: PullRecord) => other.image !== image && !isWanted(other.image);
+      if (!(error instanceof DiskFullError) || !await this.discard(isInTheWay, onPulled)) throw error;
+      return await this.#pull(request);
+    } finally {
+      if (!signal.aborted) this.#settings.onPullEnded?.();
+    }
+  }
+
+  /**
+   * Removes the leftovers of the matching pulls.
+   *
+   * @returns whether any pull matched
+   */
+  async discard(matches: (record: PullRecord) => boolean, onPulled: OnPulled | undefined): Promise<boolean> {
+    const discarded = await this.leftovers.discard(matches, onPulled);
+    for (const { image } of discarded) this.#memories.delete(image);
+    return discarded.length > 0;
+  }
+
+  /**
+   * Downloads the layers, and then has Podman pull the image. Podman downloads the layers itself if the agent cannot do
+   * so by Podman's rules.
+   */
+  async #pull(request: Request): Promise<string> {
+    let pull: Pull | undefined;
+    try {
+      try {
+        pull = await this.#prepare(request);
+        await this.#fetchLayers(pull);
+      } catch (error) {
+        request.signal.throwIfAborted();
+        // Podman may succeed where the fault is the agent's own, as when the agent cannot open a port or write to its
+        // folder.
+        if (isFleetError(error) && error.code.startsWith("E_ENGINE_")) throw error;
+        await this.#leaveToPodman(pull ?? request, errorText(error));
+      }
+      return await this.#confirm(pull ?? request);
+    } catch (error) {
+      const isPodmansLimit = error instanceof RegistryLimitError && error.registry === undefined;
+      if (pull !== undefined && (isPodmansLimit || error instanceof SilentPullError)) await this.#throwIfLimited(pull);
+      throw isPodmansLimit ? this.#limits.begin(lastRegistryOf(pull ?? request), request, undefined) : error;
+    }
+  }
+
+  /**
+   * Asks the image's sources directly, and throws if they report a rate limit. Podman does not pass `Retry-After` on,
+   * and a refused request does not count as a pull.
+   */
+  async #throwIfLimited(pull: Pull): Promise<void> {
+    try {
+      await new ImageSearch(pull).askOnce();
+    } catch (error) {
+      pull.signal.throwIfAborted();
+      if (error instanceof RegistryLimitError || !isFleetError(error)) throw error;
+    }
+  }
+
+  /** Has Podman pull the real image, whose layers it should have by now. @returns the image's ID */
+  async #confirm(request: Request): Promise<string> {
+    const confirm = () =>
+      this.#askPodman(request, (pull) => confirmPull(this.#storage.api, pull, this.#settings.clock));
+    // If Podman has begun a download, the tag has moved meanwhile, or Podman chooses another image than the agent did.
+    const forgetManifest = () => this.#folder.forgetManifest(request.image).catch(() => {});
+    let id = await confirm().catch(async (error) => {
+      if (error instanceof LostDownloadError) await forgetManifest();
+      throw error;
+    });
+    if (id !== undefined) return id;
+    await forgetManifest();
+    // The same could happen on every try, so Podman downloads the image itself.
+    await this.#leaveToPodman(request, "Podman needs other layers than it has got");
+    id = await confirm();
+    if (id === undefined) throw pullFailure(request.image, "Podman still lacks a layer after its download", true);
+    return id;
+  }
+
+  async #fetchLayers(pull: Pull): Promise<void> {
+    const { clock, folder, image } = pull;
+    const memory = this.#memoryOf(image);
+    for (let tries = 1;; tries++) {
+      const attempt = new CarrierPull(pull, this.#storage, this.leftovers);
+      try {
+        await attempt.run();
+        memory.outage = undefined;
+        return;
+      } catch (error) {
+        pull.signal.throwIfAborted();
+        if (!isInterruption(error)) {
+          memory.outage = undefined;
+          throw error;
+        }
+        const nowMs = clock.monotonicMs();
+        const { podmanTries, sinceMs } = memory.outage ??= { sinceMs: nowMs, podmanTries: 0 };
+        const isReached = (await folder.recordsOf(image)).some(({ digests }) => digests.length > 0);
+        const next = afterInterruption({
+          isReached,
+          hasLayerBytes: (await folder.heldLayers(image)).length > 0,
+          answeredTries: attempt.isAnswered ? tries : 0,
+          outageMs: nowMs - sinceMs,
+          podmanTries,
+        });
+        if (next === "report") throw engineError("E_ENGINE_PULL", error.message, error);
+        if (next === "try-again") continue;
+        memory.outage = isReached ? { sinceMs: nowMs, podmanTries: podmanTries + 1 } : undefined;
+        throw new LeftToPodman(error.message);
+      }
+    }
+  }
+
+  async #leaveToPodman(request: Request, why: string): Promise<void> {
+    const { clock, log } = this.#settings;
+    const { image, onProgress } = request;
+    this.#limits.throwIfWaiting(lastRegistryOf(request), request);
+    log.state("pull", "leaving a pull to Podman, which cannot resume it", { image, why }, "warn");
+    const download = () =>
+      this.#askPodman(request, (pull) => downloadWithPodman(this.#storage.api, pull, clock, onProgress));
+    try {
+      await download();
+    } catch (error) {
+      // Deleting the agent's own downloads may free enough disk space for Podman.
+      const held = error instanceof DiskFullError ? await this.#folder.heldLayers(image).catch(() => []) : [];
+      if (held.length === 0) throw error;
+      for (const layer of held) await this.#folder.discard(layer);
+      await download();
+    }
+  }
+
+  #askPodman<T>({ image, login, onPulled, signal }: Request, ask: (pull: PodmanPull) => Promise<T>): Promise<T> {
+    return this.leftovers.whilePulling(image, onPulled, (watcher) => ask({ ...watcher, image, signal, login }));
+  }
+
+  #memoryOf(image: string): Memory {
+    const memory = this.#memories.get(image) ??
+      { authorizations: new Map(), activeAtMs: this.#settings.clock.monotonicMs(), outage: undefined };
+    this.#memories.set(image, memory);
+    return memory;
+  }
+
+  async #prepare(request: Request): Promise<Pull> {
+    const { bounds, clock } = this.#settings;
+    const podman = await this.#podmanSettings(request.signal);
+    const memory = this.#memoryOf(request.image);
+    return {
+      ...request,
+      sources: await this.#sourcesOf(request, podman),
+      architecture: podman.host.arch,
+      graphRoot: podman.store.graphRoot,
+      authorizations: memory.authorizations,
+      limits: this.#limits,
+      folder: this.#folder,
+      bounds,
+      clock,
+      idleMs: () => clock.monotonicMs() - memory.activeAtMs,
+      onTagRead: () => memory.activeAtMs = clock.monotonicMs(),
+      onProgress: (progress) => {
+        [memory.activeAtMs, memory.outage] = [clock.monotonicMs(), undefined];
+        request.onProgress?.(progress);
+      },
+    };
+  }
+
+  async #podmanSettings(signal: AbortSignal): Promise<Decoded<typeof pullSettings>> {
+    const request = { what: "read Podman's settings", path: "/libpod/info", timeoutMs: PODMAN_SETTINGS_TIMEOUT_MS };
+    try {
+      return await this.#storage.api.get(request, pullSettings, signal);
+    } catch (error) {
+      // The request also probes the host, and can fail for unrelated reasons.
+      ignoreRefusal(error);
+      throw new LeftToPodman("Podman reports no settings");
+    }
+  }
+
+  async #sourcesOf({ image, login }: Request, { registries }: Decoded<typeof pullSettings>): Promise<SourceAccess[]> {
+    const { userFiles } = this.#settings;
+    const rules = Object.entries(registries ?? {})
+      .flatMap(([name, rule]) => name === "search" ? [] : [registryRule(rule, name)]);
+    const sources = imageSources(engineReference(image), rules);
+    if (sources.length === 0) throw new LeftToPodman("registries.conf blocks the registry");
+    if (await isRejectedByPolicy(userFiles, engineReference(image))) throw new LeftToPodman("policy.json rejects it");
+    return await Promise.all(sources.map(async (source) => {
+      const given = isOwnRegistry(image, source) ? login : undefined;
+      return {
+        ...source,
+        login: given ?? await userLogin(userFiles, source),
+        tls: await registryTls(userFiles, source),
+      };
+    }));
+  }
+}

@@ -1,0 +1,109 @@
+/**
+ * Where Podman would get an image, by the rules of containers-registries.conf(5) and containers-policy.json(5).
+ *
+ * The list of registries and mirrors comes from Podman's API, so the agent needs no TOML parser.
+ *
+ * @module
+ */
+import { type Decoded, flag, list, map, nullable, object, optional } from "../../../contracts/core/codec.ts";
+import { registryOf } from "../../../contracts/containers/secrets.ts";
+import { anyString } from "../api/podman_answers.ts";
+
+const endpoint = { Location: anyString, Insecure: flag };
+/** A `[[registry]]` table, as Podman reports it. */
+export const registryRule = object({
+  ...endpoint,
+  Prefix: anyString,
+  Blocked: flag,
+  MirrorByDigestOnly: flag,
+  Mirrors: optional(nullable(list(object({ ...endpoint, PullFromMirror: optional(anyString) }), 4_096))),
+});
+export type RegistryRule = Decoded<typeof registryRule>;
+
+export interface ImageSource {
+  /** The registry's name as used in references, logins and `certs.d`, such as `docker.io`. */
+  readonly registry: string;
+  readonly repository: string;
+  /** The tag or digest. */
+  readonly target: string;
+  /** Whether plain HTTP is allowed. */
+  readonly isInsecure: boolean;
+}
+
+/**
+ * Returns the canonical form of an image reference. Docker Hub has two names, and keeps the images without an owner
+ * under `library`.
+ */
+function normalized(reference: string): string {
+  return reference.replace(/^index\.docker\.io\//, "docker.io/").replace(/^docker\.io\/(?=[^/]+$)/, "$&library/");
+}
+
+/** How many characters of a reference a prefix covers; 0 if it does not match. */
+function coveredChars(reference: string, prefix: string): number {
+  if (prefix.startsWith("*.")) {
+    const host = registryOf(reference).replace(/:\d+$/, "");
+    return host.endsWith(prefix.slice(1)) ? host.length : 0;
+  }
+  return reference.startsWith(prefix) && /^[:/@]?$/.test(reference.charAt(prefix.length)) ? prefix.length : 0;
+}
+
+function sourceOf(reference: string, isInsecure: boolean): ImageSource {
+  const [, registry = "", repository = "", target = ""] = /^([^/]+)\/([^:@]+)[:@](.+)$/.exec(reference) ?? [];
+  return { registry, repository, target, isInsecure };
+}
+
+function ruleFor(reference: string, rules: readonly RegistryRule[]): RegistryRule | undefined {
+  const matching = rules.filter(({ Prefix }) => coveredChars(reference, Prefix) > 0);
+  return matching.sort((a, b) => b.Prefix.length - a.Prefix.length)[0];
+}
+
+/**
+ * The mirrors of an image and then its registry, in the order in which Podman tries them, without the blocked ones.
+ *
+ * @param image With a tag or a digest, but not both
+ */
+export function imageSources(image: string, rules: readonly RegistryRule[]): ImageSource[] {
+  const reference = normalized(image);
+  const rule = ruleFor(reference, rules);
+  if (rule === undefined) return [sourceOf(reference, false)];
+  const isByDigest = reference.includes("@");
+  const mirrors = (rule.Mirrors ?? []).filter(({ PullFromMirror }) =>
+    isByDigest ? PullFromMirror !== "tag-only" : PullFromMirror !== "digest-only" && !rule.MirrorByDigestOnly
+  );
+  const rest = reference.slice(coveredChars(reference, rule.Prefix));
+  const endpoints = rule.Blocked ? mirrors : [...mirrors, rule];
+  return endpoints.flatMap(({ Insecure, Location }) => {
+    const rewritten = Location ? Location + rest : reference;
+    return ruleFor(rewritten, rules)?.Blocked ? [] : [sourceOf(rewritten, Insecure)];
+  });
+}
+
+/**
+ * Whether a source is on the registry that the image's name gives. Other sources must not get that registry's login.
+ */
+export function isOwnRegistry(image: string, source: ImageSource): boolean {
+  return source.registry === registryOf(normalized(image));
+}
+
+/** A repository's name and those of the namespaces above it, down to the registry. */
+export function namespacesOf({ registry, repository }: Pick<ImageSource, "registry" | "repository">): string[] {
+  const parts = [registry, ...repository.split("/")];
+  return parts.map((_, dropped) => parts.slice(0, parts.length - dropped).join("/"));
+}
+
+const requirements = list(object({ type: anyString }), 4_096);
+export const signaturePolicy = object({
+  default: requirements,
+  transports: optional(object({ docker: optional(map(anyString, requirements, 4_096)) })),
+});
+
+/** Whether a policy refuses an image whatever its signatures, so that none of it should be downloaded. */
+export function isRejected(image: string, policy: Decoded<typeof signaturePolicy>): boolean {
+  const reference = normalized(image);
+  const labels = registryOf(reference).replace(/:\d+$/, "").split(".");
+  const domains = labels.slice(1).map((_, index) => `*.${labels.slice(index + 1).join(".")}`);
+  const scopes = [reference, ...namespacesOf(sourceOf(reference, false)), ...domains, ""];
+  const byScope = new Map(Object.entries(policy.transports?.docker ?? {}));
+  const required = scopes.map((scope) => byScope.get(scope)).find((found) => found !== undefined) ?? policy.default;
+  return required.some(({ type }) => type === "reject");
+}

@@ -1,0 +1,86 @@
+/**
+ * Keeps the agent away from a registry that has told it to wait. Registries limit an address or an account, so the wait
+ * applies to all images of that registry, and another login ends it.
+ *
+ * The waits are not saved. A device's clock cannot tell how long it was off, and a restart costs only one refusal.
+ *
+ * @module
+ */
+import { type Clock, doubledMs } from "../../../lib/deadline.ts";
+import type { RegistryLogin } from "../../../lib/oci/registry_auth.ts";
+import { RegistryLimitError } from "../engine_error.ts";
+
+/** The longest `Retry-After` that is obeyed, in ms. It is the period of Docker Hub's limit. */
+export const RETRY_AFTER_MAX_MS = 6 * 60 * 60_000;
+/**
+ * The first wait if a registry sends no `Retry-After`, in ms. It is short because some limits are per second, and
+ * doubles with each refusal.
+ */
+const LIMIT_WAIT_MIN_MS = 5_000;
+/** The longest wait if a registry sends no `Retry-After`, in ms. */
+export const LIMIT_WAIT_MAX_MS = 30 * 60_000;
+
+interface Wait {
+  readonly endsAtMs: number;
+  /** How many refusals have come before this one without a long break. */
+  readonly earlier: number;
+  /** The wait that the registry asked for in `Retry-After`, in ms. */
+  readonly askedMs: number | undefined;
+}
+
+/** The wait after a refusal. Times are monotonic. */
+function nextWait(last: Wait | undefined, askedMs: number | undefined, nowMs: number): Wait {
+  const earlier = last !== undefined && nowMs - last.endsAtMs < 3 * LIMIT_WAIT_MAX_MS ? last.earlier + 1 : 0;
+  const ownMs = doubledMs(earlier, { minMs: LIMIT_WAIT_MIN_MS, maxMs: LIMIT_WAIT_MAX_MS });
+  return { endsAtMs: nowMs + Math.min(RETRY_AFTER_MAX_MS, askedMs ?? ownMs), earlier, askedMs };
+}
+
+/** The pull that has hit a rate limit. */
+interface Asker {
+  readonly image: string;
+  readonly login?: RegistryLogin | undefined;
+}
+
+function keyOf(registry: string, { login }: Asker): string {
+  return `${registry} ${login?.user ?? ""}`;
+}
+
+/**
+ * Builds the error for a rate limit. Its message is constant during a wait, because each new message would be
+ * published.
+ */
+function limitError(registry: string, { image }: Asker, { askedMs }: Wait): RegistryLimitError {
+  const asks = askedMs === undefined ? "" : ` and asks to wait ${Math.ceil(askedMs / 1_000)} s`;
+  return new RegistryLimitError(`Cannot pull ${image}: ${registry} limits pulls${asks}`, registry);
+}
+
+export class RegistryLimits {
+  readonly #clock: Clock;
+  readonly #waits = new Map<string, Wait>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /**
+   * Records a refusal and starts the wait.
+   *
+   * @returns the error to report
+   */
+  begin(registry: string, asker: Asker, askedMs: number | undefined): RegistryLimitError {
+    const key = keyOf(registry, asker);
+    const wait = nextWait(this.#waits.get(key), askedMs, this.#clock.monotonicMs());
+    this.#waits.set(key, wait);
+    return limitError(registry, asker, wait);
+  }
+
+  /** When the registry may be asked again, in monotonic ms. */
+  endsAtMs(registry: string, asker: Asker): number {
+    return this.#waits.get(keyOf(registry, asker))?.endsAtMs ?? -Infinity;
+  }
+
+  throwIfWaiting(registry: string, asker: Asker): void {
+    const wait = this.#waits.get(keyOf(registry, asker));
+    if (wait !== undefined && this.#clock.monotonicMs() < wait.endsAtMs) throw limitError(registry, asker, wait);
+  }
+}

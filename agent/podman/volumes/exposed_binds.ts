@@ -1,0 +1,33 @@
+/**
+ * Detects bind mounts that would expose a protected path. Symlinks are resolved on both sides.
+ *
+ * @module
+ */
+import { exposedPath, protectedPaths } from "../../../contracts/containers/workload_rules.ts";
+import { natsSecretFiles } from "../../../lib/bus/nats_settings.ts";
+import type { AgentConfig } from "../../config.ts";
+
+/** Returns the protected path that binding `source` would expose, if any. */
+export type ExposedBinds = (source: string) => Promise<string | undefined>;
+
+async function resolved(path: string): Promise<string> {
+  try {
+    return await Deno.realPath(path);
+  } catch {
+    // Podman rejects a path that does not exist.
+    return path;
+  }
+}
+
+/** Protects the managed paths, the device's secrets and the Podman socket. */
+export function exposedBinds({ identity, nats, podman, root }: AgentConfig): ExposedBinds {
+  const own = [...protectedPaths(root), ...natsSecretFiles(nats).map(({ path }) => path)]
+    .concat(identity?.keyFile ?? [], podman?.socket ?? [], podman?.registryAuthFile ?? []);
+  return async (source) => {
+    const target = await resolved(source);
+    for (const path of own) {
+      if (exposedPath(source, [path]) ?? exposedPath(target, [path, await resolved(path)])) return path;
+    }
+    return undefined;
+  };
+}

@@ -1,0 +1,73 @@
+/**
+ * Remembers who owned a folder of a volume before the agent gave it to a container's user, and gives it back. Without
+ * that, a rollback would leave the previous version locked out of its own data.
+ *
+ * Each former owner is noted in a small file beside the volume's data. No container sees that file, and Podman deletes
+ * it with the volume.
+ *
+ * @module
+ */
+import { existsSync } from "node:fs";
+import { posix } from "node:path";
+import { canonicalDigest } from "../../../contracts/core/digest.ts";
+import type { FileEditor } from "../api/file_editor.ts";
+import type { VolumeEdit } from "./mount_points.ts";
+
+/**
+ * The script that records a folder's current owner. It skips an empty folder that root owns, which is how Podman
+ * creates a volume, so a new volume keeps the first owner that it is given.
+ */
+const NOTE_SCRIPT = `former=$(stat -c %u:%g "$folder") && [ "$former" != "$owner" ] || continue
+  [ "$former" != 0:0 ] || [ -n "$(find "$folder" -maxdepth 0 ! -empty)" ] || continue
+  echo "$former" >"$note" && sync "$note" . || exit`;
+
+/**
+ * The script that gives a folder back to its recorded owner. It skips a folder whose owner a program or another
+ * container has changed since.
+ */
+const RESTORE_SCRIPT = `[ "$(stat -c %u:%g "$folder")" = "$owner" ] || continue
+  chown -h "$(cat "$note")" "$folder" && sync "$folder"`;
+
+/** Where the data of each volume is on the device, by the volume's name. */
+export type DataFolders = ReadonlyMap<string, string>;
+
+export class FormerOwners {
+  readonly #editor: FileEditor;
+  readonly #machineRoot: string;
+
+  constructor(editor: FileEditor, machineRoot: string) {
+    this.#editor = editor;
+    this.#machineRoot = machineRoot;
+  }
+
+  /** Notes the owners that these edits are about to replace. */
+  async note(what: string, edits: readonly VolumeEdit[], folders: DataFolders): Promise<void> {
+    for (const [name, folder] of folders) {
+      await this.#run(what, NOTE_SCRIPT, folder, edits.filter(({ volume }) => volume === name));
+    }
+  }
+
+  /** Restores the owners that these edits have replaced. Starts no editor container if they have replaced none. */
+  async restore(what: string, edits: readonly VolumeEdit[], folders: DataFolders): Promise<void> {
+    for (const [name, folder] of folders) {
+      const isNoted = (edit: VolumeEdit) => existsSync(this.#machineRoot + posix.join(folder, "..", noteOf(edit)));
+      await this.#run(what, RESTORE_SCRIPT, folder, edits.filter((edit) => edit.volume === name && isNoted(edit)));
+    }
+  }
+
+  /**
+   * Runs a step once for each edit. The editor mounts the folder and not the volume, because Podman 4 copies an image's
+   * files into a volume only for the first container that mounts it.
+   */
+  async #run(what: string, step: string, folder: string, edits: readonly VolumeEdit[]): Promise<void> {
+    if (edits.length === 0) return;
+    const script = `cd /file && while [ $# -gt 0 ]; do note=$1 owner=$2 folder=$3; shift 3; ${step}; done`;
+    const args = edits.flatMap((edit) => [noteOf(edit), edit.owner, posix.basename(folder) + edit.path]);
+    await this.#editor.run(what, { script, args, file: posix.dirname(folder) });
+  }
+}
+
+/** The name of the file that records the owner that an edit has replaced. */
+function noteOf({ owner, path }: VolumeEdit): string {
+  return `fleet-former-owner-${canonicalDigest({ owner, path }).slice(-16)}`;
+}

@@ -1,0 +1,170 @@
+/**
+ * Decides what to change in a volume because of the mounts inside it. Pure.
+ *
+ * To mount a file inside a volume, the runtime creates an empty file there, and the folders that lead to it. They
+ * belong to root, and they outlive the container. Podman does not tell where it has mounted a secret, so each container
+ * carries a record of its mounts.
+ *
+ * @module
+ */
+import { posix } from "node:path";
+import { type Decoded, list, map, object, text } from "../../../contracts/core/codec.ts";
+import { isFleetError } from "../../../contracts/core/errors.ts";
+import { VOLUME_PATH_MAX_CHARS, VOLUMES_MAX } from "../../../contracts/core/limits.ts";
+import { OWN_LABEL_PREFIX } from "../../../contracts/containers/podman_workload.ts";
+import type { ContainerSpec } from "../port.ts";
+
+/**
+ * The annotation that records a container's mounts. It is not a label, because Podman repeats labels in every list and
+ * in every event.
+ */
+export const MOUNTS_ANNOTATION = `${OWN_LABEL_PREFIX}mounts`;
+
+const path = text({ what: "a path", maxChars: VOLUME_PATH_MAX_CHARS });
+const mountRecord = object({
+  targets: list(path, Number.MAX_SAFE_INTEGER),
+  /** `UID:GID`, by the target of each volume that has an owner. */
+  owners: map(path, text({ what: "an owner", maxChars: 16, pattern: /^\d+:\d+$/ }), VOLUMES_MAX),
+});
+type MountRecord = Decoded<typeof mountRecord>;
+
+export interface MountingContainer {
+  /** Whether the container has no process and is not about to get one, so that nothing is mounted. */
+  readonly isIdle: boolean;
+  readonly hasRun: boolean;
+  /** The names of the container's volumes, keyed by mount target. */
+  readonly volumes: ReadonlyMap<string, string>;
+  /** The record of the container's mounts. Undefined if an older agent or a person created the container. */
+  readonly record: MountRecord | undefined;
+}
+
+export interface VolumeEdit {
+  /**
+   * What to do with the path. The removals apply only to an empty file or folder, and the folder must belong to
+   * `owner`.
+   */
+  readonly action: "remove-file" | "remove-folder" | "chown";
+  readonly volume: string;
+  /** The absolute path, with the volume as the root. */
+  readonly path: string;
+  /** The owner, as `UID:GID`. */
+  readonly owner: string;
+}
+
+const ROOT = "0:0";
+
+/**
+ * Builds the value of {@link MOUNTS_ANNOTATION} for a new container.
+ *
+ * @param mounted The mount targets of the container's files and secrets
+ */
+export function mountRecordText(spec: ContainerSpec, mounted: readonly string[]): string {
+  const { devices = [], tmpfs = [], volumes } = spec;
+  const others = [...volumes, ...tmpfs, ...devices].flatMap(({ target }) => target ?? []);
+  const owned = volumes.filter(({ gid, uid }) => (uid ?? gid) !== undefined);
+  const record: MountRecord = {
+    targets: [...mounted, ...others].map((target) => posix.resolve("/run/secrets", target)),
+    owners: Object.fromEntries(owned.map(({ gid = 0, target, uid = 0 }) => [posix.resolve(target), `${uid}:${gid}`])),
+  };
+  return JSON.stringify(record);
+}
+
+export function readMountRecord(annotation: string | undefined): MountRecord | undefined {
+  try {
+    return mountRecord(JSON.parse(annotation ?? "null"), "");
+  } catch (error) {
+    if (error instanceof SyntaxError || isFleetError(error, "E_DECODE")) return undefined;
+    throw error;
+  }
+}
+
+/** Removes the mount points that only the container being removed uses. */
+export function editsBeforeRemoval(leaving: MountingContainer, others: readonly MountingContainer[]): VolumeEdit[] {
+  if (!leaving.hasRun || !leaving.isIdle) return [];
+  const keepers = others.filter(({ hasRun, isIdle }) => hasRun || !isIdle);
+  return removals(without(mountPointsOf(leaving), keepers.flatMap(mountPointsOf)), others);
+}
+
+/**
+ * Removes the mount points of stopped containers that a new one must not see. A change keeps some old containers until
+ * the new containers have passed their trial. If an old container starts again, the runtime creates its mount points
+ * again.
+ */
+export function editsBeforeFirstStart(starting: MountingContainer, others: readonly MountingContainer[]): VolumeEdit[] {
+  const names = new Set(starting.volumes.values());
+  const left = others.filter(({ hasRun, isIdle }) => hasRun && isIdle).flatMap(mountPointsOf);
+  const visible = left.filter(({ volume }) => names.has(volume));
+  return removals(without(visible, mountPointsOf(starting)), others);
+}
+
+/** Gives each volume that has an owner, and the folders that lead to its mount points, to that owner. */
+export function ownerEdits(container: MountingContainer): VolumeEdit[] {
+  const roots = Object.entries(container.record?.owners ?? {}).flatMap(([target, owner]) => {
+    const volume = container.volumes.get(target);
+    return volume === undefined ? [] : [{ volume, path: "/", owner }];
+  });
+  const folders = mountPointsOf(container).filter(({ owner }) => owner !== ROOT).flatMap(foldersOf);
+  return distinct([...roots, ...folders]).map((place) => ({ action: "chown", ...place }));
+}
+
+/** The {@link ownerEdits} of `leaving` that none of the `staying` containers needs. */
+export function ownerEditsToUndo(leaving: MountingContainer, staying: readonly MountingContainer[]): VolumeEdit[] {
+  const identify = (edit: VolumeEdit) => `${edit.owner} ${keyOf(edit)}`;
+  const needed = new Set(staying.flatMap(ownerEdits).map(identify));
+  return ownerEdits(leaving).filter((edit) => !needed.has(identify(edit)));
+}
+
+/** A path in a volume, with the volume's owner. */
+type Place = Omit<VolumeEdit, "action">;
+
+/**
+ * Returns the edits that remove these mount points and their parent folders. Skips the mount points of running
+ * containers, because removing a mount point would take the mount away from them.
+ */
+function removals(points: readonly Place[], others: readonly MountingContainer[]): VolumeEdit[] {
+  const active = others.filter(({ isIdle }) => !isIdle);
+  const unknown = new Set(active.filter(({ record }) => !record).flatMap(({ volumes }) => [...volumes.values()]));
+  const inUse = active.flatMap(mountPointsOf);
+  const files = without(distinct(points), inUse).filter(({ volume }) => !unknown.has(volume));
+  const folders = without(distinct(files.flatMap(foldersOf)), inUse);
+  folders.sort((one, other) => other.path.length - one.path.length);
+  return [
+    ...files.map((place) => ({ action: "remove-file" as const, ...place })),
+    ...folders.map((place) => ({ action: "remove-folder" as const, ...place })),
+  ];
+}
+
+/** The mounts of a container that lie directly inside one of its volumes. */
+function mountPointsOf({ record, volumes }: MountingContainer): Place[] {
+  const targets = new Set([...record?.targets ?? [], ...volumes.keys()]);
+  return [...targets].flatMap((target) => {
+    const enclosing = parentsOf(target).find((parent) => targets.has(parent)) ?? "";
+    const volume = volumes.get(enclosing);
+    if (volume === undefined) return [];
+    return [{ volume, path: target.slice(enclosing.length), owner: record?.owners[enclosing] ?? ROOT }];
+  });
+}
+
+function foldersOf(place: Place): Place[] {
+  return parentsOf(place.path).map((path) => ({ ...place, path }));
+}
+
+/** The parent folders of a path, nearest first, without the root. */
+function parentsOf(path: string): string[] {
+  const parents: string[] = [];
+  for (let end = path.lastIndexOf("/"); end > 0; end = path.lastIndexOf("/", end - 1)) parents.push(path.slice(0, end));
+  return parents;
+}
+
+function without(places: readonly Place[], excluded: readonly Place[]): Place[] {
+  const keys = new Set(excluded.map(keyOf));
+  return places.filter((place) => !keys.has(keyOf(place)));
+}
+
+function distinct(places: readonly Place[]): Place[] {
+  return [...new Map(places.map((place) => [keyOf(place), place])).values()];
+}
+
+function keyOf({ path, volume }: Place): string {
+  return volume + path;
+}

@@ -1,0 +1,164 @@
+/**
+ * Prepares a container's volumes before it starts, and tidies them before it is removed. `mount_points.ts` decides how.
+ *
+ * Podman's mount option `U` could set a volume's owner too. But it would change the owner of all data, and would do so
+ * before the mount points exist.
+ *
+ * @module
+ */
+import { posix } from "node:path";
+import { list, map, nullable, object, optional } from "../../../contracts/core/codec.ts";
+import { ignoreRefusal } from "../engine_error.ts";
+import type { FileEditor } from "../api/file_editor.ts";
+import { type DataFolders, FormerOwners } from "./former_owners.ts";
+import {
+  editsBeforeFirstStart,
+  editsBeforeRemoval,
+  type MountingContainer,
+  MOUNTS_ANNOTATION,
+  ownerEdits,
+  ownerEditsToUndo,
+  readMountRecord,
+  type VolumeEdit,
+} from "./mount_points.ts";
+import { anyString } from "../api/podman_answers.ts";
+import { containerPath, inspectContainer, type PodmanApi } from "../api/podman_api.ts";
+
+/**
+ * The script that applies volume edits, each given as an action, an owner and a path. It fails only if a `chown` fails.
+ */
+const EDITOR_SCRIPT = `while [ $# -gt 0 ]; do
+  case $1 in
+    remove-file) [ ! -f "$3" ] || [ -s "$3" ] || rm -f "$3" ;;
+    remove-folder) [ "$(stat -c %u:%g "$3")" != "$2" ] || rmdir "$3" ;;
+    chown) chown -h "$2" "$3" || exit ;;
+  esac
+  shift 3
+done`;
+
+const IDLE_STATES = ["configured", "created", "exited"];
+
+const mount = object({ Name: optional(anyString), Source: optional(anyString), Destination: anyString });
+const inspected = object({
+  Id: anyString,
+  State: object({ Status: anyString, StartedAt: anyString }),
+  Config: object({ Annotations: optional(nullable(map(anyString, anyString, 4_096))) }),
+  Mounts: optional(nullable(list(mount, 4_096))),
+});
+const listedIds = list(object({ Id: anyString }), Number.MAX_SAFE_INTEGER);
+
+interface Inspected extends MountingContainer {
+  readonly id: string;
+  readonly isRunning: boolean;
+  readonly folders: DataFolders;
+}
+
+export class PodmanVolumes {
+  readonly #api: PodmanApi;
+  readonly #editor: FileEditor;
+  readonly #formerOwners: FormerOwners;
+
+  constructor(api: PodmanApi, editor: FileEditor, machineRoot = "") {
+    this.#api = api;
+    this.#editor = editor;
+    this.#formerOwners = new FormerOwners(editor, machineRoot);
+  }
+
+  async beforeStart(id: string): Promise<void> {
+    const what = `start ${id.slice(0, 12)}`;
+    const container = await this.#inspect(id);
+    if (container?.record === undefined) return;
+    if (!container.hasRun && container.isIdle) await this.#tidy(what, container, editsBeforeFirstStart);
+    const edits = ownerEdits(container);
+    if (edits.length === 0) return;
+    const setting = `set the owner of the volumes of ${id.slice(0, 12)}`;
+    if (!container.hasRun && container.isIdle) await this.#formerOwners.note(setting, edits, container.folders);
+    // `init` creates the mount points, and gives a new volume the owner that it has in the image.
+    if (container.isIdle) {
+      await this.#api.expect({ what, method: "POST", path: `${containerPath(id)}/init` }, [204, 304]);
+    }
+    const edit = this.#edit(setting, edits);
+    // If the container has run before, its first start has already set the owner. A failure is then ignored, so that a
+    // disk that is too full for the editor does not keep the container down.
+    await (container.hasRun ? edit.catch(ignoreRefusal) : edit);
+  }
+
+  async beforeRemoval(id: string): Promise<void> {
+    const what = `remove ${id.slice(0, 12)}`;
+    const container = await this.#inspect(id);
+    if (container?.record === undefined) return;
+    await this.#tidy(what, container, editsBeforeRemoval);
+    await this.#restoreOwners(container, ({ hasRun, isIdle }) => hasRun || !isIdle);
+  }
+
+  /** Undoes the changes of owner that a stopped container has made, unless a running container needs them. */
+  async restoreOwners(id: string): Promise<void> {
+    const container = await this.#inspect(id);
+    if (container !== undefined) await this.#restoreOwners(container, ({ isIdle }) => !isIdle);
+  }
+
+  /**
+   * Undoes a stopped container's changes of owner. Ignores a refusal, so that the container can still be removed when
+   * the disk is too full for the editor container.
+   */
+  async #restoreOwners(container: Inspected, isStaying: (other: Inspected) => boolean): Promise<void> {
+    if (container.isRunning || ownerEdits(container).length === 0) return;
+    const what = `restore the owner of the volumes of ${container.id.slice(0, 12)}`;
+    try {
+      const others = await this.#sharing(what, container);
+      await this.#formerOwners.restore(what, ownerEditsToUndo(container, others.filter(isStaying)), container.folders);
+    } catch (error) {
+      ignoreRefusal(error);
+    }
+  }
+
+  /**
+   * Removes the leftover mount points that `decide` selects. Ignores a refusal, because a leftover empty file must not
+   * prevent a container's start or removal.
+   */
+  async #tidy(what: string, container: Inspected, decide: typeof editsBeforeRemoval): Promise<void> {
+    if (container.volumes.size === 0) return;
+    try {
+      await this.#edit(what, decide(container, await this.#sharing(what, container)));
+    } catch (error) {
+      ignoreRefusal(error);
+    }
+  }
+
+  /** The other containers that share a volume with this container. */
+  async #sharing(what: string, { id, volumes }: Inspected): Promise<Inspected[]> {
+    const query = { all: "true", filters: JSON.stringify({ volume: [...volumes.values()] }) };
+    const others: Inspected[] = [];
+    for (const { Id } of await this.#api.get({ what, path: "/libpod/containers/json", query }, listedIds)) {
+      const other = Id === id ? undefined : await this.#inspect(Id);
+      if (other !== undefined) others.push(other);
+    }
+    return others;
+  }
+
+  /** Inspects a container's state and mounts. Undefined if the container is gone or damaged. */
+  async #inspect(id: string): Promise<Inspected | undefined> {
+    const found = await inspectContainer(this.#api, id, inspected);
+    if (found === null) return undefined;
+    const { Config, Id, Mounts, State } = found;
+    const volumes = (Mounts ?? []).flatMap(({ Destination, Name }) =>
+      Name ? [[posix.resolve("/", Destination), Name] as const] : []
+    );
+    return {
+      id: Id,
+      isIdle: IDLE_STATES.includes(State.Status),
+      isRunning: State.Status === "running",
+      hasRun: Date.parse(State.StartedAt) > 0,
+      volumes: new Map(volumes),
+      folders: new Map(Mounts?.flatMap(({ Name, Source }) => Name && Source ? [[Name, Source]] : [])),
+      record: readMountRecord(Config.Annotations?.[MOUNTS_ANNOTATION]),
+    };
+  }
+
+  async #edit(what: string, edits: readonly VolumeEdit[]): Promise<void> {
+    if (edits.length === 0) return;
+    const args = edits.flatMap(({ action, owner, path, volume }) => [action, owner, `/volumes/${volume}${path}`]);
+    const volumes = [...new Set(edits.map(({ volume }) => volume))];
+    await this.#editor.run(what, { script: EDITOR_SCRIPT, args, volumes });
+  }
+}

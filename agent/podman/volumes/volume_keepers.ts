@@ -1,0 +1,58 @@
+/**
+ * Protects anonymous volumes from a power cut during the removal of their container.
+ *
+ * At the next boot, Podman 5 finishes such a removal, and deletes the container's anonymous volumes whatever the
+ * request said. It spares only the volumes that another container has. So each volume gets a *keeper*, which is a
+ * container that has no image and never runs. The keeper stays until the volume is deleted, because its own removal has
+ * the same risk.
+ *
+ * Named volumes would need no keeper, but Podman cannot give a name to a volume that already holds data.
+ *
+ * @module
+ */
+import { list } from "../../../contracts/core/codec.ts";
+import { listed } from "../api/podman_answers.ts";
+import { containerPath, type PodmanApi } from "../api/podman_api.ts";
+
+const KEEPER_PREFIX = "fleet-volume-keeper-";
+
+/** Gives a volume a keeper, unless it has one. @returns whether a keeper was created */
+export async function keepVolume(api: PodmanApi, volume: string): Promise<boolean> {
+  const what = `protect the volume ${volume.slice(0, 12)}`;
+  const users = await containersWith(api, what, volume);
+  if (users.some(isKeeper)) return false;
+  const body = {
+    // The name is random, because a creation that a power cut interrupts can leave its name taken.
+    name: KEEPER_PREFIX + crypto.randomUUID().slice(0, 8),
+    // Podman asks only that the root exists.
+    rootfs: "/dev/null",
+    command: ["none"],
+    httpproxy: false,
+    netns: { nsmode: "none" },
+    log_configuration: { driver: "none" },
+    volumes: [{ Name: volume, Dest: "/volume" }],
+  };
+  await api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
+  return true;
+}
+
+/** Deletes a volume together with its keeper, unless another container has it. @returns whether it was deleted */
+export async function deleteVolume(api: PodmanApi, volume: string): Promise<boolean> {
+  const what = `remove the volume ${volume.slice(0, 12)}`;
+  const users = await containersWith(api, what, volume);
+  if (!users.every(isKeeper)) return false;
+  for (const { Id } of users) await api.expect({ what, method: "DELETE", path: containerPath(Id) }, [200, 204, 404]);
+  const path = `/libpod/volumes/${encodeURIComponent(volume)}`;
+  // Podman answers 409 if a container has the volume.
+  const { status } = await api.expect({ what, method: "DELETE", path, query: { force: "false" } }, [204, 404, 409]);
+  return status === 204;
+}
+
+function containersWith(api: PodmanApi, what: string, volume: string) {
+  const query = { all: "true", filters: JSON.stringify({ volume: [volume] }) };
+  return api.get({ what, path: "/libpod/containers/json", query }, list(listed, Number.MAX_SAFE_INTEGER));
+}
+
+function isKeeper({ Names }: { readonly Names: readonly string[] }): boolean {
+  return Names.some((name) => name.startsWith(KEEPER_PREFIX));
+}
