@@ -9,7 +9,7 @@ export class Mutex {
   }
 
   /** Runs `task` once every earlier task has settled. Not reentrant. */
-  hold<T>(task: () => Promise<T>): Promise<T> {
+  runExclusive<T>(task: () => Promise<T>): Promise<T> {
     this.#pending++;
     const result = this.#last.then(task).finally(() => this.#pending--);
     this.#last = result.catch(() => {});

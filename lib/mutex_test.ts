@@ -6,8 +6,8 @@ Deno.test("a mutex starts a task only after the one before it has settled, even 
   const mutex = new Mutex();
   const first = Promise.withResolvers<void>();
   let hasStarted = false;
-  const failing = mutex.hold(() => first.promise);
-  const waiting = mutex.hold(() => Promise.resolve(hasStarted = true));
+  const failing = mutex.runExclusive(() => first.promise);
+  const waiting = mutex.runExclusive(() => Promise.resolve(hasStarted = true));
   await settle();
   assertEquals(hasStarted, false);
 
@@ -19,8 +19,8 @@ Deno.test("a mutex starts a task only after the one before it has settled, even 
 Deno.test("a mutex is locked until its last task has settled, and settled() waits for that without rejecting", async () => {
   const mutex = new Mutex();
   const last = Promise.withResolvers<void>();
-  void mutex.hold(() => Promise.resolve());
-  const failing = assertRejects(() => mutex.hold(() => last.promise));
+  void mutex.runExclusive(() => Promise.resolve());
+  const failing = assertRejects(() => mutex.runExclusive(() => last.promise));
   const lockedWhenSettled = mutex.settled().then(() => mutex.locked);
   await settle();
   assertEquals(mutex.locked, true);

@@ -95,7 +95,7 @@ export class LogService {
       await untilAborted(bus.flush(SEND_TIMEOUT_MS), signal).catch(() => {});
     };
     this.#unanswered.add(request.reply);
-    void this.#answers.hold(() =>
+    void this.#answers.runExclusive(() =>
       send()
         .catch((error) => log.warn("cannot send logs", { error: errorText(error) }))
         .finally(() => this.#unanswered.delete(request.reply))

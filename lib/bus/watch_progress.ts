@@ -81,7 +81,7 @@ export class WatchProgress {
    */
   catchUp(): Promise<boolean> {
     if (!this.#run?.isCurrent) return Promise.resolve(false);
-    return this.#nextCheck ??= this.#checks.hold(() => {
+    return this.#nextCheck ??= this.#checks.runExclusive(() => {
       this.#nextCheck = undefined;
       // The caller's own read reports an outage.
       return this.#check().catch(() => false);

@@ -163,7 +163,7 @@ export class KeyLogins {
    */
   async #countRefusal(tokenId: string, key: string): Promise<void> {
     try {
-      await this.#joins.hold(() => recordRefusal(this.#registry.bucket, tokenId, key, this.#clock.nowMs()));
+      await this.#joins.runExclusive(() => recordRefusal(this.#registry.bucket, tokenId, key, this.#clock.nowMs()));
     } catch (error) {
       this.#log.state("refusals", "cannot count a refused device", { error: errorText(error) }, "warn");
     }
@@ -210,7 +210,7 @@ export class KeyLogins {
   }
 
   async #joinInTurn(request: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
-    const result = await this.#joins.hold(() => this.#join(request, tokenId));
+    const result = await this.#joins.runExclusive(() => this.#join(request, tokenId));
     if (result === "TokenExpired" || result === "TokenUsedUp") await this.#countRefusal(tokenId, request.key);
     return result;
   }

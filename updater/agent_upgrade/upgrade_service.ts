@@ -98,7 +98,7 @@ export class UpgradeService implements UpdaterHandlers {
   ): Promise<UpdaterResponse> {
     const { machine, journal, lock, deviceId, arch, schemes, systemUpgrades } = this.#options;
     const digest = canonicalDigest(document);
-    const admission = await lock.hold(async () => {
+    const admission = await lock.runExclusive(async () => {
       const hold = await this.#options.readHold?.();
       const decision = admit(machine.record, attempt, digest, {
         deviceId,

@@ -327,7 +327,7 @@ function beginTrial(marker: string, { admissionLock, systemUpgrades }: Updater, 
     const why = systemUpgrades.ledgerProblem ?? "system upgrades are unavailable";
     throw new FleetError(`Cannot take over: ${why}`, { code: "E_UNSUPPORTED_OPERATION" });
   }
-  void admissionLock.hold(() => trialEnded(marker, osFileSystem, systemClock, signal));
+  void admissionLock.runExclusive(() => trialEnded(marker, osFileSystem, systemClock, signal));
 }
 
 /**

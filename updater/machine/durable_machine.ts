@@ -95,7 +95,7 @@ export abstract class DurableMachine<State, Event, Effect> {
    * @throws {FleetError} If the record cannot be persisted. Nothing has changed in that case.
    */
   dispatch(event: Event): Promise<void> {
-    return this.#commits.hold(async () => this.#run(await this.#apply(event)));
+    return this.#commits.runExclusive(async () => this.#run(await this.#apply(event)));
   }
 
   /** Waits until the record satisfies `condition`, the signal aborts or the machine stops. Never rejects. */
@@ -144,7 +144,7 @@ export abstract class DurableMachine<State, Event, Effect> {
    * @returns false, with nothing disturbed, if the event has no effect in the current state
    */
   protected preempt(event: Event, interrupt: () => Promise<unknown>): Promise<boolean> {
-    return this.#commits.hold(async () => {
+    return this.#commits.runExclusive(async () => {
       const outcome = this.#outcomeOf(event);
       if (outcome.effect === undefined) return false;
       await this.#commit(outcome, event);
@@ -158,7 +158,7 @@ export abstract class DurableMachine<State, Event, Effect> {
 
   /** Runs `task` while the record cannot change. */
   protected betweenCommits(task: () => Promise<void>): Promise<void> {
-    return this.#commits.hold(task);
+    return this.#commits.runExclusive(task);
   }
 
   /** Queues a chain of effects behind the one in progress. */
@@ -175,7 +175,7 @@ export abstract class DurableMachine<State, Event, Effect> {
   /** Runs one effect, applies its result and returns the next effect. */
   async #step(effect: Effect, signal: AbortSignal): Promise<Effect | undefined> {
     const event = await this.execute(effect, signal);
-    return await this.#commits.hold(async () => {
+    return await this.#commits.runExclusive(async () => {
       // Checked under the lock, because a preemption may have been queued ahead of this result.
       if (signal.aborted) return undefined;
       return await this.#apply(event).catch((error) => this.#apply(this.onPersistError(error)));

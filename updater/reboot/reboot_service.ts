@@ -57,7 +57,7 @@ export class RebootService {
   /** @returns undefined if the reboot is accepted, or has been before */
   request({ attemptId, bootId }: RebootRequest): Promise<UpdaterRefusal | undefined> {
     const { host, lock, readHold, upgrades } = this.#options;
-    return lock.hold(async () => {
+    return lock.runExclusive(async () => {
       if (host === null) {
         return refuse("E_UNSUPPORTED_OPERATION", "reboots need systemd and an updater that runs as root");
       }

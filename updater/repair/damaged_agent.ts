@@ -50,7 +50,7 @@ export async function replaceDamagedAgent(context: DamageContext, signal: AbortS
     return;
   }
   const installedBy = transaction.phase === "committed" ? transaction : standIn(paths, transaction, commit);
-  await lock.hold(async () => {
+  await lock.runExclusive(async () => {
     // Reading the files takes seconds, in which an upgrade or install.sh may have chosen another agent.
     if (await selectedPath(context) !== commit.path || machine.record !== record) return;
     await machine.repair({ kind: "AgentDamaged", path: previous.path, installedBy });

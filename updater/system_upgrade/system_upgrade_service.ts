@@ -78,7 +78,7 @@ export class SystemUpgradeService implements SystemUpgrades {
 
   request(attempt: SystemUpgradeAttempt, document: unknown): Promise<SystemUpgradeAnswer> {
     const { agentSide, clock, deviceId, store, lock } = this.#options;
-    return lock.hold(async () => {
+    return lock.runExclusive(async () => {
       const hold = await this.#options.readHold?.();
       const digest = canonicalDigest(document);
       const { active, quarantined } = agentSide();

@@ -32,7 +32,7 @@ export class ScratchContainer {
    * @param work Gets the container's path in Podman's API
    */
   use<T>(what: string, work: (path: string) => Promise<T>): Promise<T> {
-    return this.#uses.hold(async () => {
+    return this.#uses.runExclusive(async () => {
       await this.#remove(what);
       try {
         return await work(containerPath(this.#name));

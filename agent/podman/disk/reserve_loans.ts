@@ -76,12 +76,12 @@ export class ReserveLoans implements AsyncDisposable {
 
   /** Creates or refills the reserve, if there is room. */
   keep(storageRoot: string): Promise<void> {
-    return this.#mutex.hold(() => this.#options.reserve.keep(storageRoot));
+    return this.#mutex.runExclusive(() => this.#options.reserve.keep(storageRoot));
   }
 
   /** Repeats a thaw that has failed. It does nothing during a loan, or if the last thaw has worked. */
   retryThaw(): Promise<void> {
-    return this.#mutex.hold(async () => {
+    return this.#mutex.runExclusive(async () => {
       if (this.#borrowers === 0) await this.#thaw();
     });
   }
@@ -92,7 +92,7 @@ export class ReserveLoans implements AsyncDisposable {
    */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isDisposed = true;
-    await this.#mutex.hold(async () => {
+    await this.#mutex.runExclusive(async () => {
       if (this.#hasLent) await this.#thaw();
     });
   }
@@ -100,9 +100,9 @@ export class ReserveLoans implements AsyncDisposable {
   /** Runs a step, with a loan if the disk is full. The step also runs if nothing is left to lend. */
   async withRoom<T>(step: () => Promise<T>, terms: LoanTerms = {}): Promise<T> {
     for (let tries = 1;; tries++) {
-      if (!await this.#mutex.hold(() => this.#lend(terms))) return await step();
+      if (!await this.#mutex.runExclusive(() => this.#lend(terms))) return await step();
       const ended = new AbortController();
-      const thaw = () => this.#mutex.hold(() => this.#thaw());
+      const thaw = () => this.#mutex.runExclusive(() => this.#thaw());
       this.#options.clock.sleep(tries * FREEZE_MAX_MS, ended.signal).then(thaw, () => {});
       try {
         return await step();
@@ -112,7 +112,7 @@ export class ReserveLoans implements AsyncDisposable {
         if (!hasLostRoom || tries === TRIES_MAX) throw error;
       } finally {
         ended.abort();
-        await this.#mutex.hold(() => this.#takeBack());
+        await this.#mutex.runExclusive(() => this.#takeBack());
       }
     }
   }

@@ -63,7 +63,7 @@ export class EntryCache {
    * @throws {FleetError} `E_BUS_*`
    */
   read(key: string, wanted: Position, downloadsBefore = Infinity): Promise<BusEntry | null> {
-    return this.#jobs.hold(async () => {
+    return this.#jobs.runExclusive(async () => {
       const known = this.#entries.get(key);
       if (known !== undefined && (isSameWrite(known.entry, wanted) || known.download > downloadsBefore)) {
         return known.entry;
@@ -78,7 +78,7 @@ export class EntryCache {
   /** Forgets what a complete listing no longer has. A write that came after the listing stays. */
   keepOnly(listed: ReadonlySet<string>, lastRevision: number): Promise<void> {
     const { directory, fileSystem } = this.#options;
-    return this.#jobs.hold(async () => {
+    return this.#jobs.runExclusive(async () => {
       for (const { entry: { key, revision } } of this.#entries.values()) {
         if (!listed.has(key) && revision <= lastRevision) this.#entries.delete(key);
       }

@@ -97,7 +97,7 @@ Deno.test("a request waits while an attempt of the other kind is being admitted"
   const agentSide = { active: false, quarantined: false };
   const { upgrades } = service(lock, agentSide);
   const admission = Promise.withResolvers<void>();
-  const held = lock.hold(() => admission.promise);
+  const held = lock.runExclusive(() => admission.promise);
   const attempt = sampleSystemAttempt();
   const request = upgrades.request(attempt, attempt);
   agentSide.active = true;

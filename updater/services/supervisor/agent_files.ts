@@ -80,7 +80,7 @@ export class ProcessRecordFile {
   }
 
   #then(what: string, work: () => Promise<void>): void {
-    this.#writes.hold(work).catch((error) => {
+    this.#writes.runExclusive(work).catch((error) => {
       // Log the code: the message names a new temporary file each time, which would defeat deduplication.
       const code = isFleetError(error) ? error.code : errorText(error);
       this.#log.state("process record", `process record not ${what}`, { code }, "warn");
