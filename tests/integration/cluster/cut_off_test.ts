@@ -1,4 +1,4 @@
-import { assertEquals, assertRejects } from "@std/assert";
+import { assert, assertEquals, assertRejects } from "@std/assert";
 import { BUCKET_SPECS, BUCKETS } from "../../../contracts/buckets.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { streamName } from "../../../contracts/subjects.ts";
@@ -146,10 +146,11 @@ testWithCluster("clients leave a server that is cut off from its cluster", async
     openBus({ servers: nodes.map(({ server }) => server.url), serversFrom: "", auth: login("operator"), timeoutMs });
 
   await t.step("fleetctl passes the server over, or names it if it knows no other", async () => {
-    // It picks its first server at random.
+    // fleetctl picks its first server at random. The cut-off server may still announce the third, which works too.
+    const working = [good.name, cluster.other(bad, good).name];
     for (let command = 0; command < 10; command++) {
       const bus = stack.adopt(await openFleetctl([bad, good], 15_000), (bus) => bus.close());
-      assertEquals(serverOf(bus), good.name);
+      assert(working.includes(serverOf(bus) ?? ""), `connected to ${serverOf(bus)}`);
     }
     const bus = stack.adopt(await openFleetctl([bad], 1_000), (bus) => bus.close());
     await assertRejects(() => bus.bucket(BUCKETS.resources), FleetError, `NATS server ${bad.name} reaches no leader`);
