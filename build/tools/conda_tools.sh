@@ -20,11 +20,6 @@ has_programs() {
   for name in $1; do [[ -x $BIN/$name ]] || has "$name" || return 1; done
 }
 
-conda_tools_ready() {
-  local programs
-  for programs in "${!CONDA_TOOLS[@]}"; do has_programs "$programs" || return 1; done
-}
-
 # Creates an environment; the other arguments are packages and options.
 conda_create() {
   local prefix=$1 dir=$TEMP/conda
@@ -52,6 +47,6 @@ install_conda_tools() {
     has_programs "$programs" && continue
     need_network "$programs"
     has micromamba && install_from_conda "$programs" && continue
-    say "cannot install $programs with micromamba: put them in PATH, or the tests that need them are skipped"
+    say "cannot install $programs with micromamba"
   done
 }

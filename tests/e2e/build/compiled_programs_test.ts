@@ -30,6 +30,8 @@ async function environment(): Promise<Record<string, string> | string> {
   try {
     return buildEnvironment(await labToolchain(() => {}));
   } catch (error) {
+    // CI must not pass by skipping these tests.
+    if (Deno.env.has("CI")) throw error;
     return errorText(error).split("\n")[0] ?? "";
   }
 }
