@@ -144,7 +144,7 @@ function shard(name: string, flags: readonly string[], files: readonly string[] 
   return files.length === 0 ? [] : [{ name, folder: name, flags, files, asOneModule: false }];
 }
 
-function isTest(path: string): boolean {
+export function isTest(path: string): boolean {
   return path.endsWith("_test.ts");
 }
 
