@@ -122,6 +122,8 @@ export async function installByDeno(space: Workspace, cwd: string, folder: strin
 
 export async function missingRegistry(space: Workspace): Promise<string | null> {
   if (Deno.env.get("DEV_NO_NETWORK") === "1") return "DEV_NO_NETWORK=1 forbids using the npm registry";
+  // CI must not pass by skipping these tests.
+  if (Deno.env.has("CI")) return null;
   const ask = ["npm", "view", "--fetch-retries=0", "--fetch-timeout=15000", "@nats-io/kv", "version"];
   return await space.run(space.root, ...ask).then(() => null, () => "no npm registry answers");
 }
