@@ -116,11 +116,11 @@ function spec(
   };
 }
 
-function aged(bucket: BucketSpec, maxAgeS: number): BucketSpec {
+function withMaxAge(bucket: BucketSpec, maxAgeS: number): BucketSpec {
   return { ...bucket, maxAgeS };
 }
 
-function confidential(bucket: BucketSpec): BucketSpec {
+function markConfidential(bucket: BucketSpec): BucketSpec {
   return { ...bucket, optional: true, confidential: true };
 }
 
@@ -134,22 +134,25 @@ export const BUCKET_SPECS: readonly BucketSpec[] = [
   spec(BUCKETS.upgradeIntent, "file", ATTEMPT_MAX_BYTES),
   spec(BUCKETS.upgradeStatus, "file", STATUS_MAX_BYTES),
   spec(BUCKETS.releaseRollout, "file", ROLLOUT_MAX_BYTES, ROLLOUT_DEVICE_BYTES),
-  aged(
+  withMaxAge(
     spec(BUCKETS.systemUpgradeIntent, "file", SYSTEM_ATTEMPT_MAX_BYTES, SYSTEM_ATTEMPT_DEVICE_BYTES),
     SYSTEM_INTENT_MAX_AGE_S,
   ),
-  aged(
+  withMaxAge(
     spec(BUCKETS.systemUpgradeStatus, "file", SYSTEM_STATUS_MAX_BYTES, SYSTEM_STATUS_DEVICE_BYTES),
     SYSTEM_STATUS_MAX_AGE_S,
   ),
-  aged(spec(BUCKETS.taskPlan, "file", TASK_PLAN_MAX_BYTES, TASK_PLAN_DEVICE_BYTES), TASK_PLAN_MAX_AGE_S),
-  aged(spec(BUCKETS.taskHistory, "file", TASK_HISTORY_MAX_BYTES, TASK_HISTORY_DEVICE_BYTES), TASK_HISTORY_MAX_AGE_S),
+  withMaxAge(spec(BUCKETS.taskPlan, "file", TASK_PLAN_MAX_BYTES, TASK_PLAN_DEVICE_BYTES), TASK_PLAN_MAX_AGE_S),
+  withMaxAge(
+    spec(BUCKETS.taskHistory, "file", TASK_HISTORY_MAX_BYTES, TASK_HISTORY_DEVICE_BYTES),
+    TASK_HISTORY_MAX_AGE_S,
+  ),
   // Always created, so that it can be filled before an operator is configured to use it.
   spec(BUCKETS.deviceGroups, "file", DEVICE_GROUPS_MAX_BYTES, DEVICE_GROUPS_AVERAGE_BYTES),
   spec(BUCKETS.resources, "file", RESOURCE_MAX_BYTES, RESOURCE_AVERAGE_BYTES),
-  confidential(spec(BUCKETS.secrets, "file", SECRET_DOCUMENT_MAX_BYTES, SECRETS_DEVICE_BYTES)),
-  confidential(spec(BUCKETS.deviceSecrets, "file", SECRET_DOCUMENT_MAX_BYTES, SECRETS_DEVICE_BYTES)),
-  confidential(spec(BUCKETS.logins, "file", LOGIN_RECORD_MAX_BYTES, LOGINS_DEVICE_BYTES)),
+  markConfidential(spec(BUCKETS.secrets, "file", SECRET_DOCUMENT_MAX_BYTES, SECRETS_DEVICE_BYTES)),
+  markConfidential(spec(BUCKETS.deviceSecrets, "file", SECRET_DOCUMENT_MAX_BYTES, SECRETS_DEVICE_BYTES)),
+  markConfidential(spec(BUCKETS.logins, "file", LOGIN_RECORD_MAX_BYTES, LOGINS_DEVICE_BYTES)),
   { ...spec(BUCKETS.settings, "file", SETTINGS_MAX_BYTES, 0), optional: true },
   { ...spec(BUCKETS.devicePackages, "file", PACKAGE_LIST_MAX_BYTES, PACKAGES_DEVICE_BYTES), optional: true },
 ];

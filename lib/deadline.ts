@@ -22,7 +22,7 @@ export interface Clock {
   sleep(ms: number, signal?: AbortSignal): Promise<void>;
 }
 
-function timer(ms: number, signal: AbortSignal | undefined): Promise<void> {
+function sleepOnce(ms: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve, reject) => {
     if (signal?.aborted === true) return reject(signal.reason);
     const onAbort = () => {
@@ -45,7 +45,7 @@ export const systemClock: Clock = {
     let restMs = Math.max(0, ms);
     do {
       const partMs = Math.min(restMs, TIMER_MAX_MS);
-      await timer(partMs, signal);
+      await sleepOnce(partMs, signal);
       restMs -= partMs;
     } while (restMs > 0);
   },
@@ -104,7 +104,7 @@ export class IdleLimit {
   }
 
   /** No time counts until the next {@link renew}. */
-  hold(): void {
+  suspend(): void {
     this.#activeAtMs = Infinity;
   }
 

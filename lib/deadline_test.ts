@@ -101,7 +101,7 @@ Deno.test("an idle limit ends only after a whole limit without progress", async 
 Deno.test("an idle limit counts no time on hold, and ends with the error of its raise", async () => {
   const [clock, error] = [new FakeClock(), new Error("idle for long")];
   using idle = new IdleLimit(clock, 1_000, new Error("idle"));
-  idle.hold();
+  idle.suspend();
   await clock.advance(5_500);
   idle.renew();
   idle.raiseTo(3_000, error);

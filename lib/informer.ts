@@ -129,7 +129,7 @@ export class Informer<E extends Entry = Entry> {
     const vanished = new VanishedKeys(cachedKeys);
     for await (const event of events) {
       this.#backoff.reset();
-      for (const key of vanished.after(event)) onDelete?.(key, "vanished");
+      for (const key of vanished.observe(event)) onDelete?.(key, "vanished");
       if (event.kind === "entry") {
         const { entry } = event;
         if (entry.deleted) onDelete?.(entry.key, "deleted");
@@ -169,7 +169,7 @@ export class VanishedKeys {
   }
 
   /** Takes every event before the cache does. Returns keys only for the `current` that ends a listing. */
-  after(event: SourceEvent<Entry>): Iterable<string> {
+  observe(event: SourceEvent<Entry>): Iterable<string> {
     // Not before the first event: opening can take as long as an outage, and the cache may grow meanwhile.
     if (this.#isFirst || event.kind === "restarted") this.#unlisted = this.#cachedKeys?.();
     this.#isFirst = false;

@@ -8,7 +8,7 @@
  */
 import { bounded } from "../contracts/core/formats.ts";
 import { type Clock, systemClock } from "./deadline.ts";
-import { humanLine, jsonLine, LOG_FIELD_MAX_CHARS, loggable } from "./log_format.ts";
+import { humanLine, jsonLine, LOG_FIELD_MAX_CHARS, sanitizeFields } from "./log_format.ts";
 import { withoutUrlSecrets } from "./printable.ts";
 import { IS_DENO } from "./runtime.ts";
 
@@ -124,8 +124,8 @@ class CoreLogger implements Logger {
 
   state(key: string, message: string, fields: LogFields = {}, level: LogLevel = "info"): void {
     const { states, statesMax } = this.#core;
-    const owner = `${JSON.stringify(loggable(this.#fields))} ${key}`;
-    const identity = `${level} ${message} ${JSON.stringify(loggable(fields))}`;
+    const owner = `${JSON.stringify(sanitizeFields(this.#fields))} ${key}`;
+    const identity = `${level} ${message} ${JSON.stringify(sanitizeFields(fields))}`;
     const last = states.get(owner);
     // Deleting first moves the key to the end, so the first key is the least recently used.
     states.delete(owner);
@@ -145,7 +145,7 @@ class CoreLogger implements Logger {
     if (LOG_LEVELS.indexOf(level) < lowest) return;
     const time = new Date(clock.nowMs()).toISOString();
     const text = bounded(withoutUrlSecrets(message), LOG_FIELD_MAX_CHARS);
-    sink(render(time, level, text, loggable({ ...this.#fields, ...fields })));
+    sink(render(time, level, text, sanitizeFields({ ...this.#fields, ...fields })));
   }
 }
 

@@ -23,17 +23,17 @@ export const LOG_FIELD_DEPTH_MAX = 4;
 const COLOURS: Readonly<Record<string, string>> = { debug: "90", info: "32", warn: "33", error: "31" };
 
 /** A field must not overwrite the line's own keys. */
-function renamed(name: string): string {
+function escapeReservedName(name: string): string {
   return name === "time" || name === "level" || name === "message" ? `_${name}` : name;
 }
 
-/** One JSON object. `fields` must come from {@link loggable}. */
+/** One JSON object. `fields` must come from {@link sanitizeFields}. */
 export function jsonLine(time: string, level: string, message: string, fields: Record<string, unknown>): string {
-  const named = Object.entries(fields).map(([name, value]) => [renamed(name), value]);
+  const named = Object.entries(fields).map(([name, value]) => [escapeReservedName(name), value]);
   return withControlsEscaped(JSON.stringify({ time, level, message, ...Object.fromEntries(named) }));
 }
 
-function shown(value: unknown): string {
+function formatValue(value: unknown): string {
   if (typeof value !== "string") return printable(JSON.stringify(value) ?? "");
   const text = printable(value);
   return /^[^\s"=]+$/.test(text) ? text : JSON.stringify(text);
@@ -48,7 +48,9 @@ export function humanLine(
   colour: boolean,
 ): string {
   const paint = (code: string, text: string) => colour ? `\x1b[${code}m${text}\x1b[0m` : text;
-  const pairs = Object.entries(fields).map(([name, value]) => ` ${paint("2", `${printable(name)}=`)}${shown(value)}`);
+  const pairs = Object.entries(fields).map(([name, value]) =>
+    ` ${paint("2", `${printable(name)}=`)}${formatValue(value)}`
+  );
   const label = level.toUpperCase().padEnd(5);
   const clock = paint("2", time.slice(11, 23));
   return `${clock} ${paint(COLOURS[level] ?? "0", label)} ${printable(message)}${pairs.join("")}`;
@@ -133,7 +135,7 @@ function boundedJson(value: unknown): unknown {
 }
 
 /** Bounds and redacts the fields of a line. */
-export function loggable(fields: Readonly<Record<string, unknown>>): Record<string, unknown> {
+export function sanitizeFields(fields: Readonly<Record<string, unknown>>): Record<string, unknown> {
   const result: [string, unknown][] = [];
   for (const [name, value] of Object.entries(fields)) {
     if (value === undefined) continue;

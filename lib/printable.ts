@@ -8,7 +8,7 @@
 // deno-lint-ignore no-control-regex -- control characters are what it replaces
 const UNPRINTABLE_REGEXP = /[\u0000-\u001f\u007f-\u009f\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff]|\p{Cs}/gu;
 
-function escaped(character: string): string {
+function escapeCharacter(character: string): string {
   if (character === "\n") return "\\n";
   if (character === "\t") return "\\t";
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
@@ -39,7 +39,7 @@ export function printableLogLine(text: string): string {
 
 /** Hides nothing, so it suits output that a program reads back. */
 export function withControlsEscaped(text: string): string {
-  return text.replace(UNPRINTABLE_REGEXP, escaped);
+  return text.replace(UNPRINTABLE_REGEXP, escapeCharacter);
 }
 
 export const REDACTED = "[redacted]";
@@ -71,15 +71,15 @@ export function redactedJson(value: object): unknown {
 
 /** Indented JSON with a final line feed, safe to print. */
 export function printableJson(value: unknown): string {
-  return `${unprintableEscaped(JSON.stringify(value, null, 2))}\n`;
+  return `${escapeUnprintableInJson(JSON.stringify(value, null, 2))}\n`;
 }
 
 /** One line of JSON with a final line feed, safe to print. */
 export function printableJsonLine(value: unknown): string {
-  return `${unprintableEscaped(JSON.stringify(value))}\n`;
+  return `${escapeUnprintableInJson(JSON.stringify(value))}\n`;
 }
 
 /** These characters can occur only inside JSON strings, where escaping preserves the value. */
-function unprintableEscaped(json: string): string {
-  return json.replace(UNPRINTABLE_REGEXP, (character) => character === "\n" ? character : escaped(character));
+function escapeUnprintableInJson(json: string): string {
+  return json.replace(UNPRINTABLE_REGEXP, (character) => character === "\n" ? character : escapeCharacter(character));
 }

@@ -55,7 +55,7 @@ export interface Program {
   isHarmless?(error: unknown): boolean;
 }
 
-function location(error: unknown): string {
+function topStackFrame(error: unknown): string {
   const frame = error instanceof Error ? error.stack?.split("\n").find((line) => line.trim().startsWith("at ")) : "";
   return frame?.trim() ?? "";
 }
@@ -67,7 +67,7 @@ function report({ name, logger }: Program, error: unknown): void {
     logger.error(defect ? "exiting after an internal error" : "exiting after an error", { error, stack });
     return;
   }
-  const text = defect ? `internal error: ${errorText(error)} ${location(error)}`.trim() : errorText(error);
+  const text = defect ? `internal error: ${errorText(error)} ${topStackFrame(error)}`.trim() : errorText(error);
   const line = bounded(withoutUrlSecrets(text), LOG_FIELD_MAX_CHARS);
   try {
     Deno.stderr.writeSync(new TextEncoder().encode(`${name}: ${printable(line)}\n`));
@@ -83,7 +83,7 @@ function endWith(program: Program, error: unknown): never {
   Deno.exit(exitCodeOf(error));
 }
 
-function stopSignal(): AbortSignal {
+function listenForStopSignals(): AbortSignal {
   const stopping = new AbortController();
   let interrupts = 0;
   for (const name of Object.keys(STOP_SIGNALS) as StopSignal[]) {
@@ -96,7 +96,7 @@ function stopSignal(): AbortSignal {
   return stopping.signal;
 }
 
-async function work(program: Program, signal: AbortSignal): Promise<void> {
+async function runMain(program: Program, signal: AbortSignal): Promise<void> {
   try {
     Deno.exit(await program.main(signal));
   } catch (error) {
@@ -125,7 +125,7 @@ export function runProgram(program: Program): void {
     "beforeunload",
     () => endWith(program, new Error("deadlock: waiting with no pending work")),
   );
-  void work(program, stopSignal());
+  void runMain(program, listenForStopSignals());
 }
 
 /** An error in what the user gave: an argument, or a file that it names. */

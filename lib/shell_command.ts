@@ -42,9 +42,9 @@ export function shell(
   return values.reduce<string>((line, value, index) => {
     const rest = literals[index + 1];
     if (typeof value !== "object" || value === null) {
-      return line + argument(value?.toString(), line.endsWith(" ")) + rest;
+      return line + quoteArgument(value?.toString(), line.endsWith(" ")) + rest;
     }
-    return line.trimEnd() + value.values.map((each) => ` ${value.option} ${argument(each, true)}`).join("") + rest;
+    return line.trimEnd() + value.values.map((each) => ` ${value.option} ${quoteArgument(each, true)}`).join("") + rest;
   }, literals[0] ?? "") as ShellCommand;
 }
 
@@ -53,7 +53,7 @@ export function shellWords(words: readonly string[]): ShellCommand {
   return words.map(quote).join(" ") as ShellCommand;
 }
 
-function argument(value: string | undefined, startsWord: boolean): string {
+function quoteArgument(value: string | undefined, startsWord: boolean): string {
   if (value === undefined || (startsWord && (value === "" || value.startsWith("-")))) return PLACEHOLDER;
   const word = quote(value);
   // Renderers rewrite whatever is not printable, which could undo the quoting.

@@ -8,7 +8,7 @@ import { bounded } from "../contracts/core/formats.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
 
 /** Empty if the file cannot be read. */
-export function systemFile(path: string): string {
+export function readSystemFile(path: string): string {
   try {
     return Deno.readTextFileSync(path);
   } catch {

@@ -16,12 +16,12 @@ const MINUTE_MS = 60_000;
 
 /** Null if neither tzdata nor the runtime knows the zone. */
 export function loadTimeZone(name: string, directory = TZDATA_DIRECTORY): ZoneOffsets | null {
-  const installed = installedZone(name, directory);
+  const installed = readInstalledZone(name, directory);
   if (installed !== null) return installed;
   const format = builtInFormat(name);
   if (format === null) return null;
   // The runtime also takes other spellings, and old names such as Canada/Pacific, which Debian 13 no longer installs.
-  return installedZone(format.resolvedOptions().timeZone, directory) ?? ((atMs) => builtInOffsetMs(format, atMs));
+  return readInstalledZone(format.resolvedOptions().timeZone, directory) ?? ((atMs) => builtInOffsetMs(format, atMs));
 }
 
 /** Reads no file, so it needs no permission. */
@@ -29,7 +29,7 @@ export function isBuiltInTimeZone(name: string): boolean {
   return builtInFormat(name) !== null;
 }
 
-function installedZone(name: string, directory: string): ZoneOffsets | null {
+function readInstalledZone(name: string, directory: string): ZoneOffsets | null {
   // Devices choose the name. A valid one has no dot, so it cannot lead out of the directory.
   if (!accepts(timeZoneName, name)) return null;
   let bytes: Uint8Array;

@@ -64,7 +64,7 @@ async function connectOnNode(path: string): Promise<Connection> {
 }
 
 /** Treats a reset as the end: it follows the response of a server that closed without reading the whole request. */
-function untilReset(connection: Connection): ByteReader {
+function treatResetAsEnd(connection: Connection): ByteReader {
   return {
     async read(buffer) {
       try {
@@ -78,7 +78,7 @@ function untilReset(connection: Connection): ByteReader {
 }
 
 /** A server may reject a request before reading all of it, so a failed write matters only if no response arrives. */
-async function converse(
+async function sendAndReceive(
   connection: Connection,
   path: string,
   request: Uint8Array,
@@ -93,7 +93,7 @@ async function converse(
   }
   let response: Uint8Array | null;
   try {
-    response = await readToEnd(untilReset(connection), maxBytes);
+    response = await readToEnd(treatResetAsEnd(connection), maxBytes);
   } catch (error) {
     throw socketError(
       "E_SOCKET_CLOSED",
@@ -134,7 +134,7 @@ export async function exchange(path: string, document: unknown, options: Exchang
     const listening = onAbort(ending, () => connection[Symbol.dispose]());
     try {
       ending.throwIfAborted();
-      return await converse(connection, path, request, maxBytes);
+      return await sendAndReceive(connection, path, request, maxBytes);
     } finally {
       listening[Symbol.dispose]();
       connection[Symbol.dispose]();

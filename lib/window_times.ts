@@ -31,7 +31,7 @@ const zones = new Map<string, ZoneOffsets | null>();
 const instants = new Map<string, number>();
 let rememberedSinceMs = performance.now();
 
-function remembered<V>(known: Map<string, V>, key: string, find: () => V): V {
+function getOrCompute<V>(known: Map<string, V>, key: string, find: () => V): V {
   if (performance.now() - rememberedSinceMs >= REMEMBERED_MS) {
     zones.clear();
     instants.clear();
@@ -43,7 +43,7 @@ function remembered<V>(known: Map<string, V>, key: string, find: () => V): V {
 }
 
 function zoneOf(name: string): ZoneOffsets | null {
-  return remembered(zones, name, () => loadTimeZone(name));
+  return getOrCompute(zones, name, () => loadTimeZone(name));
 }
 
 export function isTimeZone(name: string): boolean {
@@ -65,7 +65,7 @@ function sinceMidnightMs(time: string): number {
  * @param localMs The local date and time, read as if it were UTC
  */
 function instantOf(timeZone: string, localMs: number): number {
-  return remembered(instants, `${timeZone} ${localMs}`, () => {
+  return getOrCompute(instants, `${timeZone} ${localMs}`, () => {
     let atMs = localMs - Math.max(offsetMs(timeZone, localMs - DAY_MS), offsetMs(timeZone, localMs + DAY_MS));
     while (atMs + offsetMs(timeZone, atMs) < localMs) atMs += MINUTE_MS;
     return atMs;

@@ -6,7 +6,7 @@
 import { parseArgs } from "node:util";
 import { BUILD_VERSION } from "../contracts/core/build_info.ts";
 import type { FleetError } from "../contracts/core/errors.ts";
-import type { HoldOptions } from "../lib/hold_options.ts";
+import type { DeviceHoldOptions } from "../lib/device_hold_options.ts";
 import { usageError } from "../lib/program.ts";
 
 export const HELP_TEXT = `fleet-updater ${BUILD_VERSION}: upgrades this device's agent and system, and
@@ -75,7 +75,7 @@ export interface CommandLine {
   readonly output: OutputFormat;
   readonly select: string | undefined;
   readonly renewLedger: boolean;
-  readonly hold?: HoldOptions;
+  readonly hold?: DeviceHoldOptions;
 }
 
 function usage(problem: unknown): FleetError {

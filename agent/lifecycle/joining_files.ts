@@ -10,7 +10,7 @@ import { fleetId, receipt } from "../../contracts/membership/joining.ts";
 import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import { DeviceKey, newDeviceSeed } from "../../lib/bus/device_key.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
-import { writtenText } from "../../lib/config/written_text.ts";
+import { decodeWrittenText } from "../../lib/config/written_text.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { makeDirectoryDurably, syncDirectory } from "../../lib/durable/fsync.ts";
 import { splitPath } from "../../lib/durable/path.ts";
@@ -76,7 +76,7 @@ export class JoiningFiles {
   }
 
   readToken(): Promise<string | null> {
-    return this.#read(this.#token, (bytes) => writtenText(bytes).trim());
+    return this.#read(this.#token, (bytes) => decodeWrittenText(bytes).trim());
   }
 
   async removeToken(): Promise<void> {
@@ -102,7 +102,7 @@ export class JoiningFiles {
   }
 
   #readKey(): Promise<DeviceKey | null> {
-    return this.#read(this.#key, (bytes) => new DeviceKey(writtenText(bytes).trim()));
+    return this.#read(this.#key, (bytes) => new DeviceKey(decodeWrittenText(bytes).trim()));
   }
 
   #readJson<T>(path: string, decoder: Decoder<T>): Promise<T | null> {

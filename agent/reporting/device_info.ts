@@ -15,7 +15,7 @@ import { DEVICE_DOCUMENT_MAX_BYTES } from "../../contracts/core/limits.ts";
 import type { ReadinessStep } from "../../contracts/devices/readiness.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import { shortLine, systemFile } from "../../lib/system_files.ts";
+import { readSystemFile, shortLine } from "../../lib/system_files.ts";
 import { kernelBootId } from "../../lib/systemd/boot_id.ts";
 import type { Metering } from "./metering.ts";
 import { OwnDocument } from "./own_document.ts";
@@ -80,10 +80,10 @@ export async function readDeviceFacts(bootId?: string): Promise<DeviceFacts> {
     version: BUILD_VERSION,
     form: form(),
     arch: architecture(Deno.build.arch, "arch"),
-    os: { ...parseOsRelease(systemFile("/etc/os-release")), kernel },
+    os: { ...parseOsRelease(readSystemFile("/etc/os-release")), kernel },
     hostName,
     kernelBuild,
-    bootId: normalBootId(bootId ?? systemFile("/proc/sys/kernel/random/boot_id")),
+    bootId: normalBootId(bootId ?? readSystemFile("/proc/sys/kernel/random/boot_id")),
   };
 }
 

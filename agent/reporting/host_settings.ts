@@ -6,7 +6,7 @@
 import { accepts } from "../../contracts/core/codec.ts";
 import { defined } from "../../contracts/core/defined.ts";
 import { type Inventory, timeZoneName } from "../../contracts/devices/inventory.ts";
-import { shortLine, systemFile } from "../../lib/system_files.ts";
+import { readSystemFile, shortLine } from "../../lib/system_files.ts";
 
 /**
  * Reads the host name and the time zone. This is cheap enough for every heartbeat, so a change needs no restart.
@@ -22,7 +22,7 @@ export function readHostSettings(root: string, kernelHostName = ""): Pick<Invent
 }
 
 function firstSetting(path: string): string {
-  return systemFile(path).split("\n").map(shortLine).find((line) => line !== "" && !line.startsWith("#")) ?? "";
+  return readSystemFile(path).split("\n").map(shortLine).find((line) => line !== "" && !line.startsWith("#")) ?? "";
 }
 
 function readTimeZone(root: string): string | undefined {

@@ -14,7 +14,7 @@ import type { MachineReadings } from "../../contracts/devices/machine_health.ts"
 import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import type { Endpoints } from "../../lib/bus/nats_settings.ts";
 import { readGuardedFile, SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
-import { writtenText } from "../../lib/config/written_text.ts";
+import { decodeWrittenText } from "../../lib/config/written_text.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { CA_BUNDLE_MAX_BYTES, certificatesIn } from "../../lib/http/trusted_authorities.ts";
 import { parseServiceKey } from "../../lib/identity/token_request.ts";
@@ -163,7 +163,7 @@ async function expiryOf(
   if (path === undefined) return [];
   try {
     const bytes = await readGuardedFile(path, { what: "the file", maxBytes, forbiddenMode: 0 });
-    const endMs = read(writtenText(bytes));
+    const endMs = read(decodeWrittenText(bytes));
     return endMs === null ? [] : [endMs];
   } catch {
     // An unusable file is reported when the agent connects.

@@ -1,4 +1,4 @@
-import { systemFile } from "../../lib/system_files.ts";
+import { readSystemFile } from "../../lib/system_files.ts";
 
 /**
  * The time since the device booted, in ms. Null for a container, whose kernel is its host's.
@@ -6,6 +6,6 @@ import { systemFile } from "../../lib/system_files.ts";
  * @param root The device's root folder; empty on a real device
  */
 export function readUptimeMs(root: string): number | null {
-  const hasOwnKernel = systemFile(`${root}/run/systemd/container`) === "";
+  const hasOwnKernel = readSystemFile(`${root}/run/systemd/container`) === "";
   return hasOwnKernel ? Deno.osUptime() * 1_000 : null;
 }

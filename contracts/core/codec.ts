@@ -32,7 +32,7 @@ export function structureOf(decoder: Decoder<unknown>): Structure | undefined {
   return STRUCTURE in decoder ? decoder[STRUCTURE] as Structure : undefined;
 }
 
-function structured<T>(decoder: Decoder<T>, structure: Structure | undefined, schema: Schema): Decoder<T> {
+function withStructure<T>(decoder: Decoder<T>, structure: Structure | undefined, schema: Schema): Decoder<T> {
   return Object.assign(withSchema(schema, decoder), { [STRUCTURE]: structure });
 }
 
@@ -43,7 +43,7 @@ function structured<T>(decoder: Decoder<T>, structure: Structure | undefined, sc
  * @param refine Checks them against one another, or completes them
  */
 export function refined<T, U>(decoder: Decoder<T>, refine: (value: T, path: string) => U): Decoder<U> {
-  return structured((value, path) => refine(decoder(value, path), path), structureOf(decoder), schemaOf(decoder));
+  return withStructure((value, path) => refine(decoder(value, path), path), structureOf(decoder), schemaOf(decoder));
 }
 
 /**
@@ -197,7 +197,7 @@ export function list<T>(item: Decoder<T>, maxItems: number, minItems = 0): Decod
     if (value.length < minItems) throw decodeError(path, `has ${value.length} items, at least ${minItems}`);
     return value.map((entry, index) => item(entry, `${path}[${index}]`));
   };
-  return structured(decoder, { kind: "list", item }, { type: "array", minItems, maxItems, items: schemaOf(item) });
+  return withStructure(decoder, { kind: "list", item }, { type: "array", minItems, maxItems, items: schemaOf(item) });
 }
 
 /** Path of a member whose name is known. */
@@ -211,7 +211,7 @@ export function dataPath(path: string, name: string): string {
   return memberPath(path, /^[\w./:-]+$/.test(shown) ? shown : JSON.stringify(shown));
 }
 
-function members(value: unknown, path: string): Record<string, unknown> {
+function requireObject(value: unknown, path: string): Record<string, unknown> {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     throw decodeError(path, `must be an object, not ${typeName(value)}`);
   }
@@ -227,7 +227,7 @@ function members(value: unknown, path: string): Record<string, unknown> {
  */
 export function map<T>(key: Decoder<string>, item: Decoder<T>, maxItems: number): Decoder<Record<string, T>> {
   const decoder: Decoder<Record<string, T>> = (value, path) => {
-    const entries = Object.entries(members(value, path));
+    const entries = Object.entries(requireObject(value, path));
     if (entries.length > maxItems) throw decodeError(path, `has ${entries.length} members, at most ${maxItems}`);
     // fromEntries defines own properties, so that a key such as __proto__ stays data.
     return Object.fromEntries(entries.map(([name, entry]) => {
@@ -236,7 +236,7 @@ export function map<T>(key: Decoder<string>, item: Decoder<T>, maxItems: number)
     }));
   };
   const parts = { propertyNames: schemaOf(key), additionalProperties: schemaOf(item) };
-  return structured(decoder, { kind: "map", item, key }, { type: "object", maxProperties: maxItems, ...parts });
+  return withStructure(decoder, { kind: "map", item, key }, { type: "object", maxProperties: maxItems, ...parts });
 }
 
 /** Marks the decoder of a member that may be absent. */
@@ -273,7 +273,7 @@ export function isOptional(decoder: Decoder<unknown>): boolean {
  */
 export function nullable<T>(decoder: Decoder<T>): Decoder<T | null> {
   const schema: Schema = { ...schemaOf(decoder), nullable: true };
-  return structured((value, path) => value === null ? null : decoder(value, path), structureOf(decoder), schema);
+  return withStructure((value, path) => value === null ? null : decoder(value, path), structureOf(decoder), schema);
 }
 
 /** Decoders of an object's members, by name. */
@@ -300,7 +300,7 @@ export function object<S extends Shape>(shape: S): Decoder<ObjectOf<S>> {
   const entries = Object.entries(shape);
   const fields = entries.map(([name, decode]) => ({ name, decode, suffix: `.${name}`, mayLack: isOptional(decode) }));
   const decoder: Decoder<ObjectOf<S>> = (value, path) => {
-    const source = members(value, path);
+    const source = requireObject(value, path);
     const result: Record<string, unknown> = {};
     for (const { name, decode, suffix, mayLack } of fields) {
       const member = Object.hasOwn(source, name) ? source[name] : undefined;
@@ -311,7 +311,7 @@ export function object<S extends Shape>(shape: S): Decoder<ObjectOf<S>> {
   };
   const required = entries.filter(([, member]) => !isOptional(member)).map(([name]) => name);
   const properties = Object.fromEntries(entries.map(([name, member]) => [name, schemaOf(member)]));
-  return structured(decoder, { kind: "object", members: shape }, { type: "object", required, properties });
+  return withStructure(decoder, { kind: "object", members: shape }, { type: "object", required, properties });
 }
 
 const UTF8 = new TextDecoder("utf-8", { ignoreBOM: true });

@@ -31,10 +31,11 @@ const REPOSITORY_REGEXP = /^[a-z0-9]+(?:(?:\.|__?|-+)[a-z0-9]+)*(?:\/[a-z0-9]+(?
 const TAG_REGEXP = /^\w[\w.-]*$/;
 const DIGEST_REGEXP = /^sha256:[0-9a-f]{64}$/;
 
-const unanchored = ({ source }: RegExp) => source.slice(1, -1);
+const stripAnchors = ({ source }: RegExp) => source.slice(1, -1);
 /** A whole reference in Go's syntax, for the API server. It does not limit the port or the lengths of the parts. */
-export const OCI_REFERENCE_PATTERN: string = `^oci://(?i:${unanchored(HOST_REGEXP)})/${unanchored(REPOSITORY_REGEXP)}` +
-  `(?::${unanchored(TAG_REGEXP)}|@${unanchored(DIGEST_REGEXP)})$`;
+export const OCI_REFERENCE_PATTERN: string =
+  `^oci://(?i:${stripAnchors(HOST_REGEXP)})/${stripAnchors(REPOSITORY_REGEXP)}` +
+  `(?::${stripAnchors(TAG_REGEXP)}|@${stripAnchors(DIGEST_REGEXP)})$`;
 
 /** Whether a text is a SHA-256 digest as registries write it. */
 export function isOciDigest(text: string): boolean {
@@ -69,7 +70,7 @@ export function parseOciReference(text: string): OciReference | OciReferenceProb
   if (host.includes("@")) return { problem: "must not contain credentials" };
   if (!isHost(host)) return { problem: "has an invalid host or port" };
   if (slash < 0) return { problem: "names no repository" };
-  return withTarget(host, rest.slice(slash + 1));
+  return parseRepositoryAndTarget(host, rest.slice(slash + 1));
 }
 
 /** Validated by the URL parser, because host and port are inserted into a URL verbatim. */
@@ -79,14 +80,14 @@ function isHost(host: string): boolean {
   return (port === undefined || Number(port) > 0) && URL.canParse(`https://${host}/`);
 }
 
-function withTarget(host: string, path: string): OciReference | OciReferenceProblem {
+function parseRepositoryAndTarget(host: string, path: string): OciReference | OciReferenceProblem {
   const at = path.indexOf("@");
   const colon = path.indexOf(":");
   if (at >= 0) {
     if (colon >= 0 && colon < at) return { problem: "has a tag and a digest; use only one" };
     const digest = path.slice(at + 1);
     if (!DIGEST_REGEXP.test(digest)) return { problem: "has a digest that is not sha256: and 64 hexadecimal digits" };
-    return withRepository(host, path.slice(0, at), { kind: "digest", digest });
+    return buildReference(host, path.slice(0, at), { kind: "digest", digest });
   }
   if (colon < 0) return { problem: "has neither a tag nor a digest; a default such as latest is never assumed" };
   const tag = path.slice(colon + 1);
@@ -94,10 +95,10 @@ function withTarget(host: string, path: string): OciReference | OciReferenceProb
     return { problem: `has a tag of ${tag.length} characters, at most ${OCI_TAG_MAX_CHARS}` };
   }
   if (!TAG_REGEXP.test(tag)) return { problem: "has a tag with characters other than A-Z a-z 0-9 _ . -" };
-  return withRepository(host, path.slice(0, colon), { kind: "tag", tag });
+  return buildReference(host, path.slice(0, colon), { kind: "tag", tag });
 }
 
-function withRepository(
+function buildReference(
   host: string,
   repository: string,
   target: OciReference["target"],

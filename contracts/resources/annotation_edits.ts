@@ -14,7 +14,7 @@ export type AnnotationEdits = Readonly<Record<string, string | null | undefined>
 /** Maximum size of a resource's annotations as JSON, in bytes. It leaves room for the largest spec and its status. */
 export const ANNOTATIONS_MAX_BYTES = 64 * 1_024;
 
-const limited = boundedJson(annotations, ANNOTATIONS_MAX_BYTES);
+const boundedAnnotations = boundedJson(annotations, ANNOTATIONS_MAX_BYTES);
 
 /** Kubernetes checks the key like a label's, but allows capital letters in its prefix. */
 function annotationKey(key: unknown, path: string): string {
@@ -39,12 +39,12 @@ function editsDecoder(key: Decoder<string>, additions: Decoder<Annotations>): De
 }
 
 /** Decodes the edits that a store takes. */
-export const annotationEdits: Decoder<AnnotationEdits> = editsDecoder(annotationKey, limited);
+export const annotationEdits: Decoder<AnnotationEdits> = editsDecoder(annotationKey, boundedAnnotations);
 
 /** Takes any key and any size, because earlier releases accepted such manifests. See {@link storableEdits}. */
 export const manifestAnnotations: Decoder<AnnotationEdits> = editsDecoder((key) => String(key), annotations);
 
-function edited(stored: Annotations, edits: AnnotationEdits): Annotations {
+function applyEdits(stored: Annotations, edits: AnnotationEdits): Annotations {
   const entries = Object.entries({ ...stored, ...defined(edits) });
   return Object.fromEntries(entries.filter(([, text]) => text !== null)) as Annotations;
 }
@@ -53,14 +53,14 @@ function edited(stored: Annotations, edits: AnnotationEdits): Annotations {
  * Whether the edits add annotations other than the fleet's own. Kubernetes allows larger annotations, and a resource
  * above our limit must still accept the fleet's own annotation.
  */
-function addsNotes(edits: AnnotationEdits): boolean {
+function addsUserAnnotations(edits: AnnotationEdits): boolean {
   return Object.entries(edits).some(([key, text]) => typeof text === "string" && key !== IDENTITY_ANNOTATION);
 }
 
 /** @throws {FleetError} `E_DECODE` if an edit leaves too much */
 export function withEdits(stored: Annotations = {}, edits: AnnotationEdits = {}): Annotations {
-  const all = edited(stored, edits);
-  return addsNotes(edits) ? limited(all, "metadata.annotations") : all;
+  const all = applyEdits(stored, edits);
+  return addsUserAnnotations(edits) ? boundedAnnotations(all, "metadata.annotations") : all;
 }
 
 /** Leaves out the edits that a store would refuse, each with a warning. */
@@ -74,9 +74,9 @@ export function storableEdits(
   );
   const valid = entries.filter(([key]) => accepts(annotationKey, key));
   const edits = Object.fromEntries(valid);
-  if (!addsNotes(edits) || accepts(limited, edited(stored, edits))) return { edits, warnings };
+  if (!addsUserAnnotations(edits) || accepts(boundedAnnotations, applyEdits(stored, edits))) return { edits, warnings };
   return {
-    edits: Object.fromEntries(valid.filter(([key, text]) => !addsNotes({ [key]: text }))),
+    edits: Object.fromEntries(valid.filter(([key, text]) => !addsUserAnnotations({ [key]: text }))),
     warnings: [...warnings, `no annotation is added or changed: together they exceed ${ANNOTATIONS_MAX_BYTES} bytes`],
   };
 }

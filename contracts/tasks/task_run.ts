@@ -53,9 +53,9 @@ export const TASK_RUN_IMMUTABLE = {
 export const emptyPolicy: Decoder<Readonly<Record<never, never>>> = (
   value: unknown,
   path: string,
-): Readonly<Record<never, never>> => noMembers(value, path, "systemUpgradeV1");
+): Readonly<Record<never, never>> => requireNoMembers(value, path, "systemUpgradeV1");
 
-function noMembers(value: unknown, path: string, workload: string): Readonly<Record<never, never>> {
+function requireNoMembers(value: unknown, path: string, workload: string): Readonly<Record<never, never>> {
   object({})(value, path);
   const [name] = Object.keys(value as object);
   if (name === undefined) return {};
@@ -84,7 +84,7 @@ const specShape = object({
   ),
   rebootV1: described(
     "Reboots each device once, unless it has booted since the run was created. Always {}.",
-    optional((value, path) => noMembers(value, path, "rebootV1")),
+    optional((value, path) => requireNoMembers(value, path, "rebootV1")),
     EMPTY,
   ),
 });

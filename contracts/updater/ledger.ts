@@ -230,7 +230,7 @@ export function isUpgrading({ run }: Ledger): boolean {
 }
 
 /** The entries that must still be kept. `clockMs` must never decrease, or a forgotten attempt could run again. */
-export function unexpired(entries: readonly LedgerEntry[], clockMs: number): LedgerEntry[] {
+export function dropExpired(entries: readonly LedgerEntry[], clockMs: number): LedgerEntry[] {
   return entries.filter(({ expiresAt }) => Date.parse(expiresAt) > clockMs);
 }
 

@@ -307,7 +307,7 @@ export type AttemptOutcome = {
   readonly at: string;
 };
 
-const answered = object({ protocol: integer(1), ok: flag });
+const responseHeader = object({ protocol: integer(1), ok: flag });
 const success = object({
   state: updaterState,
   /** For `upgrade`: the attempt's outcome. */
@@ -329,7 +329,7 @@ export type UpdaterResponse =
 
 /** Decodes a response. */
 export const updaterResponse: Decoder<UpdaterResponse> = (value: unknown, path: string): UpdaterResponse => {
-  const { ok } = answered(value, path);
+  const { ok } = responseHeader(value, path);
   return ok ? { ok, ...success(value, path) } : { ok, error: failure(value, path).error };
 };
 

@@ -41,7 +41,7 @@ export interface StoreConfig extends EmbeddedStoreOptions {
  */
 export async function openStore(config: StoreConfig): Promise<ResourceStore> {
   const { bus, cluster, clusterOptions, role = "client", space, ...options } = config;
-  const resources = async () => new BucketRoom(space).around(await bus.bucket(BUCKETS.resources));
+  const resources = async () => new BucketRoom(space).wrap(await bus.bucket(BUCKETS.resources));
   if (cluster !== undefined) {
     const identity = role === "client" ? { fieldManager: "fleetctl", yieldsFields: true } : {
       fieldManager: "fleet-operator",

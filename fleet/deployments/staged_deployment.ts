@@ -10,7 +10,7 @@ import type { DesiredDeployment, FleetDeployment } from "../../contracts/deploym
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
 import type { StableVersion } from "../../contracts/history/stable_versions.ts";
-import { memoized } from "../../lib/memoized.ts";
+import { memoize } from "../../lib/memoize.ts";
 import type { Change } from "../rollout/change.ts";
 import { summaryIn } from "../rollout/migration.ts";
 import type { ValueSource } from "../secrets/device_values.ts";
@@ -88,7 +88,7 @@ export function subjectOf(uid: string, part: Part): string {
 }
 
 /** Describes a deployment to the rollout rules. It is cached, because every device's plan needs its costly digests. */
-export const deploymentChange = memoized(({ metadata, spec, status }: FleetDeployment): Change => ({
+export const deploymentChange = memoize(({ metadata, spec, status }: FleetDeployment): Change => ({
   noun: "deployment",
   attemptNoun: "change",
   title: workloadTitle(spec.podmanV0),

@@ -12,7 +12,7 @@ import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 import type { DeviceValues } from "../../contracts/containers/secrets.ts";
 import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { isStable } from "../../contracts/rollouts/rollout_record.ts";
-import { memoized } from "../../lib/memoized.ts";
+import { memoize } from "../../lib/memoize.ts";
 import type { Change } from "../rollout/change.ts";
 import { listedIn } from "../rollout/gate.ts";
 import { type SecretCatalog, valueChangeText } from "../secrets/catalog.ts";
@@ -26,7 +26,7 @@ import {
 } from "./staged_deployment.ts";
 
 /** Caches a list of versions as a set: every device searches it, and a secret may be set for thousands of groups. */
-const setOf = memoized((versions: readonly string[]) => new Set(versions));
+const setOf = memoize((versions: readonly string[]) => new Set(versions));
 
 /** A device's values for a workload: the `latest`, which it gets in its wave, and the `stable` ones until then. */
 export function valuesFor(

@@ -9,7 +9,7 @@ import type { Device, DeviceStatus } from "../../contracts/membership/device_res
 import { canonicalDigest, sha256Hex } from "../../contracts/core/digest.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { StableVersion } from "../../contracts/history/stable_versions.ts";
-import { memoized } from "../../lib/memoized.ts";
+import { memoize } from "../../lib/memoize.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import { joined } from "../display/format.ts";
 import { comebackAfter, isSoonAfter } from "../liveness/exposure.ts";
@@ -45,7 +45,7 @@ export function releaseVersion(
 }
 
 /** Describes a release to the rollout rules. It is cached, because every device's plan needs its costly digests. */
-export const releaseChange = memoized(({ metadata, spec, spec: { version }, status }: AgentRelease): Change => ({
+export const releaseChange = memoize(({ metadata, spec, spec: { version }, status }: AgentRelease): Change => ({
   noun: "release",
   attemptNoun: "upgrade",
   title: `version ${version}`,

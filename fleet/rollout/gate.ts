@@ -4,7 +4,7 @@
  * @module
  */
 import type { Cohort, RolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
-import { memoized } from "../../lib/memoized.ts";
+import { memoize } from "../../lib/memoize.ts";
 import { holdRule } from "./holds.ts";
 import type { Target } from "./target.ts";
 
@@ -22,7 +22,7 @@ export function placesOf({ leaving = [], offered, started, succeeded }: Cohort):
 }
 
 /** The record's lists of devices, as sets. `taken` devices have started. `admitted` adds those that may start. */
-export const listedIn = memoized(({ cohorts = [], inFlight, members }: RolloutRecord) => {
+export const listedIn = memoize(({ cohorts = [], inFlight, members }: RolloutRecord) => {
   const taken = new Set(cohorts.flatMap(({ started, succeeded }) => [...started, ...succeeded]));
   const admitted = taken.union(new Set(cohorts.flatMap(({ offered }) => offered)));
   return { members: new Set(members.map(({ id }) => id)), admitted, taken, inFlight: new Set(inFlight) };

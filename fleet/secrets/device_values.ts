@@ -12,7 +12,7 @@ import type { Device, DeviceStatus } from "../../contracts/membership/device_res
 import type { PodmanV0 } from "../../contracts/containers/podman_workload.ts";
 import { type DeviceValues, registryOf, VALUES_ENTRY_SCHEMA } from "../../contracts/containers/secrets.ts";
 import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
-import { memoized } from "../../lib/memoized.ts";
+import { memoize } from "../../lib/memoize.ts";
 import type { KnownSecret, Recipient, SecretCatalog } from "./catalog.ts";
 
 /** Where a device's values come from. */
@@ -30,7 +30,7 @@ export function sourceOf({ metadata, status }: Device, groups: readonly string[]
 type Named = Readonly<Record<"secrets" | "labels" | "registries", readonly string[]>>;
 
 /** The names of the secrets, labels and registries that a workload uses. */
-export const namedBy = memoized((workload: PodmanV0): Named => {
+export const namedBy = memoize((workload: PodmanV0): Named => {
   const all = (names: (container: PodmanV0["containers"][number]) => string[]) =>
     [...new Set(workload.containers.flatMap(names))].sort();
   return {

@@ -87,7 +87,7 @@ export class SecretStore {
 
   async #bucket(): Promise<KvBucket> {
     try {
-      return this.#room.around(await this.#bus.bucket(BUCKETS.secrets));
+      return this.#room.wrap(await this.#bus.bucket(BUCKETS.secrets));
     } catch (cause) {
       if (!isFleetError(cause, "E_BUS_NO_BUCKET") && !isFleetError(cause, "E_BUS_AUTH")) throw cause;
       throw new FleetError(

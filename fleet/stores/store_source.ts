@@ -52,7 +52,7 @@ export async function* watchResources<K extends ResourceKind>(
   const vanished = new VanishedKeys(() => new Set(names));
   for await (const event of store.watch(kind, signal)) {
     const keyed = sourceEvent(event);
-    for (const name of vanished.after(keyed)) {
+    for (const name of vanished.observe(keyed)) {
       names.delete(name);
       yield { kind: "delete", name };
     }

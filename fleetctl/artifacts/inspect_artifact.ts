@@ -145,13 +145,13 @@ async function inspectReference(reference: OciReference, options: InspectOptions
   const subject = { shownUrl: ociReferenceText(reference), action: "inspect" };
   using run = openFetchRun(subject, options.fetching, options.signal);
   const session = new RegistrySession(run, reference);
-  const { document, digest, mediaType } = await withRetries(run, () => session.document(ociTargetName(reference)));
+  const { document, digest, mediaType } = await withRetries(run, () => session.readDocument(ociTargetName(reference)));
   const pinned = ociReferenceText({ ...reference, target: { kind: "digest", digest } });
   const arches = document.kind === "index" ? archesOfIndex(document.entries) : archesOfManifest(document.manifest);
   const agents: InspectedAgent[] = [];
   for (const arch of arches) {
     try {
-      const manifest = await withRetries(run, () => session.manifest(document, arch));
+      const manifest = await withRetries(run, () => session.resolveManifest(document, arch));
       agents.push(await inspectAgent(manifest, arch, pinned, options));
     } catch (error) {
       agents.push({ arch, url: pinned, problem: problemOf(error) });

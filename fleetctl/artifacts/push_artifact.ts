@@ -100,7 +100,7 @@ export async function pushArtifact(
   }
   for (const manifest of plan.manifests) await withRetries(run, () => uploader.manifest(manifest, manifest.digest));
   await withRetries(run, () => uploader.manifest(plan.top, tag));
-  const stored = await withRetries(run, () => session.document(tag));
+  const stored = await withRetries(run, () => session.readDocument(tag));
   if (stored.digest !== plan.top.digest) {
     const problem = `the tag points to ${stored.digest}, not ${plan.top.digest}: someone else is pushing to it`;
     throw fetchError(run, "E_FETCH_MANIFEST", problem, "policy");

@@ -8,7 +8,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import { errorText } from "../../contracts/core/errors.ts";
 import { readToEnd } from "../../lib/byte_io.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../lib/config/read_config.ts";
-import { writtenSecret, writtenText } from "../../lib/config/written_text.ts";
+import { decodeWrittenSecret, decodeWrittenText } from "../../lib/config/written_text.ts";
 import { loginOf, type RegistryLogin } from "../../lib/oci/registry_auth.ts";
 import { inputError } from "../../lib/program.ts";
 import type { Environment } from "../connection/settings.ts";
@@ -67,10 +67,12 @@ async function resolveLogin(
   if (user !== undefined) {
     const password = passwordFile === undefined
       ? environment("FLEETCTL_REGISTRY_PASSWORD")
-      : await readSecretFile(passwordFile, writtenSecret);
+      : await readSecretFile(passwordFile, decodeWrittenSecret);
     if (password !== undefined && password !== "") return { user, password };
     throw inputError("the registry user has no password: use --registry-password-file or FLEETCTL_REGISTRY_PASSWORD");
   }
   if (passwordFile !== undefined) throw inputError("the registry password has no user: use --registry-user");
-  return authFile === undefined ? undefined : loginOf(await readSecretFile(authFile, writtenText), host, authFile);
+  return authFile === undefined
+    ? undefined
+    : loginOf(await readSecretFile(authFile, decodeWrittenText), host, authFile);
 }

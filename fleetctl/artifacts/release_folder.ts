@@ -15,7 +15,7 @@ import {
   shortText,
   version,
 } from "../../contracts/core/formats.ts";
-import { writtenText } from "../../lib/config/written_text.ts";
+import { decodeWrittenText } from "../../lib/config/written_text.ts";
 import { inputError } from "../../lib/program.ts";
 import { type PushFile, type PushPlan, pushPlan, readPushFile } from "./push_plan.ts";
 
@@ -76,7 +76,7 @@ async function readListing(folder: string) {
     throw new Error("release.json does not match SHA256SUMS; copy or build the folder again");
   }
   try {
-    return releaseJson(JSON.parse(writtenText(bytes)), "");
+    return releaseJson(JSON.parse(decodeWrittenText(bytes)), "");
   } catch (error) {
     throw new Error(`release.json: ${errorText(error)}`);
   }

@@ -4,7 +4,7 @@
  * @module
  */
 import { join, relative } from "node:path";
-import { writtenText } from "../../lib/config/written_text.ts";
+import { decodeWrittenText } from "../../lib/config/written_text.ts";
 import { readInput } from "../manifest/read_input.ts";
 import { FILE_MAX_BYTES, unreadable } from "./budget.ts";
 import type { ComposeFile } from "./field.ts";
@@ -43,7 +43,7 @@ export async function readEnvFile(name: string, outer: Variables, parse = parseE
   const bytes = await readInput(name, FILE_MAX_BYTES);
   if (bytes.length > FILE_MAX_BYTES) throw unreadable(`${name}: has more than ${FILE_MAX_BYTES} bytes`);
   outer.budget.spendOnFile(bytes);
-  const text = writtenText(bytes);
+  const text = decodeWrittenText(bytes);
   if (/[\0\ufffd]/.test(text)) throw unreadable(`${name}: is not UTF-8`);
   try {
     const values = parse(text, outer);

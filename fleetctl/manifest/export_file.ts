@@ -17,7 +17,7 @@ import { identityAnnotations, resourceIdentity } from "../../contracts/resources
 import { KINDS, qualifiedName } from "../../fleet/kinds/registry.ts";
 import type { OnMalformed, ResourceInput, ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
-import { writtenText } from "../../lib/config/written_text.ts";
+import { decodeWrittenText } from "../../lib/config/written_text.ts";
 
 /** Maximum size of a file that `fleetctl import` reads, in bytes: 100,000 devices of 4 KiB, twice the usual size. */
 export const IMPORT_MAX_BYTES = 400 * 1_024 * 1_024;
@@ -108,7 +108,7 @@ export function readExport(file: string, bytes: Uint8Array, onSkipped?: OnMalfor
   const exportFile = object({ kind: oneOf(["List"]), items: list(item, Number.MAX_SAFE_INTEGER) });
   try {
     if (bytes.length > IMPORT_MAX_BYTES) throw new Error(`it has more than ${IMPORT_MAX_BYTES} bytes`);
-    const items = exportFile(JSON.parse(writtenText(bytes)), "").items.flat();
+    const items = exportFile(JSON.parse(decodeWrittenText(bytes)), "").items.flat();
     const seen = new Set<string>();
     for (const name of items.map(({ kind, name }) => qualifiedName(kind, name))) {
       if (seen.has(name)) throw new Error(`it has ${name} twice`);

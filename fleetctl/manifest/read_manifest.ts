@@ -135,7 +135,7 @@ function quotesHint(
   document: YamlDocument,
 ): string | undefined {
   const member = memberAt(item, base, problem.path);
-  const value = member?.holder[member.key];
+  const value = member?.parent[member.key];
   if (typeof value !== "number" && typeof value !== "boolean" && value !== null) return undefined;
   const source = document.plainSourceOf(problem.path);
   if (source === undefined || source === "") return undefined;

@@ -34,8 +34,8 @@ import { readRestoreHold, setRestoreHold } from "../../lib/bus/admin/restore_hol
 import {
   BACKUP_CHUNK_BYTES,
   readArchive,
+  readStreamFacts,
   type StreamFacts,
-  streamFacts,
   writeArchive,
 } from "../../lib/bus/admin/stream_archive.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
@@ -92,7 +92,7 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
   // Resources are saved first, so that whatever they refer to, such as a run's plan, is in the backup too. Only keys
   // are saved earlier, so that a device whose key is in the backup also has its groups there.
   for (const name of new Set([BUCKETS.logins, BUCKETS.resources, ...BUCKET_SPECS.map((spec) => spec.name)])) {
-    const found = await streamFacts(core, streamName(name));
+    const found = await readStreamFacts(core, streamName(name));
     if (found?.config.storage !== "file" || name === BUCKETS.deviceHeartbeat) {
       // An earlier release restores these settings as they are, and its operator accepts heartbeats only in memory.
       if (found !== null) buckets.push({ name, ...found, config: { ...found.config, storage: "memory" } });
@@ -310,7 +310,7 @@ async function verifiedManifest(folder: Folder): Promise<Decoded<typeof manifest
 async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Promise<Map<BucketName, StreamFacts>> {
   const existing = new Map<BucketName, StreamFacts>();
   for (const { name } of BUCKET_SPECS) {
-    const found = await streamFacts(core, streamName(name));
+    const found = await readStreamFacts(core, streamName(name));
     if (found === null) continue;
     if (found.state.messages !== await signsOfLife(core, name) && !replace) {
       throw conflict(
@@ -327,7 +327,7 @@ export const STILL_CONNECTED = "an operator or dashboard is connected, or fleetc
 export async function isAnybodyWatching(core: BusCore): Promise<boolean> {
   // An operator on Kubernetes watches only the device info bucket, and a dashboard only the resources bucket.
   for (const name of [BUCKETS.deviceInfo, BUCKETS.resources]) {
-    if (await streamFacts(core, streamName(name)) !== null && await isWatched(core, name)) return true;
+    if (await readStreamFacts(core, streamName(name)) !== null && await isWatched(core, name)) return true;
   }
   return false;
 }

@@ -8,7 +8,7 @@ import { basename, join } from "node:path";
 import { BUCKET_SPECS } from "../../contracts/buckets.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { streamName } from "../../contracts/subjects.ts";
-import { streamFacts } from "../../lib/bus/admin/stream_archive.ts";
+import { readStreamFacts } from "../../lib/bus/admin/stream_archive.ts";
 import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { isDataLostBetween, MANIFEST_FILE } from "./backup.ts";
 import { savedAuthorityKey } from "./backup_keys.ts";
@@ -79,7 +79,7 @@ export async function bytesReservedOn(folder: Folder, dataDir: string | undefine
   if (!stores.some((path) => isSameDisk(path, folder.path))) return 0;
   let bytes = 0;
   for (const { name } of BUCKET_SPECS) {
-    const found = await streamFacts(core, streamName(name));
+    const found = await readStreamFacts(core, streamName(name));
     if (found?.config.storage === "file") {
       bytes += Math.max(0, Number(found.config.max_bytes) - Number(found.state.bytes));
     }

@@ -8,7 +8,7 @@ import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import type { Decoder } from "../../contracts/core/codec.ts";
 import { errorText, FleetError } from "../../contracts/core/errors.ts";
-import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts";
+import { decodeWrittenText, parseWrittenJson } from "../../lib/config/written_text.ts";
 import { syncDirectory } from "../../lib/durable/fsync.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
@@ -30,7 +30,9 @@ export class Folder {
   /** Reads a file, including its unsaved changes. Null if there is no such file. */
   read(name: string): string | null {
     const changed = this.changes.get(name);
-    return changed !== undefined ? changed : this.#ifPresent(name, (path) => writtenText(Deno.readFileSync(path)));
+    return changed !== undefined
+      ? changed
+      : this.#ifPresent(name, (path) => decodeWrittenText(Deno.readFileSync(path)));
   }
 
   /** Reads and decodes a JSON file. Null if there is no such file. */

@@ -8,7 +8,7 @@ import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { authorityDigest, type ServerTrust } from "../../contracts/devices/server_move.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
 import type { Served } from "./served.ts";
-import { certificatesIn, trustedAuthorities } from "../../lib/http/trusted_authorities.ts";
+import { certificatesIn, readTrustedAuthorities } from "../../lib/http/trusted_authorities.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { anchorsOf, coveredHosts, lastIssuer, rejection } from "./certificates.ts";
 import { AUTHORITY } from "./control_files.ts";
@@ -102,7 +102,7 @@ async function trustLoss(before: Served, after: Served, readTrust: ReadTrust): P
  */
 async function authorityLoss(before: Served, after: Served, readTrust: ReadTrust): Promise<string[]> {
   if (before.chain === after.chain && before.trusted === after.trusted) return [];
-  const system = trustedAuthorities(undefined).join("");
+  const system = readTrustedAuthorities(undefined).join("");
   const anchors = await anchorsOf(before.chain, before.trusted + system);
   if (anchors.length === 0 && await lastIssuer(before.chain) === await lastIssuer(after.chain)) return [];
   if (await rejectionOf(after, anchors.join("\n")) !== null) {

@@ -62,7 +62,7 @@ export class BucketRoom {
   }
 
   /** The bucket, with every write essential but `create`. */
-  around(bucket: KvBucket): KvBucket {
+  wrap(bucket: KvBucket): KvBucket {
     return {
       name: bucket.name,
       get: (key) => bucket.get(key),

@@ -99,7 +99,7 @@ export class WatchProgress {
     const target = (last && !matchesFilter(filter, last.key) ? await bucket.last?.(filter) : last) ?? START;
     // The watch had seen more before we asked: a stale replica has answered, or the bucket was restored or recreated.
     if (!isAtOrPast(target, position)) return false;
-    if (run.isCurrent && !isAtOrPast(run.position, target)) await this.#until(run, target);
+    if (run.isCurrent && !isAtOrPast(run.position, target)) await this.#waitForPosition(run, target);
     if (!run.isCurrent || !isAtOrPast(run.position, target)) return false;
     // The server skips a replaced write, even the target. Its replacement may lie past this target, but not the next.
     if (run.firstSkipped <= target.revision) return round < ROUNDS_MAX && await this.#check(round + 1);
@@ -107,7 +107,7 @@ export class WatchProgress {
     return true;
   }
 
-  async #until(run: Run, target: Position): Promise<void> {
+  async #waitForPosition(run: Run, target: Position): Promise<void> {
     const waiting = new AbortController();
     run.onAdvance = () => {
       if (!run.isCurrent || isAtOrPast(run.position, target)) waiting.abort("over");

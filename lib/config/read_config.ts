@@ -11,11 +11,11 @@ import { readToEnd } from "../byte_io.ts";
 import { fileSystemError } from "../durable/file_system.ts";
 import {
   CONFIG_PROBLEMS_MAX,
+  decodeWrittenSecret,
+  decodeWrittenText,
   hiddenCause,
   parseWrittenJson,
   type WrittenJson,
-  writtenSecret,
-  writtenText,
 } from "./written_text.ts";
 
 /** Maximum size of a configuration file, in bytes. */
@@ -82,7 +82,7 @@ export async function readConfig<T>(path: string, decoder: Decoder<T>, options: 
       maxBytes: CONFIG_MAX_BYTES,
       forbiddenMode: MODE_WORLD_WRITABLE,
     });
-    read = parseWrittenJson(writtenText(bytes));
+    read = parseWrittenJson(decodeWrittenText(bytes));
   } catch (error) {
     throw new ConfigError(path, [fileProblem(path, error)], guardedFileFault(error));
   }
@@ -155,7 +155,7 @@ export async function readGuardedFile(path: string, options: GuardedFileOptions)
 /** Reads a file that only its owner and group may access. @throws as {@link readGuardedFile}, or if it is not text */
 export async function readSecretFile(path: string): Promise<string> {
   const options = { what: "the secret", maxBytes: SECRET_FILE_MAX_BYTES, forbiddenMode: MODE_WORLD_ANY };
-  return writtenSecret(await readGuardedFile(path, options));
+  return decodeWrittenSecret(await readGuardedFile(path, options));
 }
 
 /**

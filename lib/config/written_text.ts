@@ -19,7 +19,7 @@ export function textEncoding([first, second]: Uint8Array): string {
 const REPLACEMENT_CHARACTER = "\ufffd";
 
 /** Decodes a file by its byte-order mark, or as UTF-8. Invalid bytes become U+FFFD. */
-export function writtenText(bytes: Uint8Array): string {
+export function decodeWrittenText(bytes: Uint8Array): string {
   return new TextDecoder(textEncoding(bytes)).decode(bytes);
 }
 
@@ -28,8 +28,8 @@ export function writtenText(bytes: Uint8Array): string {
  *
  * @throws {Error} when the file is not text
  */
-export function writtenSecret(bytes: Uint8Array): string {
-  const text = writtenText(bytes);
+export function decodeWrittenSecret(bytes: Uint8Array): string {
+  const text = decodeWrittenText(bytes);
   if (text.includes(REPLACEMENT_CHARACTER)) throw new Error("it is not UTF-8 text");
   let length = text.length;
   while (text[length - 1] === "\n" || text[length - 1] === "\r") length--;
@@ -82,7 +82,7 @@ export interface WrittenJson {
  */
 export function parseWrittenJson(text: string): WrittenJson {
   const reader = new JsonReader(text);
-  const value = reader.document();
+  const value = reader.readDocument();
   return { value, repeated: reader.repeated };
 }
 
@@ -110,20 +110,20 @@ class JsonReader {
     this.#text = text;
   }
 
-  document(): unknown {
-    const value = this.#value();
-    if (this.#next() !== undefined) this.#refuse("unexpected text after the document");
+  readDocument(): unknown {
+    const value = this.#readValue();
+    if (this.#peek() !== undefined) this.#refuse("unexpected text after the document");
     return value;
   }
 
-  #place(at: number): string {
+  #lineAndColumn(at: number): string {
     const before = this.#text.slice(0, at);
     const start = before.lastIndexOf("\n") + 1;
     return `line ${before.split("\n").length}, column ${[...before.slice(start)].length + 1}`;
   }
 
   #fail(problem: string, at = this.#at): never {
-    throw new FleetError(`${this.#place(at)}: ${problem}`, { code: "E_DECODE", failureClass: "policy" });
+    throw new FleetError(`${this.#lineAndColumn(at)}: ${problem}`, { code: "E_DECODE", failureClass: "policy" });
   }
 
   /** Fails at an unexpected token, naming a common mistake if it is one. */
@@ -134,21 +134,21 @@ class JsonReader {
   }
 
   /** Skips whitespace and peeks at the next character; undefined at the end. */
-  #next(): string | undefined {
+  #peek(): string | undefined {
     BLANKS_REGEXP.lastIndex = this.#at;
     BLANKS_REGEXP.test(this.#text);
     this.#at = BLANKS_REGEXP.lastIndex;
     return this.#text[this.#at];
   }
 
-  #value(): unknown {
-    switch (this.#next()) {
+  #readValue(): unknown {
+    switch (this.#peek()) {
       case "{":
-        return this.#object();
+        return this.#readObject();
       case "[":
-        return this.#list();
+        return this.#readList();
       case '"':
-        return this.#string();
+        return this.#readString();
     }
     WORD_REGEXP.lastIndex = this.#at;
     const word = WORD_REGEXP.exec(this.#text)?.[0] ?? "";
@@ -160,7 +160,7 @@ class JsonReader {
     return JSON.parse(word);
   }
 
-  #string(): string {
+  #readString(): string {
     const start = this.#at++;
     for (let next = this.#text[this.#at]; next !== '"'; next = this.#text[this.#at]) {
       if (next === undefined || next === "\n" || next === "\r") {
@@ -179,11 +179,11 @@ class JsonReader {
   }
 
   /** Reads a bracketed, comma-separated sequence. */
-  #parts(close: "]" | "}", readPart: () => void): void {
+  #readSequence(close: "]" | "}", readPart: () => void): void {
     const open = this.#at++;
     if (++this.#depth > JSON_DEPTH_MAX) this.#fail(`the document is nested deeper than ${JSON_DEPTH_MAX} levels`, open);
     const isOver = () => {
-      const next = this.#next();
+      const next = this.#peek();
       if (next === undefined) this.#fail(`unclosed bracket: expected ${close}`, open);
       return next === close;
     };
@@ -198,35 +198,35 @@ class JsonReader {
     this.#depth--;
   }
 
-  #list(): unknown[] {
+  #readList(): unknown[] {
     const items: unknown[] = [];
-    this.#parts("]", () => items.push(this.#value()));
+    this.#readSequence("]", () => items.push(this.#readValue()));
     return items;
   }
 
-  #object(): unknown {
+  #readObject(): unknown {
     const members = new Map<string, unknown>();
     const places = new Map<string, number>();
-    this.#parts("}", () => {
-      if (this.#next() !== '"') this.#refuse('expected a key in double quotes (")');
+    this.#readSequence("}", () => {
+      if (this.#peek() !== '"') this.#refuse('expected a key in double quotes (")');
       const at = this.#at;
-      const name = this.#string();
-      if (this.#next() !== ":") this.#refuse("expected a colon after the key");
+      const name = this.#readString();
+      if (this.#peek() !== ":") this.#refuse("expected a colon after the key");
       this.#at++;
       const first = places.get(name);
       // Capped, because locating each one scans the text before it.
       if (first !== undefined && this.repeated.length < CONFIG_PROBLEMS_MAX) {
-        this.repeated.push(this.#repetition(name, first, at));
+        this.repeated.push(this.#duplicateKeyMessage(name, first, at));
       }
       places.set(name, at);
-      members.set(name, this.#value());
+      members.set(name, this.#readValue());
     });
     // Defines own properties, so that a name such as __proto__ stays data.
     return Object.fromEntries(members);
   }
 
-  #repetition(name: string, first: number, again: number): string {
+  #duplicateKeyMessage(name: string, first: number, again: number): string {
     const shown = JSON.stringify(name.slice(0, 64));
-    return `${this.#place(again)}: ${shown} is a duplicate key, overriding ${this.#place(first)}`;
+    return `${this.#lineAndColumn(again)}: ${shown} is a duplicate key, overriding ${this.#lineAndColumn(first)}`;
   }
 }

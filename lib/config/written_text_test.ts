@@ -4,7 +4,7 @@ import { FleetError } from "../../contracts/core/errors.ts";
 import { JSON_DEPTH_MAX } from "../../contracts/core/limits.ts";
 import { freshSeed, seededRandom } from "../../testing/seeded_random.ts";
 import { CONFIG_MAX_BYTES } from "./read_config.ts";
-import { CONFIG_PROBLEMS_MAX, parseWrittenJson, writtenSecret, writtenText } from "./written_text.ts";
+import { CONFIG_PROBLEMS_MAX, decodeWrittenSecret, decodeWrittenText, parseWrittenJson } from "./written_text.ts";
 
 const utf8 = (text: string) => new TextEncoder().encode(text);
 
@@ -15,19 +15,19 @@ function utf16(text: string, littleEndian: boolean): Uint8Array {
   return bytes;
 }
 
-Deno.test("writtenText() reads what editors save, with or without a BOM", () => {
+Deno.test("decodeWrittenText() reads what editors save, with or without a BOM", () => {
   for (const bytes of [utf8("é\r\n"), utf8("\ufeffé\r\n"), utf16("\ufeffé\r\n", true), utf16("\ufeffé\r\n", false)]) {
-    assertEquals(writtenText(bytes), "é\r\n");
+    assertEquals(decodeWrittenText(bytes), "é\r\n");
   }
 });
 
-Deno.test("writtenSecret() strips only the BOM and line endings", () => {
+Deno.test("decodeWrittenSecret() strips only the BOM and line endings", () => {
   for (const end of ["", "\n", "\r\n", "\r", "\n\n", "\r\n\r\n"]) {
-    assertEquals(writtenSecret(utf8(`\ufeff pass\nword ${end}`)), " pass\nword ");
-    assertEquals(writtenSecret(utf16(`\ufeff pass${end}`, true)), " pass");
+    assertEquals(decodeWrittenSecret(utf8(`\ufeff pass\nword ${end}`)), " pass\nword ");
+    assertEquals(decodeWrittenSecret(utf16(`\ufeff pass${end}`, true)), " pass");
   }
-  assertEquals(writtenSecret(utf8("\n")), "");
-  assertThrows(() => writtenSecret(new Uint8Array([0x70, 0xe4])), Error, "it is not UTF-8 text");
+  assertEquals(decodeWrittenSecret(utf8("\n")), "");
+  assertThrows(() => decodeWrittenSecret(new Uint8Array([0x70, 0xe4])), Error, "it is not UTF-8 text");
 });
 
 function problem(text: string): string {

@@ -100,7 +100,7 @@ export function encodeJournal(content: JournalContent<unknown>, maxBytes: number
   return bytes;
 }
 
-function checked<T>(check: JournalCheck, call: () => T): T {
+function runCheck<T>(check: JournalCheck, call: () => T): T {
   try {
     return call();
   } catch (error) {
@@ -129,9 +129,9 @@ export function decodeJournal<T>(bytes: Uint8Array, reader: JournalReader<T>): J
   if (sameBytes(bytes.subarray(0, BYTE_ORDER_MARK.length), BYTE_ORDER_MARK)) {
     throw new JournalCorruptError("json", "an editor has added a byte order mark; copy the file byte for byte");
   }
-  const document = checked("json", () => parseJson(bytes, { maxBytes }));
+  const document = runCheck("json", () => parseJson(bytes, { maxBytes }));
   // Checked first, so that a newer program's journal is reported as newer, not as corrupt.
-  const { schema } = checked("schema", () => schemaOnly(document, ""));
+  const { schema } = runCheck("schema", () => schemaOnly(document, ""));
   if (schema !== reader.schema) {
     const relation = schema > reader.schema ? "newer" : "older";
     throw new JournalCorruptError(
@@ -139,10 +139,10 @@ export function decodeJournal<T>(bytes: Uint8Array, reader: JournalReader<T>): J
       `its schema is ${schema}, ${relation} than the ${reader.schema} that this program reads`,
     );
   }
-  const { seq, sha256 } = checked("frame", () => frame(document, ""));
+  const { seq, sha256 } = runCheck("frame", () => frame(document, ""));
   // The raw body, not the decoded one: members that this reader does not know are part of the checksum.
   const body = (document as { body: unknown }).body;
-  const rewritten = checked("checksum", () => encode(schema, seq, body));
+  const rewritten = runCheck("checksum", () => encode(schema, seq, body));
   if (rewritten.sha256 !== sha256) {
     throw new JournalCorruptError("checksum", `its checksum is ${sha256}, its content has ${rewritten.sha256}`);
   }
@@ -150,5 +150,5 @@ export function decodeJournal<T>(bytes: Uint8Array, reader: JournalReader<T>): J
     const cause = bytes.at(-2) === CARRIAGE_RETURN ? ": its line ends with CRLF; copy the file byte for byte" : "";
     throw new JournalCorruptError("form", `it is not in canonical form${cause}`);
   }
-  return { schema, seq, body: checked("body", () => reader.body(body, "")) };
+  return { schema, seq, body: runCheck("body", () => reader.body(body, "")) };
 }

@@ -133,7 +133,7 @@ async function readBounded(handle: FileHandle, path: string, maxBytes: number): 
 }
 
 /** Reads one chunk ahead, so that the disk and the consumer work in parallel. */
-async function* chunksOf(
+async function* streamChunks(
   handle: FileHandle,
   path: string,
   chunkBytes: number,
@@ -171,7 +171,7 @@ export class OsFileSystem implements LinkedFileSystem {
 
   async readChunks(path: string, chunkBytes: number = DIGEST_CHUNK_BYTES): Promise<AsyncIterable<Uint8Array> | null> {
     const handle = await openForReading(path);
-    return handle === null ? null : chunksOf(handle, path, chunkBytes);
+    return handle === null ? null : streamChunks(handle, path, chunkBytes);
   }
 
   create(path: string, mode: number): Promise<WritableFile> {

@@ -57,14 +57,14 @@ export async function acquireLock(path: string): Promise<ProcessLock | null> {
   try {
     for (let tries = 0; tries < LOCK_TRIES_MAX; tries++) {
       const file = await openLockFile(path);
-      let held = false;
+      let isLocked = false;
       try {
         if (!await file.tryLock(true)) return null;
-        held = isAt(file, path);
+        isLocked = isAt(file, path);
       } finally {
-        if (!held) file.close();
+        if (!isLocked) file.close();
       }
-      if (held) return heldLock(file, path);
+      if (isLocked) return toProcessLock(file, path);
     }
   } catch (error) {
     throw fileSystemError(error, `lock ${path}`);
@@ -72,7 +72,7 @@ export async function acquireLock(path: string): Promise<ProcessLock | null> {
   throw errnoError("EBUSY", `lock ${path}`);
 }
 
-function heldLock(file: Deno.FsFile, path: string): ProcessLock {
+function toProcessLock(file: Deno.FsFile, path: string): ProcessLock {
   let open = true;
   return {
     path,

@@ -94,7 +94,7 @@ type Locator = (request: FetchRequest, subject: FetchSubject) => (run: FetchRun)
 
 /** A device's fetcher, which dispatches on the URL's scheme. */
 export function artifactFetcher(options: OciFetcherOptions): Fetcher {
-  return fetcherOver(["https", "oci"], options, (request, subject) => {
+  return createFetcher(["https", "oci"], options, (request, subject) => {
     if (request.url.startsWith("https:")) return httpsLocator(request, subject);
     if (request.url.startsWith("oci:")) return ociLocator(options)(request, subject);
     throw fetchError(subject, "E_FETCH_URL", "only https and oci are supported", "policy");
@@ -103,7 +103,7 @@ export function artifactFetcher(options: OciFetcherOptions): Fetcher {
 
 /** Fetches `https` URLs, without redirects or compression. */
 export function httpsFetcher(options: FetchOptions = {}): Fetcher {
-  return fetcherOver(["https"], options, httpsLocator);
+  return createFetcher(["https"], options, httpsLocator);
 }
 
 /**
@@ -111,10 +111,10 @@ export function httpsFetcher(options: FetchOptions = {}): Fetcher {
  * the requested SHA-256 is rejected before it is downloaded.
  */
 export function ociFetcher(options: OciFetcherOptions): Fetcher {
-  return fetcherOver(["oci"], options, ociLocator(options));
+  return createFetcher(["oci"], options, ociLocator(options));
 }
 
-function fetcherOver(schemes: readonly string[], options: FetchOptions, locator: Locator): Fetcher {
+function createFetcher(schemes: readonly string[], options: FetchOptions, locator: Locator): Fetcher {
   const begin = (request: FetchRequest, signal: AbortSignal) => {
     const { url, maxBytes, onReceived } = request;
     const subject = { shownUrl: shownUrl(url) };
@@ -238,9 +238,9 @@ async function findLayer(
   name: string,
   arch: Architecture,
 ): Promise<{ readonly layer: OciDescriptor; readonly manifestDigest: string }> {
-  const { document, digest } = await session.document(name);
+  const { document, digest } = await session.readDocument(name);
   try {
-    const layer = agentLayer(await session.manifest(document, arch));
+    const layer = agentLayer(await session.resolveManifest(document, arch));
     return { layer, manifestDigest: document.kind === "index" ? manifestFor(document.entries, arch).digest : digest };
   } catch (error) {
     if (!isFleetError(error, "E_DECODE")) throw error;
@@ -253,8 +253,8 @@ async function findIndexLayer(
   subject: FetchSubject,
   manifestDigest: string,
 ): Promise<OciDescriptor> {
-  const referrer = (await session.referrers(manifestDigest, BLOCK_INDEX_TYPE)).at(-1);
-  const document = referrer && (await session.document(referrer.digest, referrer)).document;
+  const referrer = (await session.listReferrers(manifestDigest, BLOCK_INDEX_TYPE)).at(-1);
+  const document = referrer && (await session.readDocument(referrer.digest, referrer)).document;
   const layer = document?.kind === "manifest" ? document.manifest.layers[0] : undefined;
   if (layer === undefined) throw fetchError(subject, "E_FETCH_MANIFEST", "the registry has none", "policy");
   return layer;

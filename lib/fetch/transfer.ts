@@ -55,7 +55,7 @@ interface Transfer extends FetchSubject {
   /** Where the next connection resumes. */
   offsetBytes: number;
   /** Whether the bytes come from more than one response, counting earlier fetches. */
-  isPieced: boolean;
+  hasSeveralParts: boolean;
   /** How many {@link POSSIBLE_REFUSALS} have come since the last usable response. */
   serverErrors: number;
 }
@@ -69,7 +69,7 @@ interface Transfer extends FetchSubject {
 export async function* transfer(source: TransferSource): AsyncGenerator<Uint8Array, void, void> {
   const { run, offsetBytes, isWhole, progressMinBytes = FETCH_PROGRESS_MIN_BYTES } = source;
   const { shownUrl, action = "fetch" } = run;
-  const state: Transfer = { source, shownUrl, action, offsetBytes, isPieced: offsetBytes > 0, serverErrors: 0 };
+  const state: Transfer = { source, shownUrl, action, offsetBytes, hasSeveralParts: offsetBytes > 0, serverErrors: 0 };
   for (let fruitless = 0;;) {
     const before = state.offsetBytes;
     let encoding: string | undefined;
@@ -82,7 +82,7 @@ export async function* transfer(source: TransferSource): AsyncGenerator<Uint8Arr
       continue;
     }
     if (isWhole === undefined || isWhole()) return;
-    if (state.isPieced) throw mismatchedParts(state);
+    if (state.hasSeveralParts) throw mismatchedPartsError(state);
     if (encoding === undefined) return;
     throw encodingError(state, encoding);
   }
@@ -107,7 +107,7 @@ export async function* transferSlice(
   }
 }
 
-function mismatchedParts(subject: FetchSubject): FleetError {
+function mismatchedPartsError(subject: FetchSubject): FleetError {
   const problem = "the resumed parts do not add up to the artifact";
   return fetchError(subject, "E_FETCH_RANGE", problem, "environment");
 }
@@ -145,7 +145,7 @@ class WatchedBody {
       return done ? undefined : value;
     } finally {
       // Time spent by the consumer, on a slow disk for example, is not a stall.
-      this.#stall.hold();
+      this.#stall.suspend();
     }
   }
 }
@@ -243,13 +243,13 @@ async function* readChunks(
     if (plan.isPage && positionBytes === 0 && !beginsAsAgent(piece)) throw pageError(transfer);
     positionBytes += piece.byteLength;
     if (positionBytes > maxBytes) {
-      if (isContinued) throw mismatchedParts(transfer);
+      if (isContinued) throw mismatchedPartsError(transfer);
       if (plan.encoding !== undefined) throw encodingError(transfer, plan.encoding);
       throw fetchError(transfer, "E_FETCH_TOO_LARGE", `the body has more than ${maxBytes} bytes`, "policy");
     }
     const fresh = piece.subarray(skipBytes);
     if (positionBytes - startBytes >= FETCH_PROGRESS_MIN_BYTES) run.noteProgress(fresh.byteLength === 0);
-    transfer.isPieced ||= isContinued && fresh.byteLength > 0;
+    transfer.hasSeveralParts ||= isContinued && fresh.byteLength > 0;
     skipBytes -= Math.min(skipBytes, piece.byteLength);
     if (isWholeChunk) chunk = piece;
     else chunk.set(fresh, filledBytes);
@@ -318,14 +318,14 @@ function lengthError(asked: BodyRequest, totalBytes: number | undefined): FleetE
   return undefined;
 }
 
-function partOf(headers: Headers): { readonly from?: number; readonly totalBytes?: number | undefined } {
+function parseContentRange(headers: Headers): { readonly from?: number; readonly totalBytes?: number | undefined } {
   const range = /^bytes (\d{1,15})-\d{1,15}\/(\d{1,15}|\*)$/.exec(headers.get("content-range") ?? "");
   return range === null ? {} : { from: Number(range[1]), totalBytes: lengthOf(range[2]) };
 }
 
 /** Server errors and login pages are retried, because giving up on a slice costs the whole artifact. */
 function planSlice(state: Transfer, { status, headers }: Response): BodyPlan {
-  if (status === 206 && partOf(headers).from === state.offsetBytes) {
+  if (status === 206 && parseContentRange(headers).from === state.offsetBytes) {
     return { skipBytes: 0, totalBytes: state.source.maxBytes, hasEnd: true, encoding: undefined, isPage: false };
   }
   if (status === 200 && isPage(headers)) throw pageError(state);
@@ -342,7 +342,7 @@ export function planBody(asked: BodyRequest, status: number, headers: Headers): 
   if (REDIRECTS.has(status)) {
     throw fetchError(asked, "E_FETCH_REDIRECT", `the server redirects (status ${status})`, "policy");
   }
-  const part = status === 206 && asked.isRange ? partOf(headers) : undefined;
+  const part = status === 206 && asked.isRange ? parseContentRange(headers) : undefined;
   if (asked.isRange && status !== 200 && part?.from !== asked.offsetBytes && !isTransientStatus(status)) {
     const problem = `the server cannot resume at byte ${asked.offsetBytes} (status ${status})`;
     throw fetchError(asked, "E_FETCH_RANGE", problem, "environment");

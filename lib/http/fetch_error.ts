@@ -133,13 +133,13 @@ const CONNECTION_PROBLEMS: readonly (readonly [pattern: RegExp, code: string, pr
 
 /** Whether a server speaks TLS, but with a certificate that was refused. */
 export function isCertificateError(error: FleetError): boolean {
-  return error.code === "E_FETCH_TLS" && /certificate/.test(foreignText(error.cause));
+  return error.code === "E_FETCH_TLS" && /certificate/.test(runtimeMessageOf(error.cause));
 }
 
 /** Classifies what the runtime threw for a request that got no response. */
 export function requestError(subject: FetchSubject, error: unknown): FleetError {
   if (error instanceof FleetError) return error;
-  const text = foreignText(error);
+  const text = runtimeMessageOf(error);
   if (/Requests to port \d+ are blocked/.test(text)) {
     return fetchError(subject, "E_FETCH_URL", "its port is reserved for another protocol", "policy", error);
   }
@@ -150,7 +150,7 @@ export function requestError(subject: FetchSubject, error: unknown): FleetError 
   return fetchError(subject, code, problem, "environment", error);
 }
 
-function foreignText(error: unknown): string {
+function runtimeMessageOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   return error.cause instanceof Error ? error.cause.message : error.message;
 }

@@ -10,7 +10,7 @@ import { loweredBound } from "../config/bounds.ts";
 import { backoffMs, type Clock, IdleLimit, systemClock } from "../deadline.ts";
 import { BusyError, busyPauseMs, fetchError, type FetchSubject, isRetryable } from "./fetch_error.ts";
 import { createClient } from "./proxy.ts";
-import { trustedAuthorities } from "./trusted_authorities.ts";
+import { readTrustedAuthorities } from "./trusted_authorities.ts";
 
 /** Consecutive fetch retries without progress before the link counts as down. */
 export const FETCH_RESUMES_MAX = 10;
@@ -95,15 +95,15 @@ export interface FetchRun extends FetchSubject, Pick<FetchOptions, "onReceived">
   readonly signal: AbortSignal;
 }
 
-function authoritiesOf(subject: FetchSubject, caFile: string | undefined): string[] {
+function loadAuthorities(subject: FetchSubject, caFile: string | undefined): string[] {
   try {
-    return trustedAuthorities(caFile);
+    return readTrustedAuthorities(caFile);
   } catch (error) {
     throw fetchError(subject, "E_FETCH_CA_FILE", errorText(error), "environment", error);
   }
 }
 
-function clientOf(subject: FetchSubject, url: string, { caCerts, ...own }: ClientTls): Deno.HttpClient {
+function openClient(subject: FetchSubject, url: string, { caCerts, ...own }: ClientTls): Deno.HttpClient {
   try {
     return createClient(url, [...caCerts], own);
   } catch (error) {
@@ -127,7 +127,7 @@ export function openFetchRun(
   const outageMs = loweredBound(FETCH_OUTAGE_MAX_MS, bounds.requestTimeoutMs);
   const stallTimeoutMs = loweredBound(FETCH_STALL_TIMEOUT_MS, bounds.stallTimeoutMs);
   const given = [...options.tls?.caCerts ?? [], ...options.readAuthorities?.() ?? []];
-  const tls = { ...options.tls, caCerts: [...given, ...authoritiesOf(subject, options.caFile)] };
+  const tls = { ...options.tls, caCerts: [...given, ...loadAuthorities(subject, options.caFile)] };
   const clients = new Map<string, Deno.HttpClient>();
   const budget = new AbortController();
   const cancellation = onAbort(signal, () => {
@@ -161,7 +161,7 @@ export function openFetchRun(
     signal: budget.signal,
     clientFor(url: string) {
       const { origin } = new URL(url);
-      const client = clients.get(origin) ?? clientOf(subject, url, tls);
+      const client = clients.get(origin) ?? openClient(subject, url, tls);
       clients.set(origin, client);
       return client;
     },

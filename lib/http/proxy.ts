@@ -46,7 +46,7 @@ export function proxyFor(url: string, environment: Environment): Proxy | undefin
   const usedPort = Number(port || PROXY_PORTS[protocol]);
   if (hostname === "" || Number.isNaN(usedPort)) return undefined;
   const login = username === "" ? "" : `${username}:${password}@`;
-  return { url: `${protocol}//${login}${hostname}:${usedPort}`, hostname: bare(hostname), port: usedPort };
+  return { url: `${protocol}//${login}${hostname}:${usedPort}`, hostname: normalizeHost(hostname), port: usedPort };
 }
 
 /** As in `no_proxy`, names below `localhost` count too. */
@@ -58,12 +58,13 @@ function bypassesProxy({ hostname, port }: URL, list: string): boolean {
   return list.toLowerCase().split(/[\s,]+/).filter((entry) => entry !== "").some((entry) => {
     // An IPv6 address needs brackets before a port.
     const [, host = entry, onlyPort] = /^([^:]+|\[.+\]):(\d+)$/.exec(entry) ?? [];
-    return (onlyPort === undefined || onlyPort === (port || "443")) && matchesEntry(bare(hostname), bare(host));
+    return (onlyPort === undefined || onlyPort === (port || "443")) &&
+      matchesEntry(normalizeHost(hostname), normalizeHost(host));
   });
 }
 
 /** Strips the brackets of an address and the trailing dot of a name. */
-function bare(host: string): string {
+function normalizeHost(host: string): string {
   return host.replace(/^\[(.+)\]$/, "$1").replace(/\.$/, "");
 }
 

@@ -40,7 +40,7 @@ export async function openResponse(
   const answered = new AbortController();
   // An upload can saturate the link, so a slow test connection would prove nothing.
   const isUpload = body !== undefined && body.length > 0;
-  for (const limit of isUpload ? [headerLimit] : [connectionLimit, headerLimit]) {
+  for (const limit of isUpload ? [watchHeaderTimeout] : [watchConnectTimeout, watchHeaderTimeout]) {
     limit(run, request, answered.signal).then((late) => late !== undefined && connection.abort(late), () => {});
   }
   try {
@@ -62,7 +62,7 @@ export async function openResponse(
 }
 
 /** Resolves to an error when the headers are overdue; rejects once they arrive. */
-async function headerLimit(run: FetchRun, request: ServerRequest, answered: AbortSignal): Promise<FleetError> {
+async function watchHeaderTimeout(run: FetchRun, request: ServerRequest, answered: AbortSignal): Promise<FleetError> {
   const { timeoutMs = run.headerTimeoutMs } = request;
   await run.clock.sleep(timeoutMs, answered);
   run.headerTimeoutMs = Math.max(run.headerTimeoutMs, 2 * timeoutMs);
@@ -70,7 +70,7 @@ async function headerLimit(run: FetchRun, request: ServerRequest, answered: Abor
 }
 
 /** Resolves to an error when the request is unanswered and a test connection times out too. */
-async function connectionLimit(
+async function watchConnectTimeout(
   run: FetchRun,
   { url }: ServerRequest,
   answered: AbortSignal,

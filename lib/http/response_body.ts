@@ -35,7 +35,7 @@ export async function* bodyChunks(
 }
 
 /** The whole body as JSON, for a server that is trusted to keep it small. @throws the signal's reason */
-export async function bodyJson<T>(response: Response, signal: AbortSignal): Promise<T> {
+export async function readJsonBody<T>(response: Response, signal: AbortSignal): Promise<T> {
   const chunks = await Array.fromAsync(bodyChunks(response, signal));
   return JSON.parse(new TextDecoder().decode(Buffer.concat(chunks)));
 }

@@ -50,7 +50,7 @@ export function certificatesIn(pem: string): string[] {
   );
 }
 
-function certificatesOf(path: string): string[] {
+function readCertificateFile(path: string): string[] {
   const { isFile, size } = Deno.statSync(path);
   if (!isFile) throw new Error("it is not a regular file");
   if (size > CA_BUNDLE_MAX_BYTES) throw new Error(`it has ${size} bytes, at most ${CA_BUNDLE_MAX_BYTES} are read`);
@@ -60,15 +60,15 @@ function certificatesOf(path: string): string[] {
 /** Names that OpenSSL looks for: a hash of the authority's name, and a number. */
 const HASHED_NAME_REGEXP = /^[0-9a-f]{8}\.\d+$/;
 
-function certificatesOfFolder(folder: string): string[] {
+function readCertificateFolder(folder: string): string[] {
   const names = Array.from(Deno.readDirSync(folder), ({ name }) => name);
   const hashed = names.filter((name) => HASHED_NAME_REGEXP.test(name));
   const counted = (hashed.length > 0 ? hashed : names).sort().slice(0, CA_FOLDER_FILES_MAX);
-  return counted.flatMap((name) => orNone(() => certificatesOf(`${folder}/${name}`)));
+  return counted.flatMap((name) => readOrEmpty(() => readCertificateFile(`${folder}/${name}`)));
 }
 
 /** A missing or unreadable part of the system store must not disable the rest. */
-function orNone(read: () => string[]): string[] {
+function readOrEmpty(read: () => string[]): string[] {
   try {
     return read();
   } catch {
@@ -76,15 +76,15 @@ function orNone(read: () => string[]): string[] {
   }
 }
 
-function certificatesAt(place: string): string[] {
-  return Deno.statSync(place).isDirectory ? certificatesOfFolder(place) : certificatesOf(place);
+function readCertificatesAt(place: string): string[] {
+  return Deno.statSync(place).isDirectory ? readCertificateFolder(place) : readCertificateFile(place);
 }
 
-function systemAuthorities(places: AuthorityPlaces): string[] {
+function readSystemAuthorities(places: AuthorityPlaces): string[] {
   const found = new Set<string>();
   for (const group of places) {
     for (const place of group) {
-      const certificates = orNone(() => certificatesAt(place));
+      const certificates = readOrEmpty(() => readCertificatesAt(place));
       for (const certificate of certificates) found.add(certificate);
       if (certificates.length > 0) break;
     }
@@ -105,7 +105,7 @@ function isUsable(caCerts: string[]): boolean {
 let lastUsable: readonly string[] = [];
 
 /** Drops certificates that the runtime cannot parse: one of them would make it reject them all. */
-function usable(certificates: string[]): string[] {
+function dropUnusable(certificates: string[]): string[] {
   const digest = sha256Hex(certificates.join(""));
   if (lastUsable.includes(digest)) return certificates;
   if (!isUsable(certificates)) return certificates.filter((certificate) => isUsable([certificate]));
@@ -118,22 +118,22 @@ function usable(certificates: string[]): string[] {
  *
  * @throws {Error} naming `caFile` when it is unreadable or has no usable certificate
  */
-export function trustedAuthorities(
+export function readTrustedAuthorities(
   caFile: string | undefined,
   places: AuthorityPlaces = systemPlaces((name) => Deno.env.get(name)),
 ): string[] {
-  return [...authoritiesOfFile(caFile), ...usable(systemAuthorities(places))];
+  return [...readCaFile(caFile), ...dropUnusable(readSystemAuthorities(places))];
 }
 
-function authoritiesOfFile(caFile: string | undefined): string[] {
+function readCaFile(caFile: string | undefined): string[] {
   if (caFile === undefined) return [];
   let certificates: string[];
   try {
-    certificates = certificatesOf(caFile);
+    certificates = readCertificateFile(caFile);
   } catch (cause) {
     throw new Error(`the CA file ${caFile} cannot be read: ${errorText(cause)}`, { cause });
   }
-  const trusted = usable(certificates);
+  const trusted = dropUnusable(certificates);
   if (trusted.length > 0) return trusted;
   const problem = certificates.length === 0 ? "contains no PEM certificate" : "contains no valid certificate";
   throw new Error(`the CA file ${caFile} ${problem}`);

@@ -4,8 +4,8 @@ import {
   type AuthorityPlaces,
   CA_FOLDER_FILES_MAX,
   certificatesIn,
+  readTrustedAuthorities,
   systemPlaces,
-  trustedAuthorities,
 } from "./trusted_authorities.ts";
 
 /** Names of test authorities, as their certificates say them. */
@@ -35,7 +35,7 @@ async function inWorld(test: (world: World) => Promise<void>): Promise<void> {
         return path;
       },
       trusted(caFile, places) {
-        const found = trustedAuthorities(caFile, places);
+        const found = readTrustedAuthorities(caFile, places);
         return found.map((pem) => NAMES[certificates.findIndex((one) => body(one) === body(pem))] ?? "unknown");
       },
     });
@@ -62,7 +62,7 @@ Deno.test("systemPlaces() returns the default store, or SSL_CERT_FILE and SSL_CE
   assertEquals(placesOf({ SSL_CERT_FILE: "/a.pem", SSL_CERT_DIR: "/b:/c" }), [["/a.pem"], ["/b"], ["/c"]]);
 });
 
-Deno.test("trustedAuthorities() reads the first location with certificates, plus the CA file", () =>
+Deno.test("readTrustedAuthorities() reads the first location with certificates, plus the CA file", () =>
   inWorld(async ({ certificates: [first = "", second = "", third = ""], directory, trusted, write }) => {
     const bundle = await write("bundle.pem", `${first}${second}`);
     const other = await write("other.pem", third);
@@ -73,7 +73,7 @@ Deno.test("trustedAuthorities() reads the first location with certificates, plus
     assertEquals(trusted(undefined, [[`${directory}/missing`]]), []);
   }));
 
-Deno.test("trustedAuthorities() reads a folder's OpenSSL hash names, or every file if it has none", () =>
+Deno.test("readTrustedAuthorities() reads a folder's OpenSSL hash names, or every file if it has none", () =>
   inWorld(async ({ certificates: [first = "", second = ""], directory, trusted, write }) => {
     await write("hashed/0a1b2c3d.0", first);
     await write("hashed/left.pem", second);
@@ -84,7 +84,7 @@ Deno.test("trustedAuthorities() reads a folder's OpenSSL hash names, or every fi
     assertEquals(trusted(undefined, [[`${directory}/plain`]]), ["first"]);
   }));
 
-Deno.test("trustedAuthorities() reads a folder up to its limit", () =>
+Deno.test("readTrustedAuthorities() reads a folder up to its limit", () =>
   inWorld(async ({ certificates: [first = "", second = ""], directory, trusted, write }) => {
     await write("many/0", "");
     for (let file = 1; file < CA_FOLDER_FILES_MAX - 1; file++) {
@@ -98,18 +98,18 @@ Deno.test("trustedAuthorities() reads a folder up to its limit", () =>
     assertEquals(trusted(undefined, [[`${directory}/many`]]), ["first", "second"]);
   }));
 
-Deno.test("trustedAuthorities() skips certificates that the runtime cannot read", () =>
+Deno.test("readTrustedAuthorities() skips certificates that the runtime cannot read", () =>
   inWorld(async ({ certificates: [first = "", second = ""], trusted, write }) => {
     const broken = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     const store = await write("store.pem", `${broken}${first}\n${first.slice(0, 200)}\n${second}`);
     assertEquals(trusted(undefined, [[store]]), ["first", "second"]);
     assertEquals(trusted(store, []), ["first", "second"]);
     const none = await write("none.pem", broken);
-    assertThrows(() => trustedAuthorities(none, []), Error, `the CA file ${none} contains no valid certificate`);
+    assertThrows(() => readTrustedAuthorities(none, []), Error, `the CA file ${none} contains no valid certificate`);
     const text = await write("text.pem", "our authority");
-    assertThrows(() => trustedAuthorities(text, []), Error, `the CA file ${text} contains no PEM certificate`);
+    assertThrows(() => readTrustedAuthorities(text, []), Error, `the CA file ${text} contains no PEM certificate`);
     assertThrows(
-      () => trustedAuthorities("/missing", []),
+      () => readTrustedAuthorities("/missing", []),
       Error,
       "the CA file /missing cannot be read: No such file",
     );

@@ -9,7 +9,7 @@ import { withDeadline } from "../deadline.ts";
 import { retryAfterMs } from "../http/fetch_error.ts";
 import { createClient } from "../http/proxy.ts";
 import { bodyChunks } from "../http/response_body.ts";
-import { trustedAuthorities } from "../http/trusted_authorities.ts";
+import { readTrustedAuthorities } from "../http/trusted_authorities.ts";
 
 /** Timeout of one request to the issuer, in ms: below the connect timeout, so that a failed login names the issuer. */
 const ISSUER_TIMEOUT_MS = 12_000;
@@ -83,7 +83,9 @@ interface IssuerRequest {
 /** Follows no redirects. @throws {Error} unless a whole response arrives within the limits */
 export function askIssuer({ url, caFile, form, api }: IssuerRequest, signal: AbortSignal): Promise<IssuerResponse> {
   return withDeadline(ISSUER_TIMEOUT_MS, "reach the issuer", async (signal) => {
-    using client = url.startsWith("https:") ? createClient(url, trustedAuthorities(caFile)) : Deno.createHttpClient({});
+    using client = url.startsWith("https:")
+      ? createClient(url, readTrustedAuthorities(caFile))
+      : Deno.createHttpClient({});
     const post = form === undefined ? {} : { method: "POST", body: new URLSearchParams(form) };
     const call = api && {
       headers: { "authorization": `Bearer ${api.token}`, "content-type": "application/json" },

@@ -50,12 +50,12 @@ export function parseServiceKey(json: string): ServiceKey {
   return {
     userId,
     keyId,
-    privateKey: rsaKey(key),
+    privateKey: parseRsaKey(key),
     expiresMs: expiresMs > 0 && expiresMs < NEVER_MS ? expiresMs : null,
   };
 }
 
-function rsaKey(pem: string): KeyObject {
+function parseRsaKey(pem: string): KeyObject {
   try {
     const key = createPrivateKey(pem);
     if (key.asymmetricKeyType === "rsa") return key;
@@ -81,7 +81,7 @@ const ASSERTION_LIFETIME_S = 300;
 /** A difference between the clocks that may explain a refusal. */
 const SUSPECT_SKEW_MS = 10_000;
 
-const granted = object({
+const tokenResponse = object({
   access_token: text({
     what: "a JWT; set the service user's access token type to JWT",
     maxChars: ACCESS_TOKEN_MAX_CHARS,
@@ -90,9 +90,9 @@ const granted = object({
   expires_in: integer(1),
 });
 
-const refused = object({ error: detail, error_description: optional(detail) });
+const errorResponse = object({ error: detail, error_description: optional(detail) });
 
-function assertion({ keyId, privateKey, userId }: ServiceKey, issuer: string, nowMs: number): string {
+function signAssertion({ keyId, privateKey, userId }: ServiceKey, issuer: string, nowMs: number): string {
   const iat = Math.floor(nowMs / 1_000) - ASSERTION_BACKDATE_S;
   const signed = [
     { alg: "RS256", kid: keyId },
@@ -102,7 +102,7 @@ function assertion({ keyId, privateKey, userId }: ServiceKey, issuer: string, no
 }
 
 function tokenForm(settings: IdentitySettings, key: ServiceKey, nowMs: number): Record<string, string> {
-  const signed = assertion(key, settings.issuer, nowMs);
+  const signed = signAssertion(key, settings.issuer, nowMs);
   const scope = tokenScopes(settings).join(" ");
   if (settings.grant !== "client-credentials") {
     return { grant_type: "urn:ietf:params:oauth:grant-type:jwt-bearer", assertion: signed, scope };
@@ -118,7 +118,9 @@ function tokenForm(settings: IdentitySettings, key: ServiceKey, nowMs: number): 
 
 function refusalText({ bytes, status }: IssuerResponse): string {
   try {
-    return [`HTTP ${status}`, ...Object.values(decodeBytes(refused, bytes, ISSUER_RESPONSE_MAX_BYTES))].join(": ");
+    return [`HTTP ${status}`, ...Object.values(decodeBytes(errorResponse, bytes, ISSUER_RESPONSE_MAX_BYTES))].join(
+      ": ",
+    );
   } catch {
     return `HTTP ${status}`;
   }
@@ -134,7 +136,7 @@ interface TokenEndpoint {
 const discovered = new WeakMap<IdentitySettings, TokenEndpoint>();
 
 /** Zitadel's endpoint is known, which saves each of its devices a request. It also serves an issuer without discovery. */
-async function tokenEndpointOf(settings: IdentitySettings, signal: AbortSignal): Promise<TokenEndpoint> {
+async function findTokenEndpoint(settings: IdentitySettings, signal: AbortSignal): Promise<TokenEndpoint> {
   const { grant, issuer, projectId, tokenUrl } = settings;
   const url = tokenUrl ?? issuerEndpoint(issuer, "/oauth/v2/token");
   if (tokenUrl !== undefined || projectId !== undefined || grant !== "client-credentials") return { url };
@@ -161,7 +163,7 @@ export async function requestToken(
   let hint = "";
   const ask = (atMs: number) => askIssuer({ url, caFile, form: tokenForm(settings, key, atMs) }, signal);
   try {
-    ({ url, hint = "" } = await tokenEndpointOf(settings, signal));
+    ({ url, hint = "" } = await findTokenEndpoint(settings, signal));
     let response = await ask(nowMs);
     // A wrong clock must not lock a device out, so it tries again with the issuer's time.
     const isBusy = response.status === 429 || response.retryAfterMs !== undefined;
@@ -169,7 +171,7 @@ export async function requestToken(
       response = await ask(response.dateMs);
     }
     if (response.status !== 200) throw new IssuerRefusal(refusalText(response), response);
-    const token = decodeBytes(granted, response.bytes, ISSUER_RESPONSE_MAX_BYTES);
+    const token = decodeBytes(tokenResponse, response.bytes, ISSUER_RESPONSE_MAX_BYTES);
     return { value: token.access_token, lifetimeMs: token.expires_in * 1_000 };
   } catch (error) {
     discovered.delete(settings);

@@ -7,11 +7,11 @@
 /** Sets the value at a dotted path, if the path exists. */
 export function replaceAt(value: unknown, base: string, path: string, replacement: unknown): void {
   const found = memberAt(value, base, path);
-  if (found !== undefined) found.holder[found.key] = replacement;
+  if (found !== undefined) found.parent[found.key] = replacement;
 }
 
 interface Member {
-  readonly holder: Record<string, unknown>;
+  readonly parent: Record<string, unknown>;
   readonly key: string;
 }
 
@@ -23,21 +23,21 @@ export function memberAt(value: unknown, base: string, path: string): Member | u
   let node = value;
   while (rest !== "") {
     if (typeof node !== "object" || node === null) return undefined;
-    const holder = node as Record<string, unknown>;
+    const parent = node as Record<string, unknown>;
     const index = /^\[(\d+)\]/.exec(rest);
-    const key = index?.[1] ?? longestKey(holder, rest);
-    if (key === undefined || !Object.hasOwn(holder, key)) return undefined;
-    found = { holder, key };
-    node = holder[key];
+    const key = index?.[1] ?? longestKey(parent, rest);
+    if (key === undefined || !Object.hasOwn(parent, key)) return undefined;
+    found = { parent, key };
+    node = parent[key];
     rest = rest.slice(index?.[0].length ?? key.length).replace(/^\./, "");
   }
   return found;
 }
 
-function longestKey(holder: Record<string, unknown>, path: string): string | undefined {
-  if (Object.hasOwn(holder, path)) return path;
+function longestKey(parent: Record<string, unknown>, path: string): string | undefined {
+  if (Object.hasOwn(parent, path)) return path;
   for (let end = path.length - 1; end > 0; end--) {
-    if ((path[end] === "." || path[end] === "[") && Object.hasOwn(holder, path.slice(0, end))) {
+    if ((path[end] === "." || path[end] === "[") && Object.hasOwn(parent, path.slice(0, end))) {
       return path.slice(0, end);
     }
   }

@@ -16,19 +16,19 @@
  * ```
  */
 export function nearestName(name: string, known: readonly string[]): string | undefined {
-  const wanted = plain(name);
+  const wanted = normalizeName(name);
   let nearest: string | undefined;
   // A third of the letters may be wrong: more would turn one word into another.
   let best = Math.max(1, Math.floor(wanted.length / 3)) + 1;
   for (const candidate of known) {
-    const distance = editDistance(wanted, plain(candidate));
+    const distance = editDistance(wanted, normalizeName(candidate));
     if (distance < best) [nearest, best] = [candidate, distance];
   }
   return nearest;
 }
 
 /** Ignores case, hyphens and underscores, so that other naming styles match. */
-function plain(name: string): string {
+function normalizeName(name: string): string {
   return name.slice(0, 64).toLowerCase().replaceAll(/[-_]/g, "");
 }
 

@@ -58,7 +58,7 @@ export function validateManifestAt(document: unknown, base: string): ManifestRes
   if (unfit !== undefined) return { ok: false, problems: [{ path: base, message: `${base || "document"}: ${unfit}` }] };
   const asWritten = checkManifest(document, base);
   if (asWritten.ok) return asWritten;
-  const meant = withClearMeanings(document, base, asWritten.problems);
+  const meant = correctObviousMistakes(document, base, asWritten.problems);
   const result = meant === null ? asWritten : checkManifest(meant, base);
   if (result.ok) return result;
   return { ok: false, problems: result.problems.map((problem) => withHiddenCause(problem, document, base)) };
@@ -73,8 +73,8 @@ function sizeProblem(document: unknown): string | undefined {
 function withHiddenCause(problem: ManifestProblem, document: unknown, base: string): ManifestProblem {
   if (problem.hint !== undefined) return problem;
   const member = memberAt(document, base, problem.path);
-  const value = member?.holder[member.key];
-  return typeof value === "string" ? defined({ ...problem, hint: hiddenCause(meaningOf(value)) }) : problem;
+  const value = member?.parent[member.key];
+  return typeof value === "string" ? defined({ ...problem, hint: hiddenCause(normalizeText(value)) }) : problem;
 }
 
 /**
@@ -84,13 +84,13 @@ function withHiddenCause(problem: ManifestProblem, document: unknown, base: stri
  * @param base Dotted path of the document
  * @returns null when there is nothing to correct
  */
-function withClearMeanings(value: unknown, base: string, problems: readonly ManifestProblem[]): unknown {
+function correctObviousMistakes(value: unknown, base: string, problems: readonly ManifestProblem[]): unknown {
   let copy: unknown = null;
   for (const { path } of problems) {
     const found = memberAt(value, base, path);
-    const text = found?.holder[found.key];
+    const text = found?.parent[found.key];
     if (typeof text !== "string") continue;
-    const meant = schemaAt(value, base, path)?.type === "integer" ? numberOf(text) : meaningOf(text);
+    const meant = schemaAt(value, base, path)?.type === "integer" ? numberOf(text) : normalizeText(text);
     if (meant === text) continue;
     copy ??= structuredClone(value);
     replaceAt(copy, base, path, meant);
@@ -114,7 +114,7 @@ function numberOf(text: string): string | number {
   return /^\s*\d{1,15}\s*$/.test(text) ? Number(text) : text;
 }
 
-function meaningOf(text: string): string {
+function normalizeText(text: string): string {
   // The lookbehind keeps this linear on long runs of inner whitespace.
   const trimmed = text.replace(/^[ \t\r\n]+|(?<![ \t\r\n])[ \t\r\n]+$/g, "");
   return SHA256_REGEXP.exec(trimmed)?.[1]?.toLowerCase() ?? trimmed;

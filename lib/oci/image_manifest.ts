@@ -59,10 +59,10 @@ export async function readImageManifest(
   architecture: string,
 ): Promise<ImageManifest> {
   try {
-    const top = await session.json(name, IMAGE_TYPES);
+    const top = await session.readJson(name, IMAGE_TYPES);
     if (!isIndex(top)) return manifestOf(top);
     const entry = entryFor(imageIndex(top, "").manifests, architecture);
-    return manifestOf(await session.json(entry.digest, IMAGE_TYPES));
+    return manifestOf(await session.readJson(entry.digest, IMAGE_TYPES));
   } catch (error) {
     if (!isFleetError(error, "E_DECODE")) throw error;
     throw fetchError(subject, "E_FETCH_MANIFEST", `its manifest: ${error.message}`, "policy", error);

@@ -31,7 +31,7 @@ interface Scheme {
 }
 
 /** Parses up to the first malformed part. */
-function schemesOf(header: string): Scheme[] {
+function parseSchemes(header: string): Scheme[] {
   const schemes: Scheme[] = [];
   for (let at = 0; at < header.length;) {
     LONE_SCHEME_REGEXP.lastIndex = at;
@@ -59,7 +59,7 @@ function schemesOf(header: string): Scheme[] {
 /** The supported challenges of a `WWW-Authenticate` header, in order. */
 export function parseChallenges(header: string | null): Challenge[] {
   if (header === null || header.length > OCI_CHALLENGE_MAX_CHARS) return [];
-  return schemesOf(header).flatMap(({ name, parameters }): Challenge[] => {
+  return parseSchemes(header).flatMap(({ name, parameters }): Challenge[] => {
     if (name === "basic") return [{ kind: "basic" }];
     const realm = parameters.get("realm");
     if (name !== "bearer" || realm === undefined) return [];
@@ -107,7 +107,7 @@ export function tokenOf(value: unknown): string | undefined {
   return isUsable ? token : undefined;
 }
 
-function usage(file: string, problem: string): FleetError {
+function authFileError(file: string, problem: string): FleetError {
   return new FleetError(`Cannot use ${file}: ${problem}`, { code: "E_USAGE" });
 }
 
@@ -130,23 +130,23 @@ export function loginOf(text: string, host: string, file: string): RegistryLogin
   try {
     document = parseWrittenJson(text);
   } catch (error) {
-    throw usage(file, errorText(error));
+    throw authFileError(file, errorText(error));
   }
   const [repeated] = document.repeated;
-  if (repeated !== undefined) throw usage(file, repeated);
+  if (repeated !== undefined) throw authFileError(file, repeated);
   const auths = (document.value as { auths?: unknown } | null)?.auths;
   if (typeof auths !== "object" || auths === null) return undefined;
   const name = namesOf(host).find((one) => Object.hasOwn(auths, one));
   if (name === undefined) return undefined;
   const { auth } = (auths as Record<string, { auth?: unknown } | null>)[name] ?? {};
-  if (typeof auth !== "string") throw usage(file, `its login for ${host} is stored in a credential helper`);
+  if (typeof auth !== "string") throw authFileError(file, `its login for ${host} is stored in a credential helper`);
   let pair: string;
   try {
     pair = new TextDecoder().decode(Uint8Array.from(atob(auth), (character) => character.charCodeAt(0)));
   } catch {
-    throw usage(file, `its login for ${host} is not valid base64`);
+    throw authFileError(file, `its login for ${host} is not valid base64`);
   }
   const colon = pair.indexOf(":");
-  if (colon < 1) throw usage(file, `its login for ${host} has no user`);
+  if (colon < 1) throw authFileError(file, `its login for ${host} has no user`);
   return { user: pair.slice(0, colon), password: pair.slice(colon + 1) };
 }

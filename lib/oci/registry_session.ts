@@ -115,7 +115,7 @@ export class RegistrySession {
    * @throws {FleetError} `E_FETCH_*`, but not for an unsuccessful status
    */
   async request(request: ServerRequest, maxBytes: number): Promise<WholeResponse> {
-    const send = () => requestWhole(this.#run, this.#authorized(request), maxBytes);
+    const send = () => requestWhole(this.#run, this.#addAuthorization(request), maxBytes);
     const first = await send();
     const isOurs = this.#isRegistry(request.url);
     return first.status === 401 && isOurs && await this.#logIn(first.headers) ? await send() : first;
@@ -126,16 +126,16 @@ export class RegistrySession {
    *
    * @throws {FleetError} `E_FETCH_*`; `E_FETCH_MANIFEST` for an invalid document
    */
-  async document(name: string, expected?: OciDescriptor): Promise<RegistryDocument> {
+  async readDocument(name: string, expected?: OciDescriptor): Promise<RegistryDocument> {
     return this.#decode(name, await this.#get(`manifests/${name}`), expected);
   }
 
   /**
-   * Like {@link document}, for a document of other media types, which the caller decodes.
+   * Like {@link readDocument}, for a document of other media types, which the caller decodes.
    *
    * @throws {FleetError} `E_FETCH_*`
    */
-  async json(name: string, mediaTypes: readonly string[]): Promise<unknown> {
+  async readJson(name: string, mediaTypes: readonly string[]): Promise<unknown> {
     return this.#parse(name, await this.#get(`manifests/${name}`, mediaTypes.join(", "))).value;
   }
 
@@ -144,7 +144,7 @@ export class RegistrySession {
    *
    * @throws {FleetError} `E_FETCH_*`
    */
-  async referrers(digest: string, artifactType: string): Promise<OciDescriptor[]> {
+  async listReferrers(digest: string, artifactType: string): Promise<OciDescriptor[]> {
     const tag = referrersTag(digest);
     const list = async (path: string) => {
       const response = await this.#get(path);
@@ -176,15 +176,15 @@ export class RegistrySession {
     const digest = `sha256:${sha256Hex(bytes)}`;
     const wanted = expected?.digest ?? (name.startsWith("sha256:") ? name : undefined);
     if (wanted !== undefined && digest !== wanted) {
-      throw this.#wrongDocument(headers, `the bytes under ${wanted} have the digest ${digest}`);
+      throw this.#documentError(headers, `the bytes under ${wanted} have the digest ${digest}`);
     }
     if (expected !== undefined && bytes.byteLength !== expected.size) {
-      throw this.#wrongDocument(headers, `${digest} has ${bytes.byteLength} bytes, the index says ${expected.size}`);
+      throw this.#documentError(headers, `${digest} has ${bytes.byteLength} bytes, the index says ${expected.size}`);
     }
     try {
       return { digest, value: JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes)) as unknown };
     } catch (error) {
-      throw this.#wrongDocument(headers, `its manifest ${name} is not JSON`, error);
+      throw this.#documentError(headers, `its manifest ${name} is not JSON`, error);
     }
   }
 
@@ -197,11 +197,11 @@ export class RegistrySession {
       return { document, mediaType, digest, sizeBytes: bytes.byteLength };
     } catch (error) {
       if (!isFleetError(error, "E_DECODE")) throw error;
-      throw this.#wrongDocument(headers, `its manifest ${name}: ${error.message}`, error);
+      throw this.#documentError(headers, `its manifest ${name}: ${error.message}`, error);
     }
   }
 
-  #wrongDocument(headers: Headers, problem: string, cause?: unknown) {
+  #documentError(headers: Headers, problem: string, cause?: unknown) {
     const encoding = encodingOf(headers);
     const sent = encoding === undefined ? "" : `, and the registry sends it encoded (${encoding})`;
     return fetchError(this.#run, "E_FETCH_MANIFEST", `${problem}${sent}`, "policy", cause);
@@ -212,10 +212,10 @@ export class RegistrySession {
    *
    * @throws {FleetError} `E_FETCH_*`; `E_DECODE` unless an index has exactly one agent for the architecture
    */
-  async manifest(top: OciDocument, arch: Architecture): Promise<OciManifest> {
+  async resolveManifest(top: OciDocument, arch: Architecture): Promise<OciManifest> {
     if (top.kind === "manifest") return top.manifest;
     const entry = manifestFor(top.entries, arch);
-    const { document } = await this.document(entry.digest, entry);
+    const { document } = await this.readDocument(entry.digest, entry);
     if (document.kind === "manifest") return document.manifest;
     throw fetchError(this.#run, "E_FETCH_MANIFEST", "its index leads to another index", "policy");
   }
@@ -241,10 +241,10 @@ export class RegistrySession {
     connection: AbortController,
   ): Promise<Response> {
     let url = this.url(`blobs/${digest}`);
-    let response = await openResponse(this.#run, this.#authorized({ url, headers }), connection);
+    let response = await openResponse(this.#run, this.#addAuthorization({ url, headers }), connection);
     if (response.status === 401 && await this.#logIn(response.headers)) {
       await discard(response);
-      response = await openResponse(this.#run, this.#authorized({ url, headers }), connection);
+      response = await openResponse(this.#run, this.#addAuthorization({ url, headers }), connection);
     }
     if (response.status === 401 || response.status === 403) throw this.#statusError(response.status, response.headers);
     if (this.#options.followRedirects === false) return response;
@@ -267,7 +267,7 @@ export class RegistrySession {
     return new URL(url).origin === new URL(this.#base).origin;
   }
 
-  #authorized(request: ServerRequest): ServerRequest {
+  #addAuthorization(request: ServerRequest): ServerRequest {
     if (this.#authorization.header === undefined || !this.#isRegistry(request.url)) return request;
     return { ...request, headers: { ...request.headers, authorization: this.#authorization.header } };
   }
@@ -287,23 +287,23 @@ export class RegistrySession {
     const challenges = parseChallenges(headers.get("www-authenticate"));
     const bearer = challenges.find((challenge) => challenge.kind === "bearer");
     if (bearer !== undefined) {
-      this.#authorization.header = `Bearer ${await this.#token(bearer)}`;
+      this.#authorization.header = `Bearer ${await this.#requestToken(bearer)}`;
       return true;
     }
-    const basic = this.#basic();
+    const basic = this.#basicAuthHeader();
     if (basic === undefined || this.#authorization.header === basic || challenges.length === 0) return false;
     this.#authorization.header = basic;
     return true;
   }
 
-  #basic(): string | undefined {
+  #basicAuthHeader(): string | undefined {
     const { login } = this.#options;
     if (login === undefined) return undefined;
     const bytes = new TextEncoder().encode(`${login.user}:${login.password}`);
     return `Basic ${btoa(String.fromCharCode(...bytes))}`;
   }
 
-  async #token(challenge: Extract<Challenge, { kind: "bearer" }>): Promise<string> {
+  async #requestToken(challenge: Extract<Challenge, { kind: "bearer" }>): Promise<string> {
     const { actions = "pull" } = this.#options;
     const scope = `repository:${this.#reference.repository}:${actions}`;
     // The challenge covers only this request, and a pull token is refused for a repository that does not exist yet.
@@ -311,7 +311,7 @@ export class RegistrySession {
     if ("problem" in asked) {
       throw fetchError(this.#run, "E_FETCH_LOGIN", `the registry's challenge is unusable: ${asked.problem}`, "policy");
     }
-    const authorization = this.#basic();
+    const authorization = this.#basicAuthHeader();
     const headers = authorization === undefined ? {} : { authorization };
     const answer = await requestWhole(this.#run, { url: asked.url, headers }, OCI_TOKEN_ANSWER_MAX_BYTES);
     if (answer.status !== 200) throw this.#statusError(answer.status, answer.headers);

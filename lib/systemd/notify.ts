@@ -96,7 +96,7 @@ class SocketNotifier implements Notifier {
     const { promise: sent } = ready ? this.#readySent : this.#nextSent;
     if (ready) this.#readyWanted = true;
     if (!this.#pumping) this.#pump();
-    await (ready ? this.#untilReady(sent, signal) : this.#briefly(sent));
+    await (ready ? this.#untilReady(sent, signal) : this.#waitBriefly(sent));
   }
 
   close(): void {
@@ -116,7 +116,7 @@ class SocketNotifier implements Notifier {
     await Promise.race([sent, abandoned.promise]).finally(() => listening[Symbol.dispose]());
   }
 
-  async #briefly(sent: Promise<void>): Promise<void> {
+  async #waitBriefly(sent: Promise<void>): Promise<void> {
     const waiting = new AbortController();
     await Promise.race([sent, pause(this.#clock, NOTIFY_SEND_TIMEOUT_MS, waiting.signal)]);
     waiting.abort();

@@ -89,7 +89,7 @@ async function readBody<T>(
     throw new TypeError(`Cannot read the ${name}: pass the file's path as a string, or its bytes as a Uint8Array`);
   }
   const record = { name, path: source, maxBytes: reader.maxBytes };
-  const bytes = await readRecord(osFileSystem, record).catch(blameRuntime);
+  const bytes = await readRecord(osFileSystem, record).catch(explainDenoPermission);
   if (bytes !== null) return decodeJournal(bytes, reader).body;
   // The updater makes its folder when it first starts. A mistyped path must not look like a device without upgrades.
   const { directory } = splitPath(source);
@@ -102,7 +102,7 @@ async function readBody<T>(
  * Deno's own permission error would otherwise look like one from the file's mode, which would puzzle a user who is
  * root.
  */
-function blameRuntime(error: unknown): never {
+function explainDenoPermission(error: unknown): never {
   const cause = isFleetError(error, "E_FS_EACCES") ? error.cause : undefined;
   if (!(cause instanceof Error) || cause.name !== "NotCapable") throw error;
   throw new FleetError(`${errorText(error)}: run Deno with --allow-read`, { code: "E_FS_EACCES", cause });

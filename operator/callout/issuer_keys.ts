@@ -10,7 +10,7 @@ import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import type { TokenSettings } from "../../fleet/logins/callout_settings.ts";
 import { pause, WakeUp } from "../../lib/async.ts";
 import { MODE_WORLD_WRITABLE, readGuardedFile } from "../../lib/config/read_config.ts";
-import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts";
+import { decodeWrittenText, parseWrittenJson } from "../../lib/config/written_text.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
@@ -119,7 +119,7 @@ export async function readSavedKeys({ issuer, jwksFile }: TokenSettings): Promis
   if (jwksFile === undefined) return null;
   const guard = { what: "the key set", maxBytes: ISSUER_RESPONSE_MAX_BYTES, forbiddenMode: MODE_WORLD_WRITABLE };
   try {
-    const { value } = parseWrittenJson(writtenText(await readGuardedFile(jwksFile, guard)));
+    const { value } = parseWrittenJson(decodeWrittenText(await readGuardedFile(jwksFile, guard)));
     const saved = keySet(value);
     return ((value as { issuer?: unknown }).issuer ?? issuer) === issuer ? saved : null;
   } catch (error) {

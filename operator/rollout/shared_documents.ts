@@ -129,7 +129,7 @@ export class SharedDocuments<T> {
     const entry = await this.#get(name);
     // The resource may be too new for our cache.
     if (entry === null || await this.#context.store.get(kind, name) !== null) return;
-    await this.#room.around(await this.#context.bucket(BUCKET)).delete(this.#prefix + name, entry.revision);
+    await this.#room.wrap(await this.#context.bucket(BUCKET)).delete(this.#prefix + name, entry.revision);
   }
 
   #cache(name: string, stored: Stored<T>): Stored<T> {

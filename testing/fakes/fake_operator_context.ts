@@ -83,7 +83,7 @@ function registered<T>(byName: ReadonlyMap<string, T>, name: string): T {
 function sink({ cachedKeys, onDelete, onPut }: Handlers<Entry>): (event: SourceEvent<Entry>) => void {
   const vanished = new VanishedKeys(cachedKeys);
   return (event) => {
-    for (const key of vanished.after(event)) onDelete?.(key, "vanished");
+    for (const key of vanished.observe(event)) onDelete?.(key, "vanished");
     if (event.kind !== "entry") return;
     if (event.entry.deleted) onDelete?.(event.entry.key, "deleted");
     else onPut(event.entry);

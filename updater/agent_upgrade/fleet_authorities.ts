@@ -6,8 +6,8 @@
  */
 import { object } from "../../contracts/core/codec.ts";
 import { absolutePath } from "../../contracts/core/formats.ts";
-import { parseWrittenJson, writtenText } from "../../lib/config/written_text.ts";
-import { trustedAuthorities } from "../../lib/http/trusted_authorities.ts";
+import { decodeWrittenText, parseWrittenJson } from "../../lib/config/written_text.ts";
+import { readTrustedAuthorities } from "../../lib/http/trusted_authorities.ts";
 
 const joinedAgent = object({ join: object({}), nats: object({ caFile: absolutePath }) });
 
@@ -17,8 +17,8 @@ const joinedAgent = object({ join: object({}), nats: object({ caFile: absolutePa
  */
 export function readFleetAuthorities(agentConfigPath: string): string[] {
   try {
-    const { value } = parseWrittenJson(writtenText(Deno.readFileSync(agentConfigPath)));
-    return trustedAuthorities(joinedAgent(value, "").nats.caFile, []);
+    const { value } = parseWrittenJson(decodeWrittenText(Deno.readFileSync(agentConfigPath)));
+    return readTrustedAuthorities(joinedAgent(value, "").nats.caFile, []);
   } catch {
     // The agent reports a damaged file of its own, and such a file must not stop downloads from other hosts.
     return [];

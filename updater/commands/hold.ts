@@ -12,7 +12,7 @@ import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
-import { HOLD_MAX_S, holdFromOptions, type HoldOptions } from "../../lib/hold_options.ts";
+import { DEVICE_HOLD_MAX_S, type DeviceHoldOptions, parseDeviceHold } from "../../lib/device_hold_options.ts";
 import type { Logger } from "../../lib/log.ts";
 import { printable } from "../../lib/printable.ts";
 import { EXIT_CODES, usageError } from "../../lib/program.ts";
@@ -43,7 +43,7 @@ export async function readHold({ clock, fs, log, paths }: HoldContext): Promise<
     const leftMs = Date.parse(hold.until) - clock.nowMs();
     // A hold that was set while the clock was years ahead must not last for years. The factor 2 allows for a clock that
     // is now behind.
-    return leftMs > 0 && leftMs <= 2 * HOLD_MAX_S * 1_000 ? hold : undefined;
+    return leftMs > 0 && leftMs <= 2 * DEVICE_HOLD_MAX_S * 1_000 ? hold : undefined;
   } catch (error) {
     if (!isFleetError(error)) throw error;
     log.state("hold", "ignoring an unreadable hold", { path, error: errorText(error) }, "warn");
@@ -52,7 +52,7 @@ export async function readHold({ clock, fs, log, paths }: HoldContext): Promise<
 }
 
 /** Returns {@link EXIT_ACTIVE} if the hold is set, but an upgrade had already started. */
-export async function holdCommand(options: HoldOptions, context: CommandContext): Promise<number> {
+export async function holdCommand(options: DeviceHoldOptions, context: CommandContext): Promise<number> {
   const { clock, fs, paths, print, signal } = context;
   if (clock.nowMs() < CLOCK_EARLIEST_MS) {
     const message = "Cannot hold the device: its clock is not set, so the hold would end as soon as it is";
@@ -60,7 +60,7 @@ export async function holdCommand(options: HoldOptions, context: CommandContext)
   }
   let hold;
   try {
-    hold = holdFromOptions(options, clock.nowMs());
+    hold = parseDeviceHold(options, clock.nowMs());
   } catch (error) {
     throw usageError("fleet-updater", error);
   }

@@ -7,7 +7,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import { accepts } from "../../contracts/core/codec.ts";
 import { ADDRESSES_MAX, macAddress } from "../../contracts/devices/inventory.ts";
-import { systemFile } from "../../lib/system_files.ts";
+import { readSystemFile } from "../../lib/system_files.ts";
 
 export interface Addresses {
   readonly addresses: string[];
@@ -40,7 +40,7 @@ export function readAddresses(root: string): Addresses {
 }
 
 function rowsOf(path: string): string[][] {
-  return systemFile(path).split("\n").filter(Boolean).map((line) => line.trim().split(/\s+/));
+  return readSystemFile(path).split("\n").filter(Boolean).map((line) => line.trim().split(/\s+/));
 }
 
 /** The addresses of a network card with a default route come first. */
@@ -50,7 +50,9 @@ function ipv4Addresses(root: string, routes: readonly Route[], uplinks: Readonly
     return routes.find(({ mask, network }) => mask !== 0 && (number & mask) >>> 0 === network)?.card ?? "";
   };
   const rank = (address: string) => uplinks.has(cardOf(address)) ? 0 : 1;
-  const local = systemFile(`${root}/proc/net/fib_trie`).matchAll(/-- ([\d.]{7,15})\n(?: +\/.*\n)*? +\/32 host LOCAL/g);
+  const local = readSystemFile(`${root}/proc/net/fib_trie`).matchAll(
+    /-- ([\d.]{7,15})\n(?: +\/.*\n)*? +\/32 host LOCAL/g,
+  );
   return Array.from(local, ([, address = ""]) => address)
     .filter((address) => !/^(?:127|169\.254)\./.test(address) && !LOCAL_BRIDGE.test(cardOf(address)))
     .sort((a, b) => rank(a) - rank(b));
@@ -67,7 +69,7 @@ function ipv6Addresses(root: string): string[] {
 
 function macAddresses(root: string, uplinks: ReadonlySet<string>): string[] {
   const folder = `${root}/sys/class/net`;
-  const value = (card: string, name: string) => systemFile(`${folder}/${card}/${name}`).trim();
+  const value = (card: string, name: string) => readSystemFile(`${folder}/${card}/${name}`).trim();
   // A wireless card that is only scanning gets a new random address every few minutes.
   const isSteady = (card: string) => value(card, "addr_assign_type") === "0" || value(card, "operstate") === "up";
   return (existsSync(folder) ? readdirSync(folder).sort() : [])

@@ -5,7 +5,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import type { Inventory } from "../../contracts/devices/inventory.ts";
-import { shortLine, systemFile } from "../../lib/system_files.ts";
+import { readSystemFile, shortLine } from "../../lib/system_files.ts";
 
 /** What vendors leave in a field that they have not filled in. Thousands of machines share each of these. */
 const FILLERS = [
@@ -19,7 +19,7 @@ const FILLERS = [
 /** @param root Prefix of `/proc` and `/sys` */
 export function readHardware(root: string): Pick<Inventory, "memoryBytes" | "model" | "serialNumber"> {
   const value = (path: string) => {
-    const text = shortLine(systemFile(`${root}/sys/${path}`));
+    const text = shortLine(readSystemFile(`${root}/sys/${path}`));
     return FILLERS.some((filler) => filler.test(text)) ? undefined : text;
   };
   // A Raspberry Pi has a device tree and a PC has DMI. Where both exist, the boot loader has made up the DMI.
@@ -27,7 +27,7 @@ export function readHardware(root: string): Pick<Inventory, "memoryBytes" | "mod
   const dmi = (name: string) => value(`class/dmi/id/${name}`);
   const product = modelName(dmi("sys_vendor"), dmi("product_name"));
   const board = modelName(dmi("board_vendor"), dmi("board_name"));
-  const memoryKiB = Number(/^MemTotal: +(\d{1,12}) kB$/m.exec(systemFile(`${root}/proc/meminfo`))?.[1]);
+  const memoryKiB = Number(/^MemTotal: +(\d{1,12}) kB$/m.exec(readSystemFile(`${root}/proc/meminfo`))?.[1]);
   return defined({
     model: tree("model") ?? product ?? board,
     serialNumber: tree("serial-number") ?? dmi("product_serial") ?? dmi("chassis_serial") ?? dmi("board_serial"),

@@ -7,7 +7,7 @@
 import { defined } from "../../contracts/core/defined.ts";
 import type { MachineReadings } from "../../contracts/devices/machine_health.ts";
 import type { Clock } from "../../lib/deadline.ts";
-import { systemFile } from "../../lib/system_files.ts";
+import { readSystemFile } from "../../lib/system_files.ts";
 
 /** How long a bad level must last, in ms: longer than an upgrade's load, and three readings of an idle device. */
 export const STAYS_MS = 15 * 60_000;
@@ -71,7 +71,7 @@ export function machineReadings(clock: Pick<Clock, "monotonicMs">, root = ""): (
   let shortage: Spell | null = null;
   let heat: Spell | null = null;
   return () => {
-    const meminfo = systemFile(`${root}/proc/meminfo`);
+    const meminfo = readSystemFile(`${root}/proc/meminfo`);
     const memMiB = mebibytesOf(meminfo, "MemAvailable");
     const sensor = readSensor(root);
     const tempC = sensor?.tempC;
@@ -92,9 +92,11 @@ function mebibytesOf(meminfo: string, name: string): number | undefined {
 /** Reads the processor's sensor that is nearest to its limit. Without a sensor of the processor, any thermal zone counts. */
 function readSensor(root: string): Sensor | undefined {
   const zones = pathsIn(`${root}/sys/class/thermal`).filter((folder) => /thermal_zone\d+$/.test(folder));
-  const processorZones = zones.filter((zone) => PROCESSOR_ZONE_REGEXP.test(systemFile(`${zone}/type`)));
+  const processorZones = zones.filter((zone) => PROCESSOR_ZONE_REGEXP.test(readSystemFile(`${zone}/type`)));
   const monitors = () =>
-    pathsIn(`${root}/sys/class/hwmon`).filter((folder) => PROCESSOR_MONITOR_REGEXP.test(systemFile(`${folder}/name`)));
+    pathsIn(`${root}/sys/class/hwmon`).filter((folder) =>
+      PROCESSOR_MONITOR_REGEXP.test(readSystemFile(`${folder}/name`))
+    );
   return nearestToLimit(processorZones.map(readZone)) ?? nearestToLimit(monitors().map(readMonitor)) ??
     nearestToLimit(zones.map(readZone));
 }
@@ -107,14 +109,14 @@ function nearestToLimit(sensors: readonly Sensor[]): Sensor | undefined {
 
 function readZone(zone: string): Sensor {
   const tripPoints = pathsIn(zone)
-    .filter((path) => /trip_point_\d+_type$/.test(path) && TRIP_TYPE_REGEXP.test(systemFile(path)))
+    .filter((path) => /trip_point_\d+_type$/.test(path) && TRIP_TYPE_REGEXP.test(readSystemFile(path)))
     .map((path) => path.replace(/type$/, "temp"));
   return { tempC: readDegrees(`${zone}/temp`), limitC: readLimit(tripPoints) };
 }
 
 function readMonitor(monitor: string): Sensor {
   // AMD's driver reports a fixed maximum of 70 °C, whatever the processor can take.
-  const hasOwnMaximum = systemFile(`${monitor}/name`).trim() === "coretemp";
+  const hasOwnMaximum = readSystemFile(`${monitor}/name`).trim() === "coretemp";
   return {
     tempC: readDegrees(`${monitor}/temp1_input`),
     limitC: readLimit(hasOwnMaximum ? [`${monitor}/temp1_max`] : []),
@@ -129,7 +131,7 @@ function readLimit(files: readonly string[]): number {
 
 /** Reads a file that holds thousandths of a degree. NaN if the file is missing. */
 function readDegrees(file: string): number {
-  return Math.round(parseInt(systemFile(file)) / 1_000);
+  return Math.round(parseInt(readSystemFile(file)) / 1_000);
 }
 
 function pathsIn(path: string): string[] {

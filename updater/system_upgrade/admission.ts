@@ -8,12 +8,12 @@
  * @module
  */
 import {
+  dropExpired,
   isUpgrading,
   type Ledger,
   LEDGER_ENTRIES_MAX,
   statusOfEntry,
   statusOfRun,
-  unexpired,
 } from "../../contracts/updater/ledger.ts";
 import { CLOCK_EARLIEST_MS, CLOCK_SKEW_MAX_MS, TASK_DEADLINE_MAX_S } from "../../contracts/core/limits.ts";
 import type { SystemUpgradeAttempt, SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
@@ -88,7 +88,7 @@ function checkTimes(
 }
 
 function checkCapacity({ entries, clockMs }: Ledger, nowMs: number): Refused | undefined {
-  const kept = unexpired(entries, Math.max(clockMs, nowMs)).length;
+  const kept = dropExpired(entries, Math.max(clockMs, nowMs)).length;
   if (kept < LEDGER_ENTRIES_MAX) return undefined;
   return refuseForNow("E_LEDGER_FULL", `${kept} attempts have not expired yet; the limit is ${LEDGER_ENTRIES_MAX}`);
 }

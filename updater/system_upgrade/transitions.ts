@@ -13,6 +13,7 @@
 import { defined } from "../../contracts/core/defined.ts";
 import { bounded } from "../../contracts/core/formats.ts";
 import {
+  dropExpired,
   isUpgrading,
   type Ledger,
   LEDGER_ENTRIES_MAX,
@@ -20,7 +21,6 @@ import {
   type LedgerRun,
   reasonOfRun,
   skippedSourcesFailure,
-  unexpired,
   type UpgradeFailure,
   upgradeFailure,
 } from "../../contracts/updater/ledger.ts";
@@ -279,7 +279,7 @@ export function beginRun(ledger: Ledger, event: Timed<Extract<SystemEvent, { kin
     mayRemove: false,
     summary: { kernelBefore: event.kernel, bootIdBefore: event.bootId },
   };
-  return { ...ledger, clockMs, run, entries: unexpired(ledger.entries, clockMs) };
+  return { ...ledger, clockMs, run, entries: dropExpired(ledger.entries, clockMs) };
 }
 
 /** Moves a run to its next state, and adds an entry if it has ended. */

@@ -8,7 +8,7 @@ import { bounded } from "../../../contracts/core/formats.ts";
 import { onAbort } from "../../../lib/async.ts";
 import { type Clock, systemClock, withDeadline } from "../../../lib/deadline.ts";
 import { busyPauseMs, retryAfterMs } from "../../../lib/http/fetch_error.ts";
-import { bodyChunks, bodyJson } from "../../../lib/http/response_body.ts";
+import { bodyChunks, readJsonBody } from "../../../lib/http/response_body.ts";
 import { type ClusterAccess, OR_KUBECTL_PROXY } from "./kubeconfig.ts";
 import { KubernetesLogin } from "./login.ts";
 
@@ -112,7 +112,7 @@ export class KubeClient {
     await this.#login.session();
     return await this.#within(this.#timeoutMs, request, async (signal) => {
       const response = await this.#send(request, signal);
-      return await bodyJson<T>(response, signal);
+      return await readJsonBody<T>(response, signal);
     });
   }
 
@@ -220,7 +220,7 @@ export class KubeClient {
       });
       if (response.ok) return response;
       const code = response.status;
-      const status: KubeStatus = { ...await bodyJson<KubeStatus>(response, signal).catch(() => null), code };
+      const status: KubeStatus = { ...await readJsonBody<KubeStatus>(response, signal).catch(() => null), code };
       // The API server's 404 for an unknown group is plain text, like a proxy's, but carries an audit id.
       if (code === 404 && status.kind !== "Status" && !response.headers.has("audit-id")) {
         const problem = "a proxy or another server answered with status 404; check the server's URL and its path";

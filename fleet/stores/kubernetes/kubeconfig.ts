@@ -19,7 +19,7 @@ import { errorText, FleetError } from "../../../contracts/core/errors.ts";
 import { namespaceName } from "../../../contracts/core/formats.ts";
 import { readToEnd } from "../../../lib/byte_io.ts";
 import { readGuardedFile } from "../../../lib/config/read_config.ts";
-import { writtenText } from "../../../lib/config/written_text.ts";
+import { decodeWrittenText } from "../../../lib/config/written_text.ts";
 import type { Environment } from "../../../lib/http/proxy.ts";
 import { AliasExpander } from "./yaml_aliases.ts";
 
@@ -203,7 +203,9 @@ export async function readMaterial(material: Material | undefined): Promise<stri
 
 /** Reads a text file whatever its permissions, because Kubernetes mounts tokens readable for all. */
 async function readText(file: string): Promise<string> {
-  return writtenText(await readGuardedFile(file, { what: "file", maxBytes: KUBECONFIG_MAX_BYTES, forbiddenMode: 0 }));
+  return decodeWrittenText(
+    await readGuardedFile(file, { what: "file", maxBytes: KUBECONFIG_MAX_BYTES, forbiddenMode: 0 }),
+  );
 }
 
 /** Reads a kubeconfig's text. The file is read only once, so it may also be a pipe or `/dev/null`. */
@@ -217,7 +219,7 @@ async function readKubeconfigText(path: string): Promise<string> {
   using opened = isStdin ? undefined : await Deno.open(file);
   const bytes = await readToEnd(opened ?? Deno.stdin, KUBECONFIG_MAX_BYTES);
   if (bytes === null) throw new Error(`${path} has more than ${KUBECONFIG_MAX_BYTES} bytes`);
-  return writtenText(bytes);
+  return decodeWrittenText(bytes);
 }
 
 async function parseKubeconfig(file: string): Promise<Kubeconfig> {

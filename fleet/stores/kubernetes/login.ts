@@ -7,7 +7,7 @@ import { defined } from "../../../contracts/core/defined.ts";
 import { errorText, FleetError } from "../../../contracts/core/errors.ts";
 import { type Clock, withDeadline } from "../../../lib/deadline.ts";
 import { createClientThrough, isLoopbackUrl, proxyFor } from "../../../lib/http/proxy.ts";
-import { trustedAuthorities } from "../../../lib/http/trusted_authorities.ts";
+import { readTrustedAuthorities } from "../../../lib/http/trusted_authorities.ts";
 import { type ClusterAccess, type ExecPlugin, OR_KUBECTL_PROXY, readMaterial } from "./kubeconfig.ts";
 
 /** How long a token or certificate from a file is reused, in ms. The kubelet renews a token 2 minutes or more early. */
@@ -74,7 +74,7 @@ export class KubernetesLogin {
       // The runtime's error for an invalid header would quote the token.
       if (token && !/^[\x20-\x7e]+$/.test(token)) throw new Error("the token is not one line of ASCII text");
       this.#closed.throwIfAborted();
-      const caCerts = ca === undefined ? trustedAuthorities(undefined) : [ca];
+      const caCerts = ca === undefined ? readTrustedAuthorities(undefined) : [ca];
       // Over HTTP/2, a few watches with unread data use up the connection's window and block every other request.
       const options = defined({ caCerts, cert, key, http2: false });
       let client = this.#session?.client;

@@ -6,7 +6,7 @@
 import { type Command, Option } from "commander";
 import { createHash, createPublicKey, generateKeyPairSync } from "node:crypto";
 import type { TokenSettings } from "../../../fleet/logins/callout_settings.ts";
-import { writtenSecret } from "../../../lib/config/written_text.ts";
+import { decodeWrittenSecret } from "../../../lib/config/written_text.ts";
 import { ZITADEL_DEVICE_ROLE } from "../../../lib/identity/identity_settings.ts";
 import { parseServiceKey, type ServiceKey } from "../../../lib/identity/token_request.ts";
 import { inputError } from "../../../lib/program.ts";
@@ -113,7 +113,7 @@ async function enrollCommand(options: EnrollOptions, world: FleetctlWorld): Prom
 
 async function passwordLogin(options: EnrollOptions, out: Folder, world: FleetctlWorld): Promise<Login> {
   const { deviceId, dir, readmit } = options;
-  const known = readmit === undefined ? undefined : writtenSecret(await world.readInput(readmit)).trim();
+  const known = readmit === undefined ? undefined : decodeWrittenSecret(await world.readInput(readmit)).trim();
   if (known !== undefined && !/^[0-9a-f]{64}$/.test(known)) {
     throw inputError("--readmit: must contain only a password that 'fleetctl device enroll' generated");
   }
@@ -154,7 +154,7 @@ async function keyLogin(
     ];
     return { flags, steps };
   }
-  const token = writtenSecret(await world.readInput(zitadelTokenFile)).trim();
+  const token = decodeWrittenSecret(await world.readInput(zitadelTokenFile)).trim();
   // The runtime's error for an invalid header would quote the token.
   if (!/^[\w.~+/=-]+$/.test(token)) throw inputError("--zitadel-token-file: must contain only a personal access token");
   out.write(KEY_FILE, await enrollInZitadel({ issuer, projectId, token, deviceId, newKey }, world.signal));

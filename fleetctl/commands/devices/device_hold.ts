@@ -14,7 +14,7 @@ import { type FleetAccess, reportedValue } from "../../../fleet/ports/fleet_acce
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import type { SpecMembers } from "../../../fleet/ports/resource_store.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
-import { holdFromOptions, type HoldOptions } from "../../../lib/hold_options.ts";
+import { type DeviceHoldOptions, parseDeviceHold } from "../../../lib/device_hold_options.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { checked, checkedName } from "../../arguments.ts";
 import { runBatch } from "../../changes/batch.ts";
@@ -95,8 +95,8 @@ export function addDeviceHolds(device: Command, runner: CommandRunner): void {
   addChangeOptions(add("reinstate", RETIRE_HELP, () => REINSTATE)).description("undo a retirement");
 }
 
-function holding(options: HoldOptions, nowMs: number): DeviceSpecEdit {
-  const hold = holdFromOptions(options, nowMs);
+function holding(options: DeviceHoldOptions, nowMs: number): DeviceSpecEdit {
+  const hold = parseDeviceHold(options, nowMs);
   return {
     verb: "Hold",
     done: `on hold until ${hold.until}`,

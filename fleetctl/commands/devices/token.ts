@@ -34,7 +34,7 @@ import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { busError } from "../../../lib/bus/bus_error.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import type { KvBucket } from "../../../lib/bus/port.ts";
-import { writtenText } from "../../../lib/config/written_text.ts";
+import { decodeWrittenText } from "../../../lib/config/written_text.ts";
 import { certificatesIn } from "../../../lib/http/trusted_authorities.ts";
 import { printableJson } from "../../../lib/printable.ts";
 import { inputError } from "../../../lib/program.ts";
@@ -224,7 +224,7 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
   const servers = options.deviceServer ?? (folder ? deviceUrls(readPlan(folder)) : core.options.servers);
   // Only the certificates: the file may also hold a key, which must not reach devices.
   const ca = settings?.caFile &&
-    certificatesIn(writtenText(await world.readInput(settings.caFile, JOIN_FILE_MAX_BYTES / 2))).join("");
+    certificatesIn(decodeWrittenText(await world.readInput(settings.caFile, JOIN_FILE_MAX_BYTES / 2))).join("");
   const nowMs = Date.now();
   const { id, ...secret } = await createToken(bucket, {
     prefix: options.prefix ?? (accepts(idPrefix, groups[0]) ? groups[0] : "device"),

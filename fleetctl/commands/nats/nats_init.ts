@@ -9,7 +9,7 @@ import { isFleetError } from "../../../contracts/core/errors.ts";
 import { kebab } from "../../../fleet/display/format.ts";
 import { type Served, servedBy } from "../../nats/served.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
-import { writtenText } from "../../../lib/config/written_text.ts";
+import { decodeWrittenText } from "../../../lib/config/written_text.ts";
 import { certificatesIn } from "../../../lib/http/trusted_authorities.ts";
 import { inputError } from "../../../lib/program.ts";
 import { collect } from "../../arguments.ts";
@@ -301,7 +301,7 @@ interface SiteFiles {
 
 /** Reads the files of the `--tls-*` options. Each is read only once, because it may be a pipe. */
 async function siteFiles({ tlsCert, tlsKey, tlsCa }: InitOptions, world: FleetctlWorld): Promise<SiteFiles> {
-  const read = async (file: string) => writtenText(await world.readInput(file));
+  const read = async (file: string) => decodeWrittenText(await world.readInput(file));
   // Only the certificates: this file goes to every device, and the source may also hold a key.
   const ca = tlsCa === undefined ? undefined : certificatesIn(await read(tlsCa)).join("");
   if (ca === "") throw inputError(`--tls-ca: ${tlsCa} contains no PEM certificate`);

@@ -17,7 +17,7 @@ import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { connectBus } from "../../../lib/bus/client/connect.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import type { Bus, KvBucket } from "../../../lib/bus/port.ts";
-import { writtenText } from "../../../lib/config/written_text.ts";
+import { decodeWrittenText } from "../../../lib/config/written_text.ts";
 import { CA_BUNDLE_MAX_BYTES, certificatesIn } from "../../../lib/http/trusted_authorities.ts";
 import { printable } from "../../../lib/printable.ts";
 import { inputError } from "../../../lib/program.ts";
@@ -79,7 +79,7 @@ export function addMove(nats: Command, runner: CommandRunner): void {
 }
 
 async function readAuthorities(file: string, { world }: CommandRunner): Promise<string[]> {
-  const pem = writtenText(await world.readInput(file, CA_BUNDLE_MAX_BYTES));
+  const pem = decodeWrittenText(await world.readInput(file, CA_BUNDLE_MAX_BYTES));
   const refusal = (problem: string) => inputError(`Cannot use --trust ${file}: ${problem}`);
   const found = certificatesIn(pem);
   if (found.length === 0 || found.length > MOVE_AUTHORITIES_MAX) {

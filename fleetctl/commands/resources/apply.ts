@@ -14,7 +14,7 @@ import { isStaged, STAGED } from "../../../fleet/kinds/staged.ts";
 import type { UnreadableResource } from "../../../fleet/ports/resource_store.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
 import { getOrSalvage } from "../../../fleet/stores/unreadable.ts";
-import { HOLD_MAX_S } from "../../../lib/hold_options.ts";
+import { DEVICE_HOLD_MAX_S } from "../../../lib/device_hold_options.ts";
 import { printable, printableJson } from "../../../lib/printable.ts";
 import { collect, outputOption, type OutputOptions } from "../../arguments.ts";
 import { delayedRemovals, reviewRemovals } from "../../changes/apply_removals.ts";
@@ -155,9 +155,11 @@ function requireNamespace(inputs: readonly ManifestInput[], namespace: string | 
 /** Refuses device holds that are too long, except a hold that is already stored. */
 async function refuseLongHolds(inputs: readonly ManifestInput[], { fleet }: CommandContext): Promise<void> {
   for (const { kind, name, spec } of inputs) {
-    if (kind !== "Device" || !spec.hold || Date.parse(spec.hold.until) <= fleet.nowMs() + HOLD_MAX_S * 1_000) continue;
+    if (kind !== "Device" || !spec.hold || Date.parse(spec.hold.until) <= fleet.nowMs() + DEVICE_HOLD_MAX_S * 1_000) {
+      continue;
+    }
     if (sameJson((await getOrSalvage(fleet.store, kind, name))?.spec.hold, spec.hold)) continue;
-    const problem = `spec.hold.until: must be within ${HOLD_MAX_S / 86_400} days`;
+    const problem = `spec.hold.until: must be within ${DEVICE_HOLD_MAX_S / 86_400} days`;
     throw new FleetError(`Cannot apply ${qualifiedName(kind, name)}: ${problem}`, { code: "E_MANIFEST" });
   }
 }

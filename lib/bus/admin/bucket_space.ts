@@ -5,7 +5,7 @@
  */
 import { BUCKET_SPECS, type BucketName } from "../../../contracts/buckets.ts";
 import { API_PREFIX, keySubject, READ_ONLY_DELIVERY_PREFIX, streamName } from "../../../contracts/subjects.ts";
-import { type BusCore, jsonAnswer } from "../messaging/bus_core.ts";
+import { type BusCore, parseJsonAnswer } from "../messaging/bus_core.ts";
 import { API_ERROR, apiError, busError } from "../bus_error.ts";
 import type { BucketExtent, BucketSpace, BucketUsage, EntryVersion } from "../port.ts";
 
@@ -64,7 +64,7 @@ export class NatsBucketSpace implements BucketSpace {
     // The entry is read first. A recreated bucket counts revisions from 1 again, so the purge below could remove its
     // new values.
     const request = { subject: apiSubject("MSG.GET", bucket), what, data: JSON.stringify({ seq: revision }) };
-    const { error, message } = jsonAnswer(await this.#core.request(request), what);
+    const { error, message } = parseJsonAnswer(await this.#core.request(request), what);
     if (error?.err_code === API_ERROR.messageNotFound) return false;
     if (error) throw apiError(error, what);
     const { subject, time } = message as { subject: string; time: string };

@@ -76,15 +76,15 @@ export class EncryptionKey {
     const isSealed = sealed.length >= BOX_OFFSET && SEAL_VERSION.equals(sealed.subarray(0, SEAL_VERSION.length));
     if (!isSealed || !CURVE_KEY_REGEXP.test(peer)) return null;
     const nonce = sealed.subarray(SEAL_VERSION.length, BOX_OFFSET);
-    return nacl.box.open.after(sealed.subarray(BOX_OFFSET), nonce, this.#shared(peer));
+    return nacl.box.open.after(sealed.subarray(BOX_OFFSET), nonce, this.#sharedKeyWith(peer));
   }
 
   seal(message: Uint8Array, peer: string): Uint8Array {
     const nonce = crypto.getRandomValues(new Uint8Array(nacl.box.nonceLength));
-    return Buffer.concat([SEAL_VERSION, nonce, nacl.box.after(message, nonce, this.#shared(peer))]);
+    return Buffer.concat([SEAL_VERSION, nonce, nacl.box.after(message, nonce, this.#sharedKeyWith(peer))]);
   }
 
-  #shared(peer: string): Uint8Array {
+  #sharedKeyWith(peer: string): Uint8Array {
     let shared = this.#sharedByPeer.get(peer);
     if (shared === undefined) {
       if (this.#sharedByPeer.size >= CALLOUT_SERVER_KEYS_MAX) this.#sharedByPeer.clear();

@@ -7,10 +7,10 @@
 import { API_PREFIX, RESTORE_HOLD_STREAM } from "../../../contracts/subjects.ts";
 import type { BusCore } from "../messaging/bus_core.ts";
 import type { RestoreHold } from "../port.ts";
-import { streamFacts } from "./stream_archive.ts";
+import { readStreamFacts } from "./stream_archive.ts";
 
 export async function readRestoreHold(core: BusCore): Promise<RestoreHold> {
-  const stream = await streamFacts(core, RESTORE_HOLD_STREAM);
+  const stream = await readStreamFacts(core, RESTORE_HOLD_STREAM);
   if (stream === null) return "none";
   return stream.config.description === "restored" ? "restored" : "restoring";
 }

@@ -4,7 +4,7 @@
  * @module
  */
 import { CONNZ_SUBJECT } from "../../../contracts/subjects.ts";
-import { type BusCore, jsonAnswer } from "../messaging/bus_core.ts";
+import { type BusCore, parseJsonAnswer } from "../messaging/bus_core.ts";
 import { apiError } from "../bus_error.ts";
 
 export const kickSubject = (serverId: string) => `$SYS.REQ.SERVER.${serverId}.KICK`;
@@ -40,7 +40,7 @@ export function findConnections(core: BusCore, account: string, user: string): P
     const until = { strategy: "count", maxMessages: servers, maxWait: ANSWERS_WAIT_MS } as const;
     const messages = await Array.fromAsync(await core.connection.requestMany(CONNZ_SUBJECT, request, until));
     const found = messages.flatMap((message) => {
-      const { data, error } = jsonAnswer(message, what);
+      const { data, error } = parseJsonAnswer(message, what);
       if (error) throw apiError(error, what);
       const { connections, server_id: serverId } = data as Connz;
       return connections.map(({ cid, issuer_key }) => ({ serverId, cid, isFromCallout: issuer_key !== undefined }));

@@ -8,7 +8,7 @@ import { API_PREFIX, streamName } from "../../../contracts/subjects.ts";
 import type { BusCore } from "../messaging/bus_core.ts";
 import type { Replica, ServerFacts } from "../port.ts";
 import { certificateExpiryMs } from "./server_certificate.ts";
-import { streamFacts } from "./stream_archive.ts";
+import { readStreamFacts } from "./stream_archive.ts";
 
 /** A leader hears from its replicas every second, and gives its own quorum up after this long, in ns. */
 const SILENT_AFTER_NS = 10e9;
@@ -77,7 +77,7 @@ export class NatsServerFacts implements ServerFacts {
 
   async isReplicatedInMemory(bucket: BucketName): Promise<boolean> {
     if (!this.#core.clustered) return false;
-    const found = await streamFacts(this.#core, streamName(bucket));
+    const found = await readStreamFacts(this.#core, streamName(bucket));
     return found?.config.storage === "memory" && Number(found.config.num_replicas) > 1;
   }
 

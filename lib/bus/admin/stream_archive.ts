@@ -7,7 +7,7 @@
 import type { Msg } from "@nats-io/nats-core";
 import { API_PREFIX } from "../../../contracts/subjects.ts";
 import { withDeadline } from "../../deadline.ts";
-import { type BusCore, jsonAnswer } from "../messaging/bus_core.ts";
+import { type BusCore, parseJsonAnswer } from "../messaging/bus_core.ts";
 import { API_ERROR, apiError, busError } from "../bus_error.ts";
 import { createInbox } from "../nats_core.ts";
 
@@ -23,9 +23,9 @@ export interface StreamFacts {
 }
 
 /** Null if there is no such stream. */
-export async function streamFacts(core: BusCore, stream: string): Promise<StreamFacts | null> {
+export async function readStreamFacts(core: BusCore, stream: string): Promise<StreamFacts | null> {
   const what = `look up ${stream}`;
-  const { error, config, state } = jsonAnswer(
+  const { error, config, state } = parseJsonAnswer(
     await core.request({ subject: `${API_PREFIX}.STREAM.INFO.${stream}`, what }),
     what,
   );

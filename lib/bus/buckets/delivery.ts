@@ -77,7 +77,7 @@ function parseDigits(reply: string, start: number, end: number): number {
  * never. Order is reliable: messages arrive by revision. So when the count reaches zero or the server is idle, we ask
  * for the newest revision under the filter. Once that one or a later one has arrived, so has every key.
  */
-export class CaughtUp {
+export class CatchUpDetector {
   readonly #askNewest: () => Promise<number>;
   readonly #onCaughtUp: () => void;
   #lastRevision = 0;
@@ -92,7 +92,7 @@ export class CaughtUp {
   }
 
   /** An entry was delivered. */
-  entry(revision: number, pending: number): void {
+  onEntry(revision: number, pending: number): void {
     this.#lastRevision = revision;
     if (this.#ended) return;
     if (revision >= this.#target) this.#finish();
@@ -100,7 +100,7 @@ export class CaughtUp {
   }
 
   /** The server has nothing to send. */
-  idle(): void {
+  onIdle(): void {
     if (!this.#ended) void this.#ask();
   }
 

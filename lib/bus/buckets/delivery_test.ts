@@ -1,5 +1,5 @@
 import { assertEquals } from "@std/assert";
-import { CaughtUp, type Delivery, deliveryStart, parseDelivery } from "./delivery.ts";
+import { CatchUpDetector, type Delivery, deliveryStart, parseDelivery } from "./delivery.ts";
 
 const EXPECTED = { streamSequence: 42, consumerSequence: 7, storedAtMs: 1_796_012_282_157, pending: 12 };
 
@@ -52,7 +52,7 @@ Deno.test({
 function openReader() {
   const questions: PromiseWithResolvers<number>[] = [];
   let times = 0;
-  const caughtUp = new CaughtUp(() => {
+  const caughtUp = new CatchUpDetector(() => {
     const question = Promise.withResolvers<number>();
     questions.push(question);
     return question.promise;
@@ -74,79 +74,79 @@ function openReader() {
   };
 }
 
-Deno.test("CaughtUp finishes at the last existing entry", async () => {
+Deno.test("CatchUpDetector finishes at the last existing entry", async () => {
   const reader = openReader();
-  reader.caughtUp.entry(3, 1);
+  reader.caughtUp.onEntry(3, 1);
   assertEquals(reader.asked, 0);
-  reader.caughtUp.entry(7, 0);
+  reader.caughtUp.onEntry(7, 0);
   assertEquals([reader.asked, reader.times], [1, 0]);
   await reader.answer(7);
   assertEquals(reader.times, 1);
-  reader.caughtUp.entry(8, 0);
-  reader.caughtUp.idle();
+  reader.caughtUp.onEntry(8, 0);
+  reader.caughtUp.onIdle();
   assertEquals([reader.asked, reader.times], [0, 1]);
 });
 
-Deno.test("CaughtUp does not finish when the count reaches zero too early", async () => {
+Deno.test("CatchUpDetector does not finish when the count reaches zero too early", async () => {
   const reader = openReader();
-  reader.caughtUp.entry(7, 0);
+  reader.caughtUp.onEntry(7, 0);
   await reader.answer(12);
   assertEquals(reader.times, 0);
-  reader.caughtUp.entry(11, 5);
+  reader.caughtUp.onEntry(11, 5);
   assertEquals(reader.times, 0);
-  reader.caughtUp.entry(13, 5);
+  reader.caughtUp.onEntry(13, 5);
   assertEquals(reader.times, 1);
 });
 
-Deno.test("CaughtUp counts entries that arrive during the query", async () => {
+Deno.test("CatchUpDetector counts entries that arrive during the query", async () => {
   const reader = openReader();
-  reader.caughtUp.entry(7, 0);
-  reader.caughtUp.entry(9, 3);
+  reader.caughtUp.onEntry(7, 0);
+  reader.caughtUp.onEntry(9, 3);
   await reader.answer(9);
   assertEquals(reader.times, 1);
 });
 
-Deno.test("CaughtUp finishes on an idle heartbeat if the count never reaches zero", async () => {
+Deno.test("CatchUpDetector finishes on an idle heartbeat if the count never reaches zero", async () => {
   const reader = openReader();
-  reader.caughtUp.entry(7, 2);
-  reader.caughtUp.idle();
-  reader.caughtUp.idle();
+  reader.caughtUp.onEntry(7, 2);
+  reader.caughtUp.onIdle();
+  reader.caughtUp.onIdle();
   assertEquals(reader.asked, 1);
   await reader.answer(new Error("no answer"));
   assertEquals(reader.times, 0);
-  reader.caughtUp.idle();
+  reader.caughtUp.onIdle();
   await reader.answer(7);
   assertEquals(reader.times, 1);
 });
 
-Deno.test("CaughtUp handles an empty or emptied bucket", async () => {
+Deno.test("CatchUpDetector handles an empty or emptied bucket", async () => {
   const reader = openReader();
-  reader.caughtUp.idle();
+  reader.caughtUp.onIdle();
   await reader.answer(0);
   assertEquals(reader.times, 1);
   const emptied = openReader();
-  emptied.caughtUp.entry(7, 0);
+  emptied.caughtUp.onEntry(7, 0);
   await emptied.answer(9);
-  emptied.caughtUp.idle();
+  emptied.caughtUp.onIdle();
   await emptied.answer(0);
   assertEquals(emptied.times, 1);
 });
 
-Deno.test("CaughtUp keeps its target fixed under steady writes", async () => {
+Deno.test("CatchUpDetector keeps its target fixed under steady writes", async () => {
   const reader = openReader();
-  reader.caughtUp.entry(7, 0);
+  reader.caughtUp.onEntry(7, 0);
   await reader.answer(10);
-  reader.caughtUp.entry(8, 0);
+  reader.caughtUp.onEntry(8, 0);
   await reader.answer(20);
-  reader.caughtUp.entry(10, 9);
+  reader.caughtUp.onEntry(10, 9);
   assertEquals(reader.times, 1);
 });
 
-Deno.test("CaughtUp does not call back after stop()", async () => {
+Deno.test("CatchUpDetector does not call back after stop()", async () => {
   const reader = openReader();
-  reader.caughtUp.entry(7, 0);
+  reader.caughtUp.onEntry(7, 0);
   reader.caughtUp.stop();
   await reader.answer(7);
-  reader.caughtUp.entry(8, 0);
+  reader.caughtUp.onEntry(8, 0);
   assertEquals([reader.asked, reader.times], [0, 0]);
 });

@@ -99,7 +99,7 @@ export class DeviceWatch {
     }
     // A server without JetStream of its own passes requests on, perhaps to a cluster.
     const mayLag = this.#core.clustered || this.#core.serverInfo?.jetstream !== true;
-    for await (const entry of this.#follower.changes(round.signal, mayLag)) yield { kind: "entry", entry };
+    for await (const entry of this.#follower.followChanges(round.signal, mayLag)) yield { kind: "entry", entry };
   }
 
   /** @returns null if a consumer is needed */
@@ -132,7 +132,7 @@ export class DeviceWatch {
     this.#follower.beginListing();
     try {
       for await (const event of events) {
-        if (event.kind === "entry") this.#follower.listed(event.entry);
+        if (event.kind === "entry") this.#follower.addToListing(event.entry);
         if (event.kind === "current" && !this.#isDenied) void this.#abortOnceRepublished(consuming);
         yield event;
       }
@@ -175,7 +175,7 @@ export class DeviceWatch {
       const receivedAtMs = Date.parse(message.headers?.last("Nats-Time-Stamp") ?? "");
       checkKey(key);
       if (!matchesFilter(filter, key) || !Number.isSafeInteger(revision)) return;
-      this.#follower.notice(key, { revision, receivedAtMs });
+      this.#follower.onNotice(key, { revision, receivedAtMs });
     } catch {
       // The bucket sends neither malformed headers nor invalid keys.
     }

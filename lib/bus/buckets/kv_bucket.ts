@@ -8,7 +8,7 @@ import type { MsgHdrs } from "@nats-io/nats-core";
 import { type BucketName, BUCKETS, documentMaxBytes } from "../../../contracts/buckets.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { keySubject } from "../../../contracts/subjects.ts";
-import { type BusCore, jsonAnswer } from "../messaging/bus_core.ts";
+import { type BusCore, parseJsonAnswer } from "../messaging/bus_core.ts";
 import { API_ERROR, apiError, busError, CONFLICT_CODES, storeError } from "../bus_error.ts";
 import { DeviceWatch } from "./device_watch.ts";
 import { checkFilter, checkKey } from "../key.ts";
@@ -25,7 +25,7 @@ const EXPECTED_HEADER = "Nats-Expected-Last-Subject-Sequence";
 const EMPTY = new Uint8Array(0);
 
 /** How a bucket lists and watches: see `KvBucket.withoutValues`. */
-interface Reading {
+interface ReadOptions {
   readonly omitsValues: boolean;
   readonly readAnnounced?: ReadAnnounced | undefined;
 }
@@ -34,10 +34,10 @@ export class NatsBucket implements KvBucket {
   readonly name: BucketName;
   readonly #core: BusCore;
   readonly #valueMaxBytes: number;
-  readonly #reading: Reading;
+  readonly #readOptions: ReadOptions;
 
-  constructor(core: BusCore, name: BucketName, reading: Reading = { omitsValues: false }) {
-    this.#reading = reading;
+  constructor(core: BusCore, name: BucketName, readOptions: ReadOptions = { omitsValues: false }) {
+    this.#readOptions = readOptions;
     this.#core = core;
     this.name = name;
     this.#valueMaxBytes = documentMaxBytes(name);
@@ -45,7 +45,7 @@ export class NatsBucket implements KvBucket {
 
   async get(key: string): Promise<BusEntry | null> {
     checkKey(key);
-    const entry = await this.#newest(key);
+    const entry = await this.#readNewest(key);
     return entry === null || entry.deleted ? null : entry;
   }
 
@@ -64,7 +64,7 @@ export class NatsBucket implements KvBucket {
   async create(key: string, value: Uint8Array): Promise<WriteResult> {
     const result = await this.#write(key, value, 0, false);
     if (result.ok) return result;
-    const newest = await this.#newest(key);
+    const newest = await this.#readNewest(key);
     if (newest !== null) {
       if (!newest.deleted) return { ok: false };
       const replaced = await this.#write(key, value, newest.revision, false);
@@ -84,16 +84,16 @@ export class NatsBucket implements KvBucket {
 
   async snapshot(filter: string, onEntry: (entry: BusEntry) => void, from = 0): Promise<SnapshotResult> {
     checkFilter(filter);
-    return await readSnapshot(this.#core, { ...this.#keys(filter), from }, onEntry);
+    return await readSnapshot(this.#core, { ...this.#keyRange(filter), from }, onEntry);
   }
 
   watch(filter: string, signal: AbortSignal, onLoss?: () => void): AsyncIterable<WatchEvent> {
     checkFilter(filter);
-    const keys = this.#keys(filter);
+    const keys = this.#keyRange(filter);
     if (!hasNotices(this.name, filter, this.#core.options.deviceId)) return watchKeys(this.#core, keys, signal, onLoss);
-    const { readAnnounced } = this.#reading;
+    const { readAnnounced } = this.#readOptions;
     const read = (key: string, announced?: Position) =>
-      announced && readAnnounced ? readAnnounced(key, announced) : this.#newest(key);
+      announced && readAnnounced ? readAnnounced(key, announced) : this.#readNewest(key);
     return new DeviceWatch(this.#core, { ...keys, read }).events(signal, onLoss);
   }
 
@@ -101,12 +101,12 @@ export class NatsBucket implements KvBucket {
     return new NatsBucket(this.#core, this.name, { omitsValues: true, readAnnounced });
   }
 
-  #keys(filter: string): KeyRange {
-    return { bucket: this.name, filter, omitsValues: this.#reading.omitsValues };
+  #keyRange(filter: string): KeyRange {
+    return { bucket: this.name, filter, omitsValues: this.#readOptions.omitsValues };
   }
 
   /** The newest value or deletion of a key. For a filter, the newest of all its keys, with the filter as its key. */
-  async #newest(key: string): Promise<BusEntry | null> {
+  async #readNewest(key: string): Promise<BusEntry | null> {
     const newest = await readNewest(this.#core, this.name, key);
     return newest === null ? null : { ...newest, key };
   }
@@ -128,7 +128,7 @@ export class NatsBucket implements KvBucket {
       if (!isFleetError(error, "E_BUS_NO_BUCKET") || !await this.#isLeaderless(key)) throw error;
       throw busError("E_BUS_NO_LEADER", `Cannot ${what}: the bucket has no leader`, error);
     });
-    const { error, seq } = jsonAnswer(message, what);
+    const { error, seq } = parseJsonAnswer(message, what);
     if (CONFLICT_CODES.has(error?.err_code)) return { ok: false };
     if (error?.err_code === API_ERROR.storeFailed) throw storeError(this.name, error.description);
     if (error) throw apiError(error, what);
@@ -141,7 +141,7 @@ export class NatsBucket implements KvBucket {
     if (!this.#core.clustered) return false;
     try {
       // A replica answers at once, even during an election. Without one, only the cluster knows the bucket.
-      await this.#core.directGet(this.name, key).catch(() => this.#newest(key));
+      await this.#core.directGet(this.name, key).catch(() => this.#readNewest(key));
       return true;
     } catch (error) {
       return !isFleetError(error, "E_BUS_NO_BUCKET");

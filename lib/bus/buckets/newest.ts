@@ -8,9 +8,9 @@ import { Buffer } from "node:buffer";
 import type { BucketName } from "../../../contracts/buckets.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { API_PREFIX, keySubject, streamName } from "../../../contracts/subjects.ts";
-import { type BusCore, jsonAnswer, searchSubject } from "../messaging/bus_core.ts";
+import { type BusCore, parseJsonAnswer, searchSubject } from "../messaging/bus_core.ts";
 import { API_ERROR, apiError, busError, NO_LEADER_CODES } from "../bus_error.ts";
-import { acrossFailover } from "../messaging/failover.ts";
+import { retryAcrossFailover } from "../messaging/failover.ts";
 import type { BusEntry } from "../port.ts";
 
 /** Marks a deletion. */
@@ -23,7 +23,7 @@ export async function readNewest(core: BusCore, bucket: BucketName, filter?: str
   // A leader read names its key in the body, where permissions cannot confine a device to its own keys.
   if (core.clustered && deviceId === undefined && !core.leaderReadsDenied.has(bucket)) {
     try {
-      return await acrossFailover(core, bounds.leaderWaitMs, (ms) => readFromLeader(core, bucket, filter, ms));
+      return await retryAcrossFailover(core, bounds.leaderWaitMs, (ms) => readFromLeader(core, bucket, filter, ms));
     } catch (error) {
       if (!isFleetError(error, "E_BUS_AUTH")) throw error;
       core.leaderReadsDenied.add(bucket);
@@ -58,7 +58,7 @@ async function readFromLeader(
   const what = `read ${bucket}/${filter ?? ">"}`;
   const body = JSON.stringify({ last_by_subj: searchSubject(bucket, filter) });
   const answer = await core.request({ subject: leaderSubject(bucket), what, data: body, timeoutMs });
-  const { error, message } = jsonAnswer(answer, what);
+  const { error, message } = parseJsonAnswer(answer, what);
   if (error?.err_code === API_ERROR.messageNotFound) return null;
   if (NO_LEADER_CODES.has(error?.err_code ?? 0)) {
     throw busError("E_BUS_NO_LEADER", `Cannot ${what}: NATS server ${core.serverInfo?.server_name} reaches no leader`);

@@ -39,7 +39,7 @@ interface NoticeFollowerOptions {
 }
 
 /** An announced write that no read has shown yet. */
-interface Awaited {
+interface AwaitedWrite {
   readonly announced: Position;
   reads: number;
   dueMs: number;
@@ -49,11 +49,11 @@ export class NoticeFollower {
   readonly #options: NoticeFollowerOptions;
   readonly #wakeUp: WakeUp;
   /** By key, or under the filter once there are too many keys. */
-  readonly #awaited = new Map<string, Awaited>();
+  readonly #awaited = new Map<string, AwaitedWrite>();
   /** By key: what has been yielded since the listing. */
   readonly #yielded = new Map<string, Position>();
   /** The end of the listing. */
-  #listed = START;
+  #listingEnd = START;
   /** The listing in revision order, or null if it has too many keys. */
   #listing: Map<string, BusEntry> | null = null;
   #quietRereads = 0;
@@ -65,19 +65,19 @@ export class NoticeFollower {
 
   /** A listing begins. Notices are kept, since it may come from a replica that lags. */
   beginListing(): void {
-    this.#listed = START;
+    this.#listingEnd = START;
     this.#listing = new Map();
     this.#yielded.clear();
     this.#quietRereads = 0;
   }
 
-  listed(entry: BusEntry): void {
+  addToListing(entry: BusEntry): void {
     const { key, revision, receivedAtMs } = entry;
     this.#listing?.delete(key);
     if (this.#listing?.size === NOTICE_KEYS_MAX) this.#listing = null;
     this.#listing?.set(key, entry);
     // The clocks of a cluster's servers differ, so the last write need not have the latest time.
-    this.#listed = { revision, receivedAtMs: Math.max(receivedAtMs, this.#listed.receivedAtMs) };
+    this.#listingEnd = { revision, receivedAtMs: Math.max(receivedAtMs, this.#listingEnd.receivedAtMs) };
   }
 
   /**
@@ -100,7 +100,7 @@ export class NoticeFollower {
     return isSameWrite(await read(filter) ?? START, entries.at(-1) ?? START) ? entries : null;
   }
 
-  notice(key: string, write: Position): void {
+  onNotice(key: string, write: Position): void {
     const keys = this.#awaited.has(key) || this.#awaited.size < NOTICE_KEYS_MAX ? key : this.#options.filter;
     // A forged low revision must not end the wait for a real one.
     const earlier = this.#awaited.get(keys)?.announced ?? START;
@@ -114,7 +114,7 @@ export class NoticeFollower {
    *
    * @param mayLag Whether the listing may have come from a replica that lags
    */
-  async *changes(signal: AbortSignal, mayLag: boolean): AsyncGenerator<BusEntry, void, undefined> {
+  async *followChanges(signal: AbortSignal, mayLag: boolean): AsyncGenerator<BusEntry, void, undefined> {
     const { clock, filter, read, rereadMs } = this.#options;
     const soonMs = () => clock.monotonicMs() + Math.min(WATCH_RECHECK_MS, rereadMs(0));
     let rereadAtMs = mayLag ? soonMs() : clock.monotonicMs() + rereadMs(this.#quietRereads);
@@ -141,11 +141,11 @@ export class NoticeFollower {
           if (awaited !== undefined) this.#countRead(keys, awaited, entry?.revision ?? 0);
         }
         if (signal.aborted || this.#needsListing(keys, entry, isReread && keys === filter)) return;
-        if (entry === null || entry.revision <= this.#known(keys).revision) continue;
+        if (entry === null || entry.revision <= this.#knownPosition(keys).revision) continue;
         // No notice announced this write, so the bucket may have stopped sending notices.
         if (awaited === undefined) return;
         // A filter without a wildcard has one key, whose newest write is the whole listing.
-        if (keys === filter) this.listed(entry);
+        if (keys === filter) this.addToListing(entry);
         else this.#yielded.set(keys, { revision: entry.revision, receivedAtMs: entry.receivedAtMs });
         this.#quietRereads = 0;
         rereadAtMs = Math.min(rereadAtMs, nowMs + rereadMs(0));
@@ -157,11 +157,11 @@ export class NoticeFollower {
     }
   }
 
-  #known(keys: string): Position {
-    return this.#yielded.get(keys) ?? this.#listed;
+  #knownPosition(keys: string): Position {
+    return this.#yielded.get(keys) ?? this.#listingEnd;
   }
 
-  #countRead(keys: string, awaited: Awaited, revision: number): void {
+  #countRead(keys: string, awaited: AwaitedWrite, revision: number): void {
     // A notice that arrived during the read needs a read of its own.
     if (this.#awaited.get(keys) !== awaited) return;
     if (revision >= awaited.announced.revision || ++awaited.reads >= NOTICE_READS_MAX) this.#awaited.delete(keys);
@@ -169,7 +169,7 @@ export class NoticeFollower {
   }
 
   #needsListing(keys: string, entry: BusEntry | null, isReread: boolean): boolean {
-    const known = this.#known(keys);
+    const known = this.#knownPosition(keys);
     const { revision, receivedAtMs } = entry ?? START;
     const isWildcard = /[*>]/.test(keys);
     // The newest write under a wildcard says nothing about the writes before it, whose notices may have been lost.

@@ -38,12 +38,12 @@ class Fixture {
   }
 
   async notice(key: string, revision: number): Promise<void> {
-    this.follower.notice(key, { revision, receivedAtMs: 0 });
+    this.follower.onNotice(key, { revision, receivedAtMs: 0 });
     await this.clock.advance(1_000);
   }
 
   async follow(mayLag = true): Promise<void> {
-    for await (const { key, revision } of this.follower.changes(new AbortController().signal, mayLag)) {
+    for await (const { key, revision } of this.follower.followChanges(new AbortController().signal, mayLag)) {
       this.events.push(`${key}@${revision}`);
     }
     this.events.push("relist");
@@ -95,7 +95,7 @@ followerTest("gives up on a made-up revision", async (fixture) => {
 followerTest("bounds its reads in a flood, and still finds a real write", async (fixture) => {
   for (let step = 0; step < 100; step++) {
     for (let index = 0; index < 100; index++) {
-      fixture.follower.notice(`a.${step}-${index}`, { revision: 99, receivedAtMs: 0 });
+      fixture.follower.onNotice(`a.${step}-${index}`, { revision: 99, receivedAtMs: 0 });
     }
     await fixture.clock.advance(NOTICE_READ_GAP_MS);
   }
@@ -135,7 +135,7 @@ Deno.test("NoticeFollower repeats a listing only if it is short and unchanged", 
   const repeated = async (keys: number, change: (fixture: Fixture) => unknown = () => {}) => {
     const fixture = new Fixture();
     for (let revision = 1; revision <= keys; revision++) fixture.store(`a.${revision}`, revision);
-    for (const entry of fixture.stored) fixture.follower.listed(entry);
+    for (const entry of fixture.stored) fixture.follower.addToListing(entry);
     change(fixture);
     return (await fixture.follower.repeatListing())?.length;
   };
@@ -149,7 +149,7 @@ Deno.test("NoticeFollower repeats a listing only if it is short and unchanged", 
 Deno.test("NoticeFollower repeats a listing with one read if a generation vouches for it", async () => {
   const fixture = new Fixture({ hasGeneration: true });
   for (const revision of [1, 2, 3]) fixture.store(`a.${revision}`, revision);
-  for (const entry of fixture.stored) fixture.follower.listed(entry);
+  for (const entry of fixture.stored) fixture.follower.addToListing(entry);
   assertEquals([await fixture.follower.repeatListing(), fixture.reads], [fixture.stored, 1]);
 });
 

@@ -15,8 +15,8 @@ import { API_PREFIX, keySubject, streamName } from "../../../contracts/subjects.
 import type { BusCore } from "../messaging/bus_core.ts";
 import { busError } from "../bus_error.ts";
 import { newConsumerName } from "./consumer_name.ts";
-import { CaughtUp, deliveryStart, parseDelivery } from "./delivery.ts";
-import { acrossFailover } from "../messaging/failover.ts";
+import { CatchUpDetector, deliveryStart, parseDelivery } from "./delivery.ts";
+import { retryAcrossFailover } from "../messaging/failover.ts";
 import { createInbox } from "../nats_core.ts";
 import { OPERATION_HEADER, readNewest } from "./newest.ts";
 import type { BusEntry } from "../port.ts";
@@ -76,7 +76,7 @@ export class PushReader {
   #subscription: Subscription | undefined;
   #heartbeatTimer: ReturnType<typeof setInterval> | undefined;
   readonly #unlisten: () => void;
-  readonly #caughtUp: CaughtUp;
+  readonly #caughtUp: CatchUpDetector;
   #deliveryStart = -1;
   #consumerSequence = 0;
   #sawMessage = false;
@@ -90,7 +90,7 @@ export class PushReader {
     const { bounds, deviceId } = core.options;
     // A cluster goes on placing consumers on a dead server for a while. Devices retry more slowly, as they are many.
     const windowMs = deviceId === undefined ? Math.max(bounds.leaderWaitMs, bounds.requestTimeoutMs) : 0;
-    return acrossFailover(core, windowMs, async (timeoutMs) => {
+    return retryAcrossFailover(core, windowMs, async (timeoutMs) => {
       const reader = new PushReader(core, source, handlers);
       try {
         await reader.#create(timeoutMs);
@@ -111,13 +111,13 @@ export class PushReader {
     this.#inbox = createInbox(deliveryPrefix);
     this.#keyStart = keySubject(source.bucket, "").length;
     const newestRevision = async () => (await readNewest(core, source.bucket, source.filter))?.revision ?? 0;
-    this.#caughtUp = new CaughtUp(newestRevision, () => {
+    this.#caughtUp = new CatchUpDetector(newestRevision, () => {
       this.#isListing = false;
       handlers.onCaughtUp();
     });
     // Messages sent while disconnected are lost, and the server soon drops the consumer.
     this.#unlisten = core.onStatus((status) => {
-      if (status.kind === "disconnected") this.#lose("the connection was lost");
+      if (status.kind === "disconnected") this.#reportLoss("the connection was lost");
     });
     core.closing.addEventListener("abort", this.#onClosing);
   }
@@ -170,21 +170,21 @@ export class PushReader {
     this.#created = true;
     if (this.#done) throw busError("E_BUS_UNREACHABLE", `Cannot ${what}: the connection was lost`);
     // An empty bucket delivers nothing that would trigger the check.
-    if (answer?.num_pending === 0 && this.#consumerSequence === 0) this.#caughtUp.idle();
+    if (answer?.num_pending === 0 && this.#consumerSequence === 0) this.#caughtUp.onIdle();
     this.#sawMessage = true;
     this.#heartbeatTimer = setInterval(() => void this.#checkSilence(), heartbeatMs);
   }
 
   #onMessage(error: Error | null, message: Msg): void {
     if (this.#done) return;
-    if (error !== null) return this.#lose("the server denied the subscription", error);
+    if (error !== null) return this.#reportLoss("the server denied the subscription", error);
     this.#sawMessage = true;
     if (message.subject === this.#inbox) return this.#onStatusMessage(message);
     const reply = message.reply ?? "";
     if (this.#deliveryStart < 0) this.#deliveryStart = deliveryStart(reply, this.#consumer);
     const delivery = parseDelivery(reply, this.#deliveryStart);
-    if (delivery === null) return this.#lose("the server sent a message without a position");
-    if (delivery.consumerSequence !== this.#consumerSequence + 1) return this.#lose("a message was lost");
+    if (delivery === null) return this.#reportLoss("the server sent a message without a position");
+    if (delivery.consumerSequence !== this.#consumerSequence + 1) return this.#reportLoss("a message was lost");
     this.#consumerSequence++;
     // Check the length first: skipping header decoding accounts for much of this reader's speed.
     const deleted = message.data.length === 0 && (message.headers?.has(OPERATION_HEADER) ?? false);
@@ -195,24 +195,24 @@ export class PushReader {
       receivedAtMs: delivery.storedAtMs,
       deleted,
     });
-    this.#caughtUp.entry(delivery.streamSequence, delivery.pending);
+    this.#caughtUp.onEntry(delivery.streamSequence, delivery.pending);
   }
 
   /** A heartbeat, a flow control request, or the end of the consumer. */
   #onStatusMessage(message: Msg): void {
     const { headers } = message;
     if (headers === undefined || headers.code !== 100) {
-      return this.#lose(`the server ended the consumer: ${headers?.description ?? "no status"}`);
+      return this.#reportLoss(`the server ended the consumer: ${headers?.description ?? "no status"}`);
     }
     const { reply } = message;
     if (reply !== undefined && reply !== "") {
       return this.#handlers.onFlowControl(() => this.#answer(reply));
     }
     const last = headers.get("Nats-Last-Consumer");
-    if (last !== "" && Number(last) !== this.#consumerSequence) return this.#lose("a message was lost");
+    if (last !== "" && Number(last) !== this.#consumerSequence) return this.#reportLoss("a message was lost");
     const stalled = headers.get("Nats-Consumer-Stalled");
     if (stalled !== "") this.#handlers.onFlowControl(() => this.#answer(stalled));
-    else this.#caughtUp.idle();
+    else this.#caughtUp.onIdle();
   }
 
   #answer(subject: string): void {
@@ -226,10 +226,10 @@ export class PushReader {
     if (this.#silentIntervals !== silentIntervalsMax) return;
     await this.#core.untilBacklogArrived(heartbeatMs);
     const isStillSilent = !this.#sawMessage && this.#silentIntervals >= silentIntervalsMax;
-    if (isStillSilent && !this.#done) this.#lose("the server stopped sending heartbeats");
+    if (isStillSilent && !this.#done) this.#reportLoss("the server stopped sending heartbeats");
   }
 
-  #lose(why: string, cause?: unknown): void {
+  #reportLoss(why: string, cause?: unknown): void {
     if (this.#isListing) needFlowControl.add(this.#core);
     const { bucket, filter } = this.#source;
     this.#end(busError("E_BUS_UNREACHABLE", `Cannot keep reading ${bucket}/${filter}: ${why}`, cause));

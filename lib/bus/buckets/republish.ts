@@ -26,7 +26,7 @@ import {
   systemUpgradeFilter,
 } from "../../../contracts/buckets.ts";
 import { keySubject, noticeSubject, streamName } from "../../../contracts/subjects.ts";
-import { type BusCore, jsonAnswer } from "../messaging/bus_core.ts";
+import { type BusCore, parseJsonAnswer } from "../messaging/bus_core.ts";
 import { apiError } from "../bus_error.ts";
 import { newConsumerName } from "./consumer_name.ts";
 
@@ -83,7 +83,7 @@ export async function republishes(core: BusCore, bucket: BucketName, filter: str
   };
   const subject = `${await core.apiPrefix()}.CONSUMER.CREATE.${stream}.${config.name}.${config.filter_subject}`;
   const data = JSON.stringify({ stream_name: stream, config, action: "create" });
-  const { error } = jsonAnswer(await core.request({ subject, what, data }), what);
+  const { error } = parseJsonAnswer(await core.request({ subject, what, data }), what);
   if (error !== undefined && error.code !== 400) throw apiError(error, what);
   return error?.description?.includes(MARK.text) ?? false;
 }

@@ -6,7 +6,7 @@
 import type { Auth, Authenticator } from "@nats-io/nats-core";
 import { errorText } from "../../../contracts/core/errors.ts";
 import { SECRET_FILE_MAX_BYTES } from "../../config/read_config.ts";
-import { writtenSecret } from "../../config/written_text.ts";
+import { decodeWrittenSecret } from "../../config/written_text.ts";
 import { BusConnectError } from "../bus_error.ts";
 import { jwtAuthenticator, tokenAuthenticator, usernamePasswordAuthenticator } from "../nats_core.ts";
 import type { BusAuth, Secret } from "../nats_settings.ts";
@@ -24,12 +24,12 @@ export function createAuthenticator(auth: BusAuth): Authenticator {
       last = readAuthenticator(auth);
       return last(nonce);
     } catch {
-      return answer(last, nonce);
+      return tryAuthenticate(last, nonce);
     }
   };
 }
 
-function answer(authenticator: Authenticator, nonce: string | undefined): Auth {
+function tryAuthenticate(authenticator: Authenticator, nonce: string | undefined): Auth {
   try {
     return authenticator(nonce);
   } catch {
@@ -74,7 +74,7 @@ function readSecret(secret: Secret): string {
   try {
     const { size } = Deno.statSync(secret.file);
     if (size > SECRET_FILE_MAX_BYTES) throw new Error(`${size} bytes, the limit is ${SECRET_FILE_MAX_BYTES}`);
-    return writtenSecret(Deno.readFileSync(secret.file));
+    return decodeWrittenSecret(Deno.readFileSync(secret.file));
   } catch (cause) {
     throw new BusConnectError("nats", `Cannot read NATS credentials ${secret.file}: ${errorText(cause)}`, {
       code: "E_BUS_AUTH",

@@ -24,7 +24,7 @@ export interface PingedLink {
 }
 
 /** How long a caller waits on a link that delivers nothing at all. */
-export interface Patience {
+export interface SilenceLimit {
   /** When the caller began to wait, by the monotonic clock. Silence before that does not count. */
   readonly sinceMs: number;
   readonly silenceMs: number;
@@ -45,7 +45,7 @@ export class Backlog {
    * @param signal Ends the wait
    * @returns false if the link has been silent for too long
    */
-  async untilArrived({ silenceMs, sinceMs }: Patience, signal?: AbortSignal): Promise<boolean> {
+  async untilArrived({ silenceMs, sinceMs }: SilenceLimit, signal?: AbortSignal): Promise<boolean> {
     const replied = new AbortController();
     void this.#link.ping().then(() => replied.abort("the server has replied"));
     const ended = signal === undefined ? replied.signal : AbortSignal.any([signal, replied.signal]);
@@ -64,9 +64,9 @@ export class Backlog {
    * @param answerMs The server's time between the two
    * @param signal Abort it when the answer arrives
    */
-  async untilLost(answerMs: number, patience: Patience, signal: AbortSignal): Promise<void> {
-    if (!await this.untilArrived(patience, signal)) return;
+  async untilLost(answerMs: number, limit: SilenceLimit, signal: AbortSignal): Promise<void> {
+    if (!await this.untilArrived(limit, signal)) return;
     await pause(this.#clock, answerMs, signal);
-    if (!signal.aborted) await this.untilArrived(patience, signal);
+    if (!signal.aborted) await this.untilArrived(limit, signal);
   }
 }

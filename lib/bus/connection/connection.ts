@@ -5,7 +5,7 @@
  */
 import type { Msg, NatsConnection, ServerInfo } from "@nats-io/nats-core";
 import { systemClock } from "../../deadline.ts";
-import { Backlog, type Patience } from "./backlog.ts";
+import { Backlog, type SilenceLimit } from "./backlog.ts";
 import { errors } from "../nats_core.ts";
 import type { ResolvedBusOptions } from "../nats_settings.ts";
 import { type OutgoingRequest, RequestInbox } from "./request_inbox.ts";
@@ -48,7 +48,7 @@ export class Connection implements LoggedIn {
   /** Receives the errors that the server reports. */
   onServerError: (error: Error) => void = () => {};
   /** Called when the server reports that nobody has received a request. */
-  onUnheard: () => void = () => {};
+  onNoResponders: () => void = () => {};
   readonly #openedAtMs = systemClock.monotonicMs();
   readonly #isDevice: boolean;
   readonly #inbox: RequestInbox;
@@ -126,7 +126,7 @@ export class Connection implements LoggedIn {
 
   /** Makes a call of the NATS packages. A lost connection fails it at once, where they would wait for their timeout. */
   async call<T>(send: () => Promise<T>): Promise<T> {
-    if (!this.isOpen) throw lost();
+    if (!this.isOpen) throw connectionLostError();
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     this.#pending.add(reject);
     try {
@@ -140,7 +140,7 @@ export class Connection implements LoggedIn {
 
   /** Fails when the connection ends, or when the timeout has passed and the answer is not merely late: see `backlog.ts`. */
   async request(request: OutgoingRequest, timeoutMs: number): Promise<Msg> {
-    if (!this.isOpen) throw lost();
+    if (!this.isOpen) throw connectionLostError();
     const outcome = Promise.withResolvers<Msg>();
     const forget = this.#inbox.send(request, outcome);
     let overdue: AbortController | undefined;
@@ -149,7 +149,7 @@ export class Connection implements LoggedIn {
       overdue = new AbortController();
       this.#overdueRequests++;
       const answerMs = this.#isDevice ? deviceAnswerMs(timeoutMs, this.info) : timeoutMs;
-      await this.#backlog.untilLost(answerMs - firstPingMs, this.#patience(timeoutMs, firstPingMs), overdue.signal);
+      await this.#backlog.untilLost(answerMs - firstPingMs, this.#silenceLimit(timeoutMs, firstPingMs), overdue.signal);
       this.#overdueRequests--;
       outcome.reject(new errors.TimeoutError());
     };
@@ -158,7 +158,7 @@ export class Connection implements LoggedIn {
     try {
       return await outcome.promise;
     } catch (error) {
-      if (error instanceof errors.NoRespondersError) this.onUnheard();
+      if (error instanceof errors.NoRespondersError) this.onNoResponders();
       throw error;
     } finally {
       this.#noteAnnouncement();
@@ -171,7 +171,7 @@ export class Connection implements LoggedIn {
 
   /** Waits until what the server has sent so far has arrived, or it has been silent for longer than `timeoutMs` allows. */
   async untilBacklogArrived(timeoutMs: number): Promise<void> {
-    await this.#backlog.untilArrived(this.#patience(timeoutMs, timeoutMs));
+    await this.#backlog.untilArrived(this.#silenceLimit(timeoutMs, timeoutMs));
   }
 
   /**
@@ -185,7 +185,7 @@ export class Connection implements LoggedIn {
     if (!cluster || addresses.length > 1) this.#announced = addresses;
   }
 
-  #patience(timeoutMs: number, waitedMs: number): Patience {
+  #silenceLimit(timeoutMs: number, waitedMs: number): SilenceLimit {
     const silenceMs = this.#isDevice ? timeoutMs * DEVICE_TIMEOUTS : timeoutMs;
     return { sinceMs: systemClock.monotonicMs() - waitedMs, silenceMs };
   }
@@ -202,11 +202,11 @@ export class Connection implements LoggedIn {
 
   #onEnd(): void {
     this.#info = this.info;
-    const error = lost();
+    const error = connectionLostError();
     for (const reject of this.#pending) reject(error);
   }
 }
 
-function lost(): Error {
+function connectionLostError(): Error {
   return new Error("the connection was lost");
 }

@@ -63,8 +63,8 @@ export class RequestInbox {
     const request = this.#waiting.get(message.subject);
     if (request === undefined) return;
     this.#waiting.delete(message.subject);
-    const isUnheard = message.data.length === 0 && message.headers?.code === NO_RESPONDERS;
-    if (isUnheard) request.outcome.reject(new errors.NoRespondersError(request.subject));
+    const hasNoResponders = message.data.length === 0 && message.headers?.code === NO_RESPONDERS;
+    if (hasNoResponders) request.outcome.reject(new errors.NoRespondersError(request.subject));
     else request.outcome.resolve(message);
   }
 

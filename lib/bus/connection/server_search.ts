@@ -41,8 +41,8 @@ export async function watchServer(
   signal: AbortSignal,
 ): Promise<Connection | null> {
   const { bounds: { leaderlessMs }, deviceId } = client.options;
-  const unheard = new WakeUp(systemClock);
-  current.onUnheard = () => unheard.wake();
+  const noResponders = new WakeUp(systemClock);
+  current.onNoResponders = () => noResponders.wake();
   while (!signal.aborted) {
     if (deviceId === undefined) {
       // Some programs send no request for hours. There are few programs, so they can afford to ask.
@@ -52,7 +52,7 @@ export async function watchServer(
       if (state !== "leaderless") continue;
     } else {
       // Devices are too many for that. They wait until nobody receives a heartbeat or another request of theirs.
-      await unheard.untilWoken(signal);
+      await noResponders.untilWoken(signal);
     }
     for (let searches = 0;; searches++) {
       await pause(systemClock, pace.searchMs(leaderlessMs, searches), signal);
@@ -61,7 +61,7 @@ export async function watchServer(
       if (found !== null) return found;
     }
     // The requests that have failed meanwhile are no reason for another check.
-    await unheard.pause(0, signal);
+    await noResponders.pause(0, signal);
   }
   return null;
 }

@@ -140,7 +140,7 @@ export class BusCore {
     try {
       return await this.#reconnector.connection.call(send);
     } catch (error) {
-      throw this.#failure(error, what, isWrite);
+      throw this.#toBusError(error, what, isWrite);
     }
   }
 
@@ -154,7 +154,7 @@ export class BusCore {
     try {
       return await this.#reconnector.connection.request(request, timeoutMs);
     } catch (error) {
-      throw this.#failure(error, what, isWrite);
+      throw this.#toBusError(error, what, isWrite);
     }
   }
 
@@ -172,7 +172,7 @@ export class BusCore {
     return this.#reconnector.connection.untilBacklogArrived(timeoutMs);
   }
 
-  #failure(error: unknown, what: string, isWrite: boolean): FleetError {
+  #toBusError(error: unknown, what: string, isWrite: boolean): FleetError {
     const failure = requestError(error, what, isWrite);
     const viewer = readOnlyUser(this.options.auth);
     return viewer !== undefined && failure.code === "E_BUS_AUTH" ? new ReadOnlyError(what, viewer) : failure;
@@ -181,7 +181,7 @@ export class BusCore {
   /** Sends a request to one of the server's JSON APIs, and throws if the answer is an error. */
   async apiCall(subject: string, body: unknown, what: string, timeoutMs?: number): Promise<ApiAnswer> {
     const data = body === null ? "" : JSON.stringify(body);
-    const answer = jsonAnswer(await this.request({ subject, what, data, timeoutMs }), what);
+    const answer = parseJsonAnswer(await this.request({ subject, what, data, timeoutMs }), what);
     if (answer.error) throw apiError(answer.error, what);
     return answer;
   }
@@ -244,7 +244,7 @@ function directGetSubject(apiPrefix: string, bucket: BucketName, filter: string 
 }
 
 /** @throws {FleetError} `E_BUS_REJECTED` unless the message is a JSON object */
-export function jsonAnswer(message: Msg, what: string): ApiAnswer {
+export function parseJsonAnswer(message: Msg, what: string): ApiAnswer {
   try {
     const answer = message.json<unknown>();
     if (typeof answer === "object" && answer !== null) return answer as ApiAnswer;

@@ -18,7 +18,7 @@ const FAILOVER_PAUSE_MS = 250;
  *
  * Not for writes: the read that justified a write would be old by the time it is applied.
  */
-export async function acrossFailover<T>(
+export async function retryAcrossFailover<T>(
   core: BusCore,
   windowMs: number,
   attempt: (timeoutMs: number) => Promise<T>,

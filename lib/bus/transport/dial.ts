@@ -14,7 +14,7 @@ import { isIP } from "node:net";
 import { errorText } from "../../../contracts/core/errors.ts";
 import { onAbort, untilAborted } from "../../async.ts";
 import { environment, type Proxy, proxyFor } from "../../http/proxy.ts";
-import { trustedAuthorities } from "../../http/trusted_authorities.ts";
+import { readTrustedAuthorities } from "../../http/trusted_authorities.ts";
 import { BusConnectError, type ConnectStep, SERVER_FULL_REGEXP, ServerFullError } from "../bus_error.ts";
 import { isLoopbackAddress } from "./clear_login.ts";
 import type { Endpoints } from "../nats_settings.ts";
@@ -202,7 +202,7 @@ export async function dialWebSocket(server: string, context: DialContext): Promi
     onStep("websocket");
     const conn = await openWebSocket(tls, url).catch((cause) => {
       const message = `Cannot connect to NATS at ${server}: the WebSocket upgrade failed: ${
-        explained(cause, UPGRADE_REFUSALS)
+        explainRefusal(cause, UPGRADE_REFUSALS)
       }`;
       throw new BusConnectError("websocket", message, { cause });
     });
@@ -235,7 +235,7 @@ const PROXY_REFUSALS: Refusals = {
   504: NO_SERVER,
 };
 
-function explained(error: unknown, refusals: Refusals): string {
+function explainRefusal(error: unknown, refusals: Refusals): string {
   const meaning = error instanceof HttpRefusal ? refusals[error.status] : undefined;
   return meaning === undefined ? errorText(error) : `${errorText(error)}, ${meaning}`;
 }
@@ -255,7 +255,7 @@ async function connectThrough(proxy: Proxy, hostAndPort: string, context: DialCo
   } catch (cause) {
     closeQuietly(conn);
     const message = `Cannot connect to NATS at ${hostAndPort} through the proxy ${hostname}:${port}`;
-    throw new BusConnectError("proxy", `${message}: ${explained(cause, PROXY_REFUSALS)}`, { cause });
+    throw new BusConnectError("proxy", `${message}: ${explainRefusal(cause, PROXY_REFUSALS)}`, { cause });
   }
 }
 
@@ -409,7 +409,7 @@ async function openTls(
 
 function readAuthorities({ authorities, caFile }: DialContext): string[] {
   try {
-    return [...trustedAuthorities(caFile), ...authorities];
+    return [...readTrustedAuthorities(caFile), ...authorities];
   } catch (cause) {
     throw new BusConnectError("tls", `Cannot connect to NATS: ${errorText(cause)}`, { cause });
   }

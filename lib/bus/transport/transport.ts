@@ -65,12 +65,12 @@ export class BusTransport implements ProtocolStream {
     try {
       yield this.#dialed.greeting;
       let buffer = new Uint8Array(READ_BUFFER_BYTES.first);
-      let heldBytes = 0;
+      let leftoverBytes = 0;
       while (this.#isOpen) {
-        const count = await this.#dialed.conn.read(buffer.subarray(heldBytes));
+        const count = await this.#dialed.conn.read(buffer.subarray(leftoverBytes));
         if (count === null) break;
         this.heardAtMs = systemClock.monotonicMs();
-        const received = buffer.subarray(0, heldBytes + count);
+        const received = buffer.subarray(0, leftoverBytes + count);
         // The library parses a control line that comes in two parts byte by byte, which is slow. Every message ends
         // with a line feed, so the bytes after the last one are incomplete, and can wait for the next read.
         const end = received.lastIndexOf(LINE_FEED) + 1 || received.length;
@@ -79,7 +79,7 @@ export class BusTransport implements ProtocolStream {
         const isFull = received.length === buffer.length;
         if (isFull && buffer.length < READ_BUFFER_BYTES.max) buffer = new Uint8Array(2 * buffer.length);
         buffer.set(received.subarray(end));
-        heldBytes = received.length - end;
+        leftoverBytes = received.length - end;
       }
       reason = "the server closed the connection";
     } catch (error) {

@@ -8,22 +8,22 @@ import { type DeviceHold, reasonText } from "../contracts/devices/device.ts";
 import { instant } from "../contracts/core/formats.ts";
 
 /** Length of a hold without `--until`, in ms: a day covers a site visit, and a forgotten hold costs little. */
-const HOLD_DEFAULT_MS = 24 * 3_600_000;
+const DEVICE_HOLD_DEFAULT_MS = 24 * 3_600_000;
 /** Longest hold that a command sets, in s: 90 days cover a seasonal freeze, and catch a mistyped year. */
-export const HOLD_MAX_S = 90 * 86_400;
+export const DEVICE_HOLD_MAX_S = 90 * 86_400;
 
 const DAY_MS = 86_400_000;
 const UNITS_MS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000, d: DAY_MS };
 const TIME = /^(\d{4}-\d\d-\d\d)(?:T(\d\d:\d\d)(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:\d\d))?$/;
 
-export interface HoldOptions {
+export interface DeviceHoldOptions {
   readonly reason: string;
   readonly until?: string | undefined;
 }
 
 /** @throws {FleetError} `E_DECODE` naming the option */
-export function holdFromOptions({ reason, until }: HoldOptions, nowMs: number): DeviceHold {
-  const untilMs = until === undefined ? nowMs + HOLD_DEFAULT_MS : parseUntil(until, nowMs);
+export function parseDeviceHold({ reason, until }: DeviceHoldOptions, nowMs: number): DeviceHold {
+  const untilMs = until === undefined ? nowMs + DEVICE_HOLD_DEFAULT_MS : parseUntil(until, nowMs);
   if (Number.isNaN(untilMs)) {
     throw decodeError(
       "--until",
@@ -33,8 +33,8 @@ export function holdFromOptions({ reason, until }: HoldOptions, nowMs: number): 
   if (untilMs <= nowMs) {
     throw decodeError("--until", `must be in the future; it is now ${new Date(nowMs).toISOString()}`);
   }
-  if (untilMs > nowMs + HOLD_MAX_S * 1_000) {
-    throw decodeError("--until", `must be within ${HOLD_MAX_S * 1_000 / DAY_MS} days`);
+  if (untilMs > nowMs + DEVICE_HOLD_MAX_S * 1_000) {
+    throw decodeError("--until", `must be within ${DEVICE_HOLD_MAX_S * 1_000 / DAY_MS} days`);
   }
   return { reason: reasonText(reason.trim(), "--reason"), until: new Date(untilMs).toISOString() };
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-export function memoized<K extends WeakKey, V extends NonNullable<unknown>>(derive: (key: K) => V): (key: K) => V {
+export function memoize<K extends WeakKey, V extends NonNullable<unknown>>(derive: (key: K) => V): (key: K) => V {
   const known = new WeakMap<K, V>();
   return (key) => {
     const remembered = known.get(key);

@@ -1,8 +1,8 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import { FleetError } from "../contracts/core/errors.ts";
-import { holdFromOptions } from "./hold_options.ts";
+import { parseDeviceHold } from "./device_hold_options.ts";
 
-const hold = (until?: string, reason = "audit") => holdFromOptions({ reason, until }, Date.parse("2027-01-01"));
+const hold = (until?: string, reason = "audit") => parseDeviceHold({ reason, until }, Date.parse("2027-01-01"));
 
 Deno.test("a hold ends after a day, after a duration, or at a time", () => {
   assertEquals(
