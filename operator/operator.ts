@@ -110,7 +110,8 @@ export class Operator {
     const onPresence = (id: string) => this.#deployments.onPresence(id);
     // The embedded store is lost together with the desired state. A cluster can lose its devices and nothing else.
     const isLost = (id: string) =>
-      shared.store.namespace !== undefined && deployments.held(id).entries.size > 0 && !context.fleet.isDeleted(id);
+      shared.store.namespace !== undefined && deployments.desiredState(id).entries.size > 0 &&
+      !context.fleet.isDeleted(id);
     const upgradeTimes = this.#upgradeTimes = new UpgradeTimes(context, (id) => {
       context.fleet.forgetRestarts(id);
       this.#devices.enqueue(id);

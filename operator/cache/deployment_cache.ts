@@ -108,7 +108,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   }
 
   /** A device's keys in `desired-state`. */
-  held(id: string): Held {
+  desiredState(id: string): Held {
     return this.#devices.get(id) ?? NOTHING;
   }
 
@@ -128,13 +128,13 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
 
   /** The changes of workloads and values that a device has applied. */
   changesOn(id: string): TakenChange[] {
-    const { entries } = this.held(id);
+    const { entries } = this.desiredState(id);
     return [...this.reports(id)].flatMap(([uid, report]) => takenChanges(uid, deviceEntry(entries.get(uid)), report));
   }
 
   /** The health of all of a device's deployments. Undefined if the device has none. */
   healthOf(id: string): WorkloadHealth | undefined {
-    const [{ entries }, reports] = [this.held(id), this.reports(id)];
+    const [{ entries }, reports] = [this.desiredState(id), this.reports(id)];
     // After a restore, a device may have a report and no entry. A report without a generation is about a removal.
     const unlisted = reports.keys().filter((uid) => !entries.has(uid) && reports.get(uid)?.generation !== undefined);
     return workloadHealth([...entries.keys(), ...unlisted].map((uid) => [entries.get(uid)?.content, reports.get(uid)]));
@@ -152,7 +152,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   /** When a device was last sent an entry that it has not answered; 0 if there is none. */
   unansweredAtMs(id: string): number {
     let atMs = 0;
-    for (const [uid, held] of this.held(id).entries) {
+    for (const [uid, held] of this.desiredState(id).entries) {
       const entry = deviceEntry(held);
       if (entry && !hasAnswered(entry, this.reports(id).get(uid))) atMs = Math.max(atMs, entry.receivedAtMs);
     }
@@ -182,7 +182,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
 
   /** Whether a device has any document other than a generation of no entries. */
   hasWorkloads(id: string): boolean {
-    const { entries, generation } = this.held(id);
+    const { entries, generation } = this.desiredState(id);
     return entries.size > 0 || this.reports(id).size > 0 || (generation !== null && generation.value?.entries !== 0);
   }
 
@@ -248,7 +248,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
 
   /** The cached revision of a device's entry or generation. */
   desiredRevision(id: string, token: string): number | undefined {
-    const { entries, generation } = this.held(id);
+    const { entries, generation } = this.desiredState(id);
     return (token === GENERATION_TOKEN ? generation : entries.get(token))?.revision;
   }
 

@@ -13,12 +13,12 @@ import type { DeploymentCache } from "./deployment_cache.ts";
  * an additional deployment, or a larger workload that is not yet stable.
  */
 export function isEssentialEntry(
-  cache: Pick<DeploymentCache, "held" | "reports">,
+  cache: Pick<DeploymentCache, "desiredState" | "reports">,
   id: string,
   { deploymentId, name, podmanV0, version }: StagedEntry,
   stable: readonly Pick<StableVersion, "digest">[],
 ): boolean {
-  const { entries } = cache.held(id);
+  const { entries } = cache.desiredState(id);
   const held = entries.get(deploymentId);
   if (held === undefined) {
     // The device reports the deployment but has no entry: the entry was lost, or the deployment was created again. A

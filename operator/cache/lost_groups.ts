@@ -20,7 +20,7 @@ import { deviceSpecGroups, type GroupSource } from "./group_source.ts";
 export function requireGroupsNotLost(groups: GroupSource, cache: DeploymentCache, { metadata, spec }: Device): void {
   const id = metadata.name;
   if (spec.retired !== undefined || !groups.isMissing(id)) return;
-  const { entries, generation } = cache.held(id);
+  const { entries, generation } = cache.desiredState(id);
   const hasLostEntries = generation === null && cache.reports(id).size > 0;
   if (entries.size === 0 && !hasLostEntries) return;
   const problem = "it is missing, although nobody deleted it; write it again, or delete it";

@@ -136,7 +136,7 @@ async function neededReports(context: Context, deployments: DeploymentCache, id:
     const [, uid] = splitKey(key);
     if (desired.has(key)) return true;
     // After a loss of data, only the reports show that the device runs something that it must not remove.
-    return deployments.held(id).generation === null && deployments.reports(id).get(uid)?.name !== undefined;
+    return deployments.desiredState(id).generation === null && deployments.reports(id).get(uid)?.name !== undefined;
   };
 }
 

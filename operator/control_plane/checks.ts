@@ -227,7 +227,7 @@ async function suspects(
   const slice = new EventLoopSlice(SCAN_SLICE_MS);
   for (const id of cache.deviceIds) {
     if (slice.isOver) await slice.renew();
-    const { entries, generation } = cache.held(id);
+    const { entries, generation } = cache.desiredState(id);
     const record = fleet.device(id);
     if (entries.size > 0 && !record?.device && !record?.deviceProblem && !fleet.isDeleted(id)) devices.add(id);
     for (const { name } of entries.values()) names.add(name);

@@ -99,11 +99,11 @@ Deno.test("the search for lost resources lets other work run in a large fleet", 
   for (let index = 0; index < 5_000; index++) deployments.putGeneration(`d${index}`, { revision: 1, value: null });
   let hasRun = false;
   // On a fast machine the search would end within its first slice, so it crawls until the timer has had its turn.
-  const held = deployments.held.bind(deployments);
-  deployments.held = (id) => {
+  const desiredState = deployments.desiredState.bind(deployments);
+  deployments.desiredState = (id) => {
     const startMs = performance.now();
     while (!hasRun && performance.now() - startMs < 1);
-    return held(id);
+    return desiredState(id);
   };
   setTimeout(() => hasRun = true);
   await lossCheck(store, () => ({ current: true, deployments, fleet: new FleetCache() }) as OperatorState)();

@@ -128,8 +128,9 @@ export class Deployments {
    * moment to report what it runs.
    */
   onPresence(id: string): void {
-    if (this.#cache.held(id).generation === null && this.#cache.reports(id).size > 0) this.#enqueueDeviceLater(id);
-    else this.enqueueDevice(id);
+    if (this.#cache.desiredState(id).generation === null && this.#cache.reports(id).size > 0) {
+      this.#enqueueDeviceLater(id);
+    } else this.enqueueDevice(id);
   }
 
   /** Enqueues every device after an outage, including those known only by their entries. */
@@ -192,7 +193,7 @@ export class Deployments {
     const { fleet, time } = this.#context;
     for (const [id, { isUnhealthy }] of this.#staging.standings.of(name)) {
       const device = fleet.device(id)?.device;
-      const hasDeployment = this.#cache.held(id).entries.has(uid) || this.#cache.reports(id).has(uid);
+      const hasDeployment = this.#cache.desiredState(id).entries.has(uid) || this.#cache.reports(id).has(uid);
       if (!device || !hasDeployment) continue;
       const state = deviceStateAt(device, time.nowMs());
       if (state === "silent" || state === "excused") yield state;
@@ -298,7 +299,7 @@ export class Deployments {
     malformed.report(BUCKETS.deploymentStatus, rawKey, read?.problem);
     this.#touch(id, this.#cache.nameOf(uid));
     // A device's reports decide whether it may get its first generation, and what it runs until its wave begins.
-    const { entries, generation } = this.#cache.held(id);
+    const { entries, generation } = this.#cache.desiredState(id);
     const { identity, values } = entries.get(uid)?.content ?? {};
     const isOfEarlier = identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;
     const hasValues = values !== undefined || !this.#secrets.catalog.isEmpty;

@@ -71,7 +71,7 @@ class World extends FakeOperatorContext {
   /** What the cached entries and reports add up to. */
   counts() {
     const standingOf = (id: string) => {
-      const entry = this.cache.held(id).entries.get(UID)?.content;
+      const entry = this.cache.desiredState(id).entries.get(UID)?.content;
       return workloadStanding(deployment({ name: "web" }), entry, this.cache.reports(id).get(UID));
     };
     return surveyOf(new Map(this.cache.holders("web", UID).map((id) => [id, standingOf(id)]))).counts;
@@ -183,8 +183,8 @@ Deno.test("a bucket that comes back without documents enqueues every device", ()
     "desired-state d1",
     "desired-state d2",
   ]);
-  assertEquals([world.cache.held("d1").entries.size, world.cache.held("d1").generation], [0, null]);
-  assertEquals([world.cache.held("d2").entries.size, world.cache.held("d2").generation], [1, null]);
+  assertEquals([world.cache.desiredState("d1").entries.size, world.cache.desiredState("d1").generation], [0, null]);
+  assertEquals([world.cache.desiredState("d2").entries.size, world.cache.desiredState("d2").generation], [1, null]);
   world.bucketEvent(BUCKETS.deploymentStatus, { kind: "restarted" });
   world.report("d2", UID, {}, 99);
   world.bucketEvent(BUCKETS.deploymentStatus, { kind: "current" });
@@ -233,6 +233,6 @@ Deno.test("invalid keys are reported, and those of a device count", () => {
   world.report("d1", "no-uuid");
   assertEquals([world.context.malformed.count, [...world.cache.deviceIds]], [3, []]);
   world.desired("d1.notes", { by: "hand" });
-  assertEquals([...world.cache.held("d1").entries.keys()], ["notes"]);
+  assertEquals([...world.cache.desiredState("d1").entries.keys()], ["notes"]);
   assertEquals(world.context.malformed.count, 4);
 });

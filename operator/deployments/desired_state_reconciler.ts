@@ -103,7 +103,7 @@ export class DesiredStateReconciler {
     if (subject === undefined) return null;
     const reliance = new Map<KnownDeployment, Reliance>();
     let recheckMs: number | null = null;
-    const plan = planEntries(subject, this.#cache, this.#cache.held(id), (deployment) => {
+    const plan = planEntries(subject, this.#cache, this.#cache.desiredState(id), (deployment) => {
       if (!device) return {};
       this.#onChange(id, deployment.uid);
       const assignment = this.#staging.assign(deployment, device, subject?.groups ?? []);
@@ -171,7 +171,7 @@ export class DesiredStateReconciler {
     if (!await this.#secretsMatchBucket(recipient, plan)) throw LOST_RACE;
     const desired = await bucket(BUCKETS.desiredState);
     let isStored = true;
-    const { generation } = this.#cache.held(id);
+    const { generation } = this.#cache.desiredState(id);
     if (generation !== null && losesGeneration(plan, this.#cache.reports(id))) {
       const uncache = () => this.#cache.putGeneration(id, null);
       isStored = await this.#delete(BUCKETS.desiredState, generationKey(id), generation.revision, uncache);
@@ -217,7 +217,7 @@ export class DesiredStateReconciler {
    */
   async #secretsMatchBucket(device: Recipient, { puts }: DesiredPlan): Promise<boolean> {
     const refs = puts.flatMap(({ deployment, entry: { logins, podmanV0, values } }) => {
-      const held = this.#cache.held(device.id).entries.get(deployment.uid)?.content?.document;
+      const held = this.#cache.desiredState(device.id).entries.get(deployment.uid)?.content?.document;
       const secrets = sameJson(values?.secrets, held?.values?.secrets) ? [] : namedBy(podmanV0).secrets;
       const registries = sameJson(logins, held?.logins) ? [] : namedBy(podmanV0).registries;
       return [
@@ -236,7 +236,7 @@ export class DesiredStateReconciler {
   async #syncSecrets(id: string, subject: PlacementSubject | null, hasChanged: boolean): Promise<void> {
     const { bucket, fleet, secrets } = this.#context;
     const [device, recipient] = [fleet.device(id)?.device ?? null, { id, groups: subject?.groups ?? [] }];
-    const [{ entries, generation }, documents] = [this.#cache.held(id), this.#documentsOf(id)];
+    const [{ entries, generation }, documents] = [this.#cache.desiredState(id), this.#documentsOf(id)];
     // Taken now, because the cache may catch up with the bucket before the two are compared.
     const planned = new Set([...entries.values(), generation].map((one) => one?.revision));
     // Another operator may have deleted a value as unneeded in the moment before its entry was written.
@@ -252,7 +252,7 @@ export class DesiredStateReconciler {
   }
 
   #documentsOf(id: string): DesiredDeployment[] {
-    return [...this.#cache.held(id).entries.values()].flatMap(({ content }) => content?.document ?? []);
+    return [...this.#cache.desiredState(id).entries.values()].flatMap(({ content }) => content?.document ?? []);
   }
 
   /**
@@ -285,7 +285,7 @@ export class DesiredStateReconciler {
   ): Promise<void> {
     const { bucket, clock, time } = this.#context;
     const { id } = basis;
-    const held = this.#cache.held(id);
+    const held = this.#cache.desiredState(id);
     if (held.generation === null && plan.mayRunWithheld) return;
     if (held.generation === null && !this.#isFirstGenerationDue(basis, held, [...plan.withheld, ...unfit])) return;
     const next = nextGeneration(held, hasChanged, time.nowMs());

@@ -65,7 +65,7 @@ export class PlanCheck {
    */
   basisOf(planned: PlannedDevice, { deletes, puts }: DesiredPlan<KnownDeployment>): PlanBasis {
     const cache = this.#cache;
-    const { entries } = cache.held(planned.id);
+    const { entries } = cache.desiredState(planned.id);
     const keptUids = new Set([...entries.keys(), ...puts.map(({ deployment }) => deployment.uid)]);
     for (const { token } of deletes) keptUids.delete(token);
     const removed = new Map<string, FleetDeployment | null>();
@@ -104,7 +104,7 @@ export class PlanCheck {
    * @param unwrittenUids The new entries that found no space
    */
   removesOnlyPlanned({ id, keptUids, removedUids }: PlanBasis, unwrittenUids: readonly string[]): boolean {
-    const { entries } = this.#cache.held(id);
+    const { entries } = this.#cache.desiredState(id);
     const isAccountedFor = (uid: string) => entries.has(uid) || removedUids.has(uid) || unwrittenUids.includes(uid);
     return [...keptUids, ...this.#cache.reports(id).keys()].every(isAccountedFor);
   }

@@ -237,7 +237,7 @@ export class Staging {
           return this.#standing(deployment, this.#view(resource, device, groups));
         }
         if (device && groups && this.#cache.retains(name, { groups, labels: device.metadata.labels ?? {} })) return;
-        const held = this.#cache.held(id).entries.get(uid);
+        const held = this.#cache.desiredState(id).entries.get(uid);
         const isLeaving = Boolean(device && !isOnHold(device, time.nowMs()));
         return held && { ...workloadStanding(resource, held.content, this.#cache.reports(id).get(uid)), isLeaving };
       },
@@ -258,7 +258,7 @@ export class Staging {
   #view(resource: FleetDeployment, device: Device, groups: readonly string[]): WorkloadView {
     const { fleet, secrets, time } = this.#context;
     const [{ uid }, id] = [deploymentChange(resource), device.metadata.name];
-    const { entries, generation } = this.#cache.held(id);
+    const { entries, generation } = this.#cache.desiredState(id);
     const { [BUCKETS.deviceHeartbeat]: heartbeat, [BUCKETS.deviceInfo]: info } = fleet.device(id)?.documents ?? {};
     return {
       device,

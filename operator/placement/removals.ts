@@ -87,6 +87,6 @@ export class Removals {
    */
   #running(uid: string): string[] {
     const cache = this.#cache;
-    return [...cache.deviceIds].filter((id) => cache.held(id).entries.has(uid) || cache.reports(id).has(uid));
+    return [...cache.deviceIds].filter((id) => cache.desiredState(id).entries.has(uid) || cache.reports(id).has(uid));
   }
 }

@@ -46,7 +46,7 @@ function deploymentOn(
   uid: string,
 ): CanaryDeployment | undefined {
   if (cache === undefined) return undefined;
-  const { entries, generation } = cache.held(deviceId);
+  const { entries, generation } = cache.desiredState(deviceId);
   // After a restore, a device has neither entries nor a generation until the operator has written them again.
   if (generation !== null && !entries.has(uid)) return undefined;
   const status = fleet.device(deviceId)?.device?.status;
@@ -92,7 +92,7 @@ export class CanaryChecks {
   }
 
   /** Notes what a device has reported, if it is a canary. A canary with a late result was still working at the deadline. */
-  take(deviceId: string, result: TaskResult, receivedAtMs: number, effects: TaskEffects): void {
+  recordResult(deviceId: string, result: TaskResult, receivedAtMs: number, effects: TaskEffects): void {
     const canary = this.#canaries.get(deviceId);
     if (canary?.state !== "working") return;
     canary.effects = effects;

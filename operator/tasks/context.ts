@@ -15,8 +15,8 @@ export interface TaskContext
     Pick<OperatorContext, "store" | "bucket" | "durations" | "fleet" | "groups" | "statusWriteIntervalMs"> {
   readonly runs: RunCache;
   /** The devices' deployments, for the canaries' health checks. If absent, canaries count as having no deployments. */
-  readonly deployments?: Pick<DeploymentCache, "held" | "reports">;
-  readonly upgradeTimes?: Pick<UpgradeTimes, "take">;
+  readonly deployments?: Pick<DeploymentCache, "desiredState" | "reports">;
+  readonly upgradeTimes?: Pick<UpgradeTimes, "recordAttempt">;
   readonly intents: IntentCache;
   /** The broker's clock. */
   readonly time: Pick<WatchedTime, "nowMs">;
@@ -25,7 +25,7 @@ export interface TaskContext
   readonly enqueue: (runId: string) => void;
 }
 
-/** Like {@link loadPlan}, but reuses the device cache's id strings, so that a plan does not hold a second copy of each. */
+/** Like {@link loadPlan}, but reuses the device cache's id strings, so that a plan does not keep a second copy of each. */
 export async function readPlan(
   { bucket, fleet }: Pick<TaskContext, "bucket" | "fleet">,
   runId: string,

@@ -75,7 +75,7 @@ export class EndedRuns {
       }
       const waitMs = runs.isDeleted(runId) ? null : await this.#orphanWaitMs(runId);
       if (waitMs !== null) return waitMs;
-      this.#gone.set(runId, await this.#history.ofGoneRun(runId));
+      this.#gone.set(runId, await this.#history.reconstructRecord(runId));
     }
     const againMs = await this.#drain(runId, this.#gone.get(runId) ?? null);
     // In observe mode the intents remain, and so must the record.

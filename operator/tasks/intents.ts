@@ -28,12 +28,12 @@ export interface ReleasedRun {
   checkedWave: Wave | null;
 }
 
-type Released =
+type ReleaseOutcome =
   /** Intents were written; more may remain. */
   | { readonly kind: "released" }
   | { readonly kind: "revoked"; readonly deviceId: string }
   /** Only devices on hold remain. */
-  | { readonly kind: "held"; readonly waitMs: number; readonly why: string }
+  | { readonly kind: "deviceHold"; readonly waitMs: number; readonly why: string }
   /** The run has ended, is gone or has reached its deadline. */
   | { readonly kind: "over" }
   | { readonly kind: "observed" };
@@ -50,39 +50,39 @@ export async function releaseWave(
   run: TaskRun,
   released: ReleasedRun,
   wave: Wave,
-): Promise<Released> {
+): Promise<ReleaseOutcome> {
   const { runs, store } = context;
   if (released.checkedWave !== wave) {
-    const revoked = await firstRevoked(context, run, released.progress.unreleased(wave));
+    const revoked = await findFirstRevoked(context, run, released.progress.unreleased(wave));
     if (revoked !== null) return { kind: "revoked", deviceId: revoked };
     released.checkedWave = wave;
   }
   // Bypass the cache: another operator may have ended the run.
   const newest = await store.get("TaskRun", run.metadata.name);
   if (newest !== null) runs.refresh(newest);
-  // A lagging replica may still hold a run whose deletion the informer has reported.
+  // A lagging replica may still have a run whose deletion the informer has reported.
   if (runs.isDeleted(run.metadata.uid)) return { kind: "over" };
   const phase = newest?.metadata.uid === run.metadata.uid ? newest.status?.phase : undefined;
   if (phase === undefined || isTerminalRun(phase)) return { kind: "over" };
   const nowMs = context.time.nowMs();
   const batch: string[] = [];
-  let held: Extract<Released, { kind: "held" }> | undefined;
+  let deviceHold: Extract<ReleaseOutcome, { kind: "deviceHold" }> | undefined;
   for (const id of released.progress.unreleased(wave)) {
     const device = context.fleet.device(id)?.device;
     const [hold] = device ? activeHolds(device, nowMs) : [];
     if (hold === undefined) batch.push(id);
-    else if (holdWaitMs(hold, nowMs) < (held?.waitMs ?? Infinity)) {
-      held = { kind: "held", waitMs: holdWaitMs(hold, nowMs), why: `${id}: on hold ${holdText(hold)}` };
+    else if (holdWaitMs(hold, nowMs) < (deviceHold?.waitMs ?? Infinity)) {
+      deviceHold = { kind: "deviceHold", waitMs: holdWaitMs(hold, nowMs), why: `${id}: on hold ${holdText(hold)}` };
     }
     if (batch.length === RELEASE_BATCH) break;
   }
-  if (batch.length === 0 && held !== undefined) return held;
+  if (batch.length === 0 && deviceHold !== undefined) return deviceHold;
   const results = await Promise.all(batch.map((id) => releaseOne(context, run, released, id)));
   return results.find(({ kind }) => kind === "revoked") ?? results.find(({ kind }) => kind !== "released") ??
     { kind: "released" };
 }
 
-async function firstRevoked(context: ReleaseContext, run: TaskRun, ids: Iterable<string>): Promise<string | null> {
+async function findFirstRevoked(context: ReleaseContext, run: TaskRun, ids: Iterable<string>): Promise<string | null> {
   const slice = new EventLoopSlice(RECONCILE_SLICE_MS);
   for (const id of ids) {
     if (slice.isOver) await slice.renew();
@@ -97,11 +97,11 @@ async function releaseOne(
   run: TaskRun,
   { plan: { manifest }, progress }: ReleasedRun,
   deviceId: string,
-): Promise<Released> {
+): Promise<ReleaseOutcome> {
   const { bucket, intents, time } = context;
   const { expiresAt, runId } = manifest;
   const workload = workloadOf(run.spec);
-  const bootId = workload.needsBootId ? await presentBoot(context, deviceId) : undefined;
+  const bootId = workload.needsBootId ? await readBootId(context, deviceId) : undefined;
   if (!await isAuthorizedNow(context, run, deviceId)) return { kind: "revoked", deviceId };
   if (time.nowMs() >= Date.parse(expiresAt)) return { kind: "over" };
   // The device was put on hold after this batch was chosen. The next batch skips the device.
@@ -122,7 +122,7 @@ async function releaseOne(
  * Reads a device's current boot id, of which the cache keeps only a hash. Undefined if the device info is missing or
  * malformed.
  */
-async function presentBoot({ bucket }: ReleaseContext, deviceId: string): Promise<string | undefined> {
+async function readBootId({ bucket }: ReleaseContext, deviceId: string): Promise<string | undefined> {
   const entry = await (await bucket(BUCKETS.deviceInfo)).get(deviceKey(deviceId));
   return reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)))?.bootId;
 }

@@ -59,7 +59,7 @@ export async function gatherTargets(context: PlacementContext, run: TaskRun): Pr
   try {
     answers = await groups.read();
   } catch (error) {
-    throw groupsUnknown("the fleet", error);
+    throw groupsUnknownError("the fleet", error);
   }
   const unsure: TargetCandidate[] = [];
   const slice = new EventLoopSlice(RECONCILE_SLICE_MS);
@@ -82,7 +82,7 @@ export async function gatherTargets(context: PlacementContext, run: TaskRun): Pr
         groups: await answers.groupsOf(device),
       };
     } catch (error) {
-      throw groupsUnknown(id, error);
+      throw groupsUnknownError(id, error);
     }
     // Before leaving a device out, reread its info: the cached capabilities may be stale.
     if (isCapable(workload, capabilities) || !place(spec, found).placed) collector.add(found);
@@ -125,17 +125,20 @@ async function selectedDevices(
     } else changed.set(event.name, { device: null, deviceProblem: event.kind === "malformed" ? event.problem : null });
   });
   const onlyId = targetSelector.matchLabels?.[DEVICE_ID_LABEL];
-  const take = (id: string, { device, deviceProblem }: Pick<DeviceRecord, "device" | "deviceProblem">): void => {
+  const addIfSelected = (
+    id: string,
+    { device, deviceProblem }: Pick<DeviceRecord, "device" | "deviceProblem">,
+  ): void => {
     // A malformed device's labels are unknown, and it may be a canary.
-    if (deviceProblem !== null && (onlyId ?? id) === id) throw groupsUnknown(id, new Error(deviceProblem));
+    if (deviceProblem !== null && (onlyId ?? id) === id) throw groupsUnknownError(id, new Error(deviceProblem));
     // Filter by labels first, so that a group lookup that fails for an unrelated device cannot block the run.
     if (device !== null && labelsMatch(targetSelector, device.metadata.labels ?? {})) selected.set(id, device);
   };
   for (const id of since === null ? [] : fleet.deviceIds) {
     const record = fleet.device(id);
-    if (record !== undefined && !changed.has(id)) take(id, record);
+    if (record !== undefined && !changed.has(id)) addIfSelected(id, record);
   }
-  for (const [id, device] of changed) take(id, device);
+  for (const [id, device] of changed) addIfSelected(id, device);
   return selected;
 }
 
@@ -157,7 +160,7 @@ export async function seemsAuthorized(
 ): Promise<boolean> {
   const record = fleet.device(deviceId);
   const problem = record?.deviceProblem ?? null;
-  if (problem !== null) throw groupsUnknown(deviceId, new Error(problem));
+  if (problem !== null) throw groupsUnknownError(deviceId, new Error(problem));
   return isAuthorized(allowedGroups, await groupsOf(groups, record?.device ?? null, deviceId));
 }
 
@@ -177,12 +180,12 @@ export async function isAuthorizedNow(
   try {
     [device, answers] = await Promise.all([context.store.get("Device", deviceId), context.groups.read([deviceId])]);
   } catch (error) {
-    throw groupsUnknown(deviceId, error);
+    throw groupsUnknownError(deviceId, error);
   }
   const isGranted = isAuthorized(run.spec.allowedGroups, await groupsOf(answers, device, deviceId));
-  const knowsHold = device?.spec.hold?.until === context.fleet.device(deviceId)?.device?.spec.hold?.until;
-  if (isGranted === seems && knowsHold) return seems;
-  throw groupsUnknown(deviceId, new Error("a recent change is still propagating"));
+  const knowsDeviceHold = device?.spec.hold?.until === context.fleet.device(deviceId)?.device?.spec.hold?.until;
+  if (isGranted === seems && knowsDeviceHold) return seems;
+  throw groupsUnknownError(deviceId, new Error("a recent change is still propagating"));
 }
 
 /** A device's groups, or null for a deleted device. */
@@ -194,11 +197,11 @@ async function groupsOf(
   try {
     return device === null ? null : await answers.groupsOf(device);
   } catch (error) {
-    throw groupsUnknown(deviceId, error);
+    throw groupsUnknownError(deviceId, error);
   }
 }
 
-function groupsUnknown(whose: string, cause: unknown): FleetError {
+function groupsUnknownError(whose: string, cause: unknown): FleetError {
   return new FleetError(`Cannot determine the groups of ${whose}`, {
     code: GROUPS_UNKNOWN,
     retry: "transient",

@@ -35,7 +35,7 @@ import { gatherTargets, hasReportedCapabilities } from "./placement.ts";
 /** Polling interval while planning waits for updaters to report their capabilities, in ms. */
 export const UPDATER_LOOK_MS = 1_000;
 
-type Planned =
+type PlanOutcome =
   | { readonly kind: "frozen"; readonly plan: TaskPlan }
   | { readonly kind: "failed"; readonly reason: TaskRunReason; readonly error: string; readonly incapable: number }
   /** The run is a copy of an earlier one, and must not start. */
@@ -69,16 +69,18 @@ export class Planner {
    *
    * @throws {FleetError} when planning must be retried
    */
-  async planOf(run: TaskRun): Promise<Planned> {
+  async planOf(run: TaskRun): Promise<PlanOutcome> {
     const runId = run.metadata.uid;
     try {
       const plan = await readPlan(this.#context, runId);
       if (plan !== null) return { kind: "frozen", plan };
     } catch (error) {
       if (!isFleetError(error, "E_TASK_PLAN_LOST")) throw error;
-      return this.#lost(runId, error.message);
+      return this.#handleMissingPlan(runId, error.message);
     }
-    if (run.status?.phase === "Running") return this.#lost(runId, "Cannot read the frozen plan: its manifest is gone");
+    if (run.status?.phase === "Running") {
+      return this.#handleMissingPlan(runId, "Cannot read the frozen plan: its manifest is gone");
+    }
     const refusal = await whyNotToStart(run, runOrigins(this.#context, run));
     if (refusal !== undefined) return { kind: "copy", error: refusal };
     return await this.#create(run);
@@ -89,7 +91,7 @@ export class Planner {
     this.#waiting.delete(runId);
   }
 
-  async #create(run: TaskRun): Promise<Planned> {
+  async #create(run: TaskRun): Promise<PlanOutcome> {
     const { clock, settleMs } = this.#context;
     const nowMs = clock.monotonicMs();
     const { devices = [], sinceMs = nowMs } = this.#waiting.get(run.metadata.uid) ?? {};
@@ -104,7 +106,7 @@ export class Planner {
   }
 
   /** Gives a lagging replica time to catch up before the plan is declared lost. */
-  #lost(runId: string, error: string): Planned {
+  #handleMissingPlan(runId: string, error: string): PlanOutcome {
     const nowMs = this.#context.clock.monotonicMs();
     const sinceMs = this.#lostSinceMs.get(runId) ?? nowMs;
     this.#lostSinceMs.set(runId, sinceMs);
@@ -119,7 +121,7 @@ export class Planner {
  * @param mayWait Whether to wait for updaters that have not reported yet, instead of leaving their devices out
  * @throws {FleetError} when planning must be retried
  */
-export async function planRun(context: PlannerContext, run: TaskRun, mayWait = false): Promise<Planned> {
+export async function planRun(context: PlannerContext, run: TaskRun, mayWait = false): Promise<PlanOutcome> {
   const limits = { expiresAtMs: runDeadlineMs(run), targetsMax: FLEET_SIZE_MAX };
   const decide = (found: Pick<PlanningFacts, "targets" | "lacksCanary" | "isUnsettled">) =>
     decidePlanning({ nowMs: context.time.nowMs(), ...limits, ...found });
@@ -143,7 +145,7 @@ async function freeze(
   context: PlannerContext,
   run: TaskRun,
   { canaries, leftOut, others }: RunTargets,
-): Promise<Planned> {
+): Promise<PlanOutcome> {
   const { bucket, log, time } = context;
   const { creationTimestamp, name, uid: runId } = run.metadata;
   const nonce = crypto.randomUUID();
@@ -182,7 +184,7 @@ async function fail(
   run: TaskRun,
   reason: TaskRunReason,
   leftOut: readonly LeftOutDevice[],
-): Promise<Planned> {
+): Promise<PlanOutcome> {
   if (leftOut.length > 0) {
     // The list is stored before the status that counts it, and its entry point last.
     const list = leftOutDocuments({ runId: run.metadata.uid, nonce: crypto.randomUUID(), isPlanned: false }, leftOut);
@@ -204,7 +206,8 @@ async function putAll(plans: KvBucket, documents: readonly PlanChunkDocument[]):
 }
 
 function failureText({ spec, status }: TaskRun, reason: TaskRunReason, leftOut: readonly LeftOutDevice[]): string {
-  const listed = (devices: readonly LeftOutDevice[]) => someNames(devices.map(({ id, reason }) => `${id} (${reason})`));
+  const listDevices = (devices: readonly LeftOutDevice[]) =>
+    someNames(devices.map(({ id, reason }) => `${id} (${reason})`));
   switch (reason) {
     case "DeadlineExceeded": {
       const cause = status?.lastError === undefined ? "" : `: ${status.lastError}`;
@@ -214,7 +217,7 @@ function failureText({ spec, status }: TaskRun, reason: TaskRunReason, leftOut: 
       return `more than ${FLEET_SIZE_MAX} devices match`;
     case "CanaryIncapable":
       return `canaries that cannot be ${workloadOf(spec).words.done}: ${
-        listed(leftOut.filter(({ isCanary }) => isCanary))
+        listDevices(leftOut.filter(({ isCanary }) => isCanary))
       }`;
     default:
       if (spec.targetSelector.matchExpressions !== undefined) {
@@ -222,7 +225,7 @@ function failureText({ spec, status }: TaskRun, reason: TaskRunReason, leftOut: 
       }
       if (leftOut.length === 0) return "no device matches allowedGroups and targetSelector";
       return `no authorized device with the capability ${workloadOf(spec).capability} matches; left out: ${
-        listed(leftOut)
+        listDevices(leftOut)
       }`;
   }
 }

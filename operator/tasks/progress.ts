@@ -91,7 +91,7 @@ export class RunResults {
     const { effects, result } = readAttempt(workload, entry, attempt, lateFromMs);
     // A device publishes its result again if a restore has lost it, perhaps weeks later.
     const atMs = Math.min(entry.receivedAtMs, lateFromMs);
-    this.#context.upgradeTimes?.take(workload, attempt.deviceId, { effects, result }, atMs);
+    this.#context.upgradeTimes?.recordAttempt(workload, attempt.deviceId, { effects, result }, atMs);
     if (result.kind !== "ignored") return onResult(attempt.deviceId, result, entry.receivedAtMs, effects);
     const fields = { bucket: workload.statusBucket, key: entry.key, problem: result.problem };
     this.#context.log.state(`malformed ${fields.bucket}/${entry.key}`, "a document cannot be read", fields, "warn");
@@ -161,7 +161,7 @@ export class RunProgress {
     this.#move(deviceId, RELEASED);
   }
 
-  take(deviceId: string, result: TaskResult, receivedAtMs: number): void {
+  recordResult(deviceId: string, result: TaskResult, receivedAtMs: number): void {
     if (result.kind === "ignored") return;
     this.#trackReboot(deviceId, result.kind === "accepted" && result.isRebooting ? receivedAtMs : undefined);
     if (!this.#move(deviceId, stateAfter(result)) || result.kind === "accepted" || result.isLate) return;

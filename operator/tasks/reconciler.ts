@@ -183,9 +183,9 @@ export class RunReconciler {
       workload: workloadOf(run.spec),
       lateFromMs: expiresAtMs,
       onResult: (deviceId, result, receivedAtMs, effects) => {
-        checks.take(deviceId, result, receivedAtMs, effects);
+        checks.recordResult(deviceId, result, receivedAtMs, effects);
         const hadEnded = progress.hasEnded(deviceId);
-        progress.take(deviceId, result, receivedAtMs);
+        progress.recordResult(deviceId, result, receivedAtMs);
         if (!progress.hasEnded(deviceId)) return;
         finished.add(deviceId);
         if (!hadEnded) this.#context.durations?.onTaskResult(result, receivedAtMs);
@@ -232,7 +232,7 @@ export class RunReconciler {
       case "complete":
         return await this.#end(run, { phase: "Complete", reason: "AllSucceeded" });
       case "fail":
-        return await this.#end(run, this.#failure(run, active, decision.reason));
+        return await this.#end(run, this.#failureStatus(run, active, decision.reason));
       case "release":
         return soonest(await this.#release(run, active, decision.wave), againMs);
       case "wait":
@@ -241,7 +241,7 @@ export class RunReconciler {
   }
 
   /** The status with which a run fails. */
-  #failure(run: TaskRun, { checks, expiresAtMs, progress }: ActiveRun, reason: TaskRunReason): StatusChange {
+  #failureStatus(run: TaskRun, { checks, expiresAtMs, progress }: ActiveRun, reason: TaskRunReason): StatusChange {
     const nowMs = this.#context.time.nowMs();
     // If one canary ends the run early, the canaries that still have time have not failed. At the deadline, none has time.
     const byMs = nowMs >= expiresAtMs ? Infinity : nowMs;
@@ -272,7 +272,7 @@ export class RunReconciler {
         const lastError = `${released.deviceId}: lost its authorization before its release`;
         return await this.#end(run, { phase: "Failed", reason: "TargetRevoked", lastError });
       }
-      case "held": {
+      case "deviceHold": {
         const reportMs = await this.#reportRunning(run, active, active.progress.tally.lastError ?? released.why);
         return soonest(reportMs, released.waitMs, Math.max(0, active.expiresAtMs - this.#context.time.nowMs()));
       }
@@ -330,7 +330,7 @@ export class RunReconciler {
     return barred.size > 0 ? 0 : null;
   }
 
-  /** Reports what is holding up planning, on a best-effort basis: the cause may be an unreachable broker. */
+  /** Reports what is delaying planning, on a best-effort basis: the cause may be an unreachable broker. */
   async #reportPlanning(run: TaskRun, why: Omit<StatusChange, "phase">): Promise<void> {
     // A running run gets here when a restarted operator fails to read its plan. It must not go back to `Planning`.
     if (run.status?.phase === "Running" || this.#writer.throttle.waitMs(run.metadata.uid) > 0) return;
@@ -346,7 +346,7 @@ export class RunReconciler {
   ): Promise<RequeueMs> {
     const { canaries, others } = progress.counts;
     const { awaited } = checks;
-    const next = this.#status(run, {
+    const next = this.#nextStatus(run, {
       phase: "Running",
       reason: awaited === undefined ? runningReason(canaries, others) : "CanariesReleased",
       lastError,
@@ -369,13 +369,13 @@ export class RunReconciler {
   async #writeNow(run: TaskRun, change: StatusChange): Promise<StoreWrite<"TaskRun">> {
     const { runs, store } = this.#context;
     const { name, resourceVersion } = run.metadata;
-    const written = await store.replaceStatus("TaskRun", name, this.#status(run, change), resourceVersion);
+    const written = await store.replaceStatus("TaskRun", name, this.#nextStatus(run, change), resourceVersion);
     const newest = written.ok ? written.resource : await store.get("TaskRun", name);
     if (newest !== null) runs.refresh(newest);
     return written;
   }
 
-  #status(run: TaskRun, change: StatusChange): TaskRunStatus {
+  #nextStatus(run: TaskRun, change: StatusChange): TaskRunStatus {
     const { plan, progress } = this.#active.get(run.metadata.uid) ?? {};
     return nextRunStatus(run.status, {
       // The broker's clock is only an estimate here, and the result that ends a run must not appear to be late.

@@ -63,7 +63,7 @@ export class RunHistory {
    *
    * @returns null when nothing is known about the run, or its stored record is malformed
    */
-  async ofGoneRun(runId: string): Promise<TaskHistoryRecord | null> {
+  async reconstructRecord(runId: string): Promise<TaskHistoryRecord | null> {
     const stored = await this.#read(runId);
     if (stored !== undefined) return stored.value ?? null;
     const run = this.#context.runs.goneRun(runId);
@@ -90,7 +90,7 @@ export class RunHistory {
       runId,
       workload: workloadOf(manifest.spec),
       lateFromMs: Math.min(endMs, Date.parse(manifest.expiresAt)),
-      onResult: (deviceId, result, receivedAtMs) => progress.take(deviceId, result, receivedAtMs),
+      onResult: (deviceId, result, receivedAtMs) => progress.recordResult(deviceId, result, receivedAtMs),
     }).list();
     return { manifest, progress };
   }
@@ -99,7 +99,7 @@ export class RunHistory {
    * Adds the failure reasons and the progress over time to a record. They are read only once, because the devices'
    * statuses expire long before the record.
    */
-  async #detailed(record: TaskHistoryRecord, stored: TaskHistoryRecord | undefined): Promise<TaskHistoryRecord> {
+  async #addDetails(record: TaskHistoryRecord, stored: TaskHistoryRecord | undefined): Promise<TaskHistoryRecord> {
     if (record.progress !== undefined) return record;
     if (stored?.reason === record.reason) return { ...stored, ...record };
     const counted = await this.#count(record.runId, Date.parse(record.completedAt));
@@ -120,7 +120,7 @@ export class RunHistory {
       return true;
     }
     if (stored !== undefined && !isNewerRecord(record, stored.value)) return true;
-    return await writeRecord(this.#context, runKey(runId), await this.#detailed(record, stored?.value), stored);
+    return await writeRecord(this.#context, runKey(runId), await this.#addDetails(record, stored?.value), stored);
   }
 
   async #read(runId: string): Promise<StoredRecord<TaskHistoryRecord> | undefined> {

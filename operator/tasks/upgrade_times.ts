@@ -45,19 +45,24 @@ export class UpgradeTimes {
     return this.#rebootAtMs.get(deviceId);
   }
 
-  take(workload: TaskWorkload, deviceId: string, { effects, result: { kind } }: ReportedAttempt, atMs: number): void {
+  recordAttempt(
+    workload: TaskWorkload,
+    deviceId: string,
+    { effects, result: { kind } }: ReportedAttempt,
+    atMs: number,
+  ): void {
     const isPatched = workload === systemUpgrade && kind === "succeeded" && !effects.lacksSources;
     if (isPatched && atMs > (this.of(deviceId) ?? 0)) {
       if (effects.keptPackages) this.#keptPackages.set(deviceId, effects.keptPackages);
       else this.#keptPackages.delete(deviceId);
-      this.#note(this.#atMs, deviceId, atMs);
+      this.#recordIfLater(this.#atMs, deviceId, atMs);
     }
     const hasEnded = kind === "succeeded" || kind === "failed";
-    if (hasEnded && effects.hasChangedPackages) this.#note(this.#changeAtMs, deviceId, atMs);
-    if (workload === reboot && kind === "accepted") this.#note(this.#rebootAtMs, deviceId, atMs);
+    if (hasEnded && effects.hasChangedPackages) this.#recordIfLater(this.#changeAtMs, deviceId, atMs);
+    if (workload === reboot && kind === "accepted") this.#recordIfLater(this.#rebootAtMs, deviceId, atMs);
   }
 
-  #note(times: Map<string, number>, deviceId: string, atMs: number): void {
+  #recordIfLater(times: Map<string, number>, deviceId: string, atMs: number): void {
     if (atMs <= (times.get(deviceId) ?? 0)) return;
     times.set(deviceId, atMs);
     this.#onChange(deviceId);
@@ -71,7 +76,12 @@ export class UpgradeTimes {
       await (await bucket(systemUpgrade.statusBucket)).snapshot("*.*", (entry) => {
         const key = splitAttemptKey(entry.key);
         if (key === null || entry.deleted) return;
-        this.take(systemUpgrade, key.deviceId, readAttempt(systemUpgrade, entry, key, Infinity), entry.receivedAtMs);
+        this.recordAttempt(
+          systemUpgrade,
+          key.deviceId,
+          readAttempt(systemUpgrade, entry, key, Infinity),
+          entry.receivedAtMs,
+        );
       });
     } catch (error) {
       log.warn("cannot read the results of earlier system upgrades", { error: errorText(error) });
