@@ -30,8 +30,8 @@ import { readChangesOfSample } from "../../fleet/status/change_sample.ts";
 import type { Finding } from "../../fleet/status/finding.ts";
 import {
   readControlPlaneState,
-  readDeadlyRollouts,
   readDeploymentTally,
+  readHarmfulRollouts,
   readImages,
   readOverdueWork,
   readPauses,
@@ -210,7 +210,7 @@ export class Visit {
       this.read("buckets", (fleet) => fleet.bucketUsage()),
       this.#check("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs())),
       this.#check("control plane", (fleet) => readControlPlaneState(view, fleet)),
-      this.#check("deaths", (fleet) => readDeadlyRollouts(view, fleet)),
+      this.#check("deaths", (fleet) => readHarmfulRollouts(view, fleet)),
       this.#check("changes", (fleet) => readChangesOfSample(view, fleet)),
       this.#check("images", (fleet) => readImages(view, fleet)),
       this.#check("undo", (fleet) => readUndoable(view, fleet)),

@@ -20,7 +20,7 @@ import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
 import { rolloutsSection } from "../../fleet/rollout/rollout_history.ts";
-import { readWayBack } from "../../fleet/history/way_back.ts";
+import { readRollbackTargets } from "../../fleet/history/way_back.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { actionsFor, APPLY } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
@@ -310,6 +310,6 @@ async function runRecord(visit: Visit, name: string, exists: boolean): Promise<M
 /** False until the history has been read. */
 async function refusesUndo(visit: Visit, resource: StagedResource): Promise<boolean> {
   const { generation, uid } = resource.metadata;
-  const way = await visit.read(`way back ${uid} ${generation}`, (fleet) => readWayBack(resource, fleet));
+  const way = await visit.read(`way back ${uid} ${generation}`, (fleet) => readRollbackTargets(resource, fleet));
   return way !== undefined && way.lastGood === undefined;
 }

@@ -8,7 +8,7 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { CLOCK_STEP_MIN_MS } from "../liveness/clock_step.ts";
 
 /** How long a measurement of the clock skew stays valid, in ms. Most commands end sooner, and measure only once. */
-export const SKEW_HOLDS_MS = 5_000;
+export const SKEW_VALID_MS = 5_000;
 
 /**
  * Returns a function that tells the broker's time. Calling that function also measures the skew again in the
@@ -16,7 +16,7 @@ export const SKEW_HOLDS_MS = 5_000;
  */
 export async function brokerClock(bus: Pick<Bus, "clockSkewMs">, clock: Clock = systemClock): Promise<() => number> {
   let skewMs = await bus.clockSkewMs() ?? 0;
-  let dueMs = clock.monotonicMs() + SKEW_HOLDS_MS;
+  let dueMs = clock.monotonicMs() + SKEW_VALID_MS;
   const measure = async () => {
     dueMs = Infinity;
     const askedMs = clock.monotonicMs();
@@ -25,7 +25,7 @@ export async function brokerClock(bus: Pick<Bus, "clockSkewMs">, clock: Clock = 
     // A measurement whose answer waited behind a large listing is imprecise. So the skew changes only if the difference
     // is large enough to be a clock step.
     if (Math.abs(measuredMs - skewMs) > CLOCK_STEP_MIN_MS + (answeredMs - askedMs) / 2) skewMs = measuredMs;
-    dueMs = answeredMs + SKEW_HOLDS_MS;
+    dueMs = answeredMs + SKEW_VALID_MS;
   };
   return () => {
     if (clock.monotonicMs() >= dueMs) void measure();

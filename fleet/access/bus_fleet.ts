@@ -28,7 +28,7 @@ import { pastTicksIn } from "../schedules/past_ticks.ts";
 import { SecretStore } from "../secrets/secret_store.ts";
 import type { ClusterAccess } from "../stores/kubernetes/kubeconfig.ts";
 import { brokerClock } from "./broker_clock.ts";
-import { type ControlPlaneSources, holdReader, readAlarm, readControlPlane } from "./control_plane.ts";
+import { type ControlPlaneSources, readAlarm, readControlPlane, restoreHoldReader } from "./control_plane.ts";
 import { activateStore, openStore, readActiveStore } from "./open_store.ts";
 import { DEPLOYMENT_ROLLOUT_PREFIX, VALUES_ROLLOUT_PREFIX } from "../../contracts/deployments/deployment_rollout.ts";
 import { rolloutRecord } from "../../contracts/rollouts/rollout_record.ts";
@@ -76,13 +76,13 @@ export async function fleetOnBus(bus: NatsBus, options: FleetOptions): Promise<F
   const clusterOptions = { requestTimeoutMs: timeoutMs, onWatchState: contact.report };
   const space = new NatsBucketSpace(bus.core);
   const store = await openStore({ bus, space, cluster, clusterOptions, onMalformed, nowMs });
-  const fleet = busFleet(bus, store, nowMs, space, holdReader(bus.core));
-  const isOther = (active: typeof activeStore) => (active ?? store).namespace !== store.namespace;
+  const fleet = busFleet(bus, store, nowMs, space, restoreHoldReader(bus.core));
+  const isOtherStore = (active: typeof activeStore) => (active ?? store).namespace !== store.namespace;
   return {
     ...fleet,
     activeStore,
-    isStoreUnused: isOther(activeStore),
-    checkStoreUnused: () => readActiveStore(bus).then(isOther),
+    isStoreUnused: isOtherStore(activeStore),
+    checkStoreUnused: () => readActiveStore(bus).then(isOtherStore),
     ...(cluster && { onConnection: contact.listen }),
   };
 }
@@ -109,7 +109,7 @@ export function busFleet(
   store: ResourceStore,
   brokerNowMs: () => number,
   space?: BucketSpace,
-  hold?: ControlPlaneSources["hold"],
+  readRestoreHold?: ControlPlaneSources["readRestoreHold"],
 ): FleetAccess {
   const deviceDocument = <T>(bucket: BucketName, decoder: Decoder<T>, maxBytes: number) => (deviceId: string) => {
     const read = async () => decodeEntry(await (await bus.bucket(bucket)).get(deviceKey(deviceId)), decoder, maxBytes);
@@ -180,7 +180,7 @@ export function busFleet(
     },
     bucketUsage: (buckets) => orUnavailable(readBucketUsage(space, buckets), { found: new Map() }),
     controlPlane: (hasDevices) => {
-      const reading = readControlPlane({ bus, store, nowMs: brokerNowMs, hold }, hasDevices);
+      const reading = readControlPlane({ bus, store, nowMs: brokerNowMs, readRestoreHold }, hasDevices);
       return orUnavailable(reading.then((found) => ({ found })), { found: {} });
     },
     // With the Kubernetes store, a listing must still work if this read from NATS fails.

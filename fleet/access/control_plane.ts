@@ -32,7 +32,7 @@ export interface ControlPlaneSources {
   /**
    * Asks the server whether a restore has put the operators on hold. Resolves to undefined if the login may not ask.
    */
-  readonly hold?: (() => Promise<RestoreHold | undefined>) | undefined;
+  readonly readRestoreHold?: (() => Promise<RestoreHold | undefined>) | undefined;
 }
 
 /** How long an operator may take to create the resource of a new device, in ms. */
@@ -47,7 +47,7 @@ export async function readControlPlane(sources: ControlPlaneSources, hasDevices:
   const { bus, nowMs, store } = sources;
   // A restarted server has no heartbeat bucket until an operator creates it. Then there are no alarms either.
   const alarms = await readAlarms(bus, nowMs()).catch(ifNoBucket<Alarms>({}));
-  const hold = await sources.hold?.() ?? alarms.hold?.hold ?? "none";
+  const hold = await sources.readRestoreHold?.() ?? alarms.hold?.hold ?? "none";
   const active = await holderOfFleet(bus, store).catch(ifNoBucket(store));
   return {
     ...alarms,
@@ -81,7 +81,7 @@ async function readAlarms(bus: Pick<Bus, "bucket">, brokerNowMs: number): Promis
 }
 
 /** Asks the server whether a restore holds the operators, which works without an operator. Viewers may not ask. */
-export function holdReader(core: BusCore): () => Promise<RestoreHold | undefined> {
+export function restoreHoldReader(core: BusCore): () => Promise<RestoreHold | undefined> {
   // The server logs every refusal, and a dashboard asks every few seconds.
   let isDenied = false;
   return async () => {

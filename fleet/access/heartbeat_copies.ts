@@ -26,7 +26,7 @@ const copyDocument = object({
 });
 
 /** Whether a key holds something that must outlast compaction: a heartbeat, the mark of a clock step, or a copy of one. */
-export function isLasting(key: string): boolean {
+export function mustOutlastCompaction(key: string): boolean {
   const original = key.startsWith(COPY_PREFIX) ? key.slice(COPY_PREFIX.length) : key;
   return original === CLOCK_STEP_KEY || accepts(deviceId, original);
 }
@@ -52,7 +52,7 @@ export function copyValue({ receivedAtMs, revision, value }: BusEntry): Uint8Arr
 export function originalOf(entry: BusEntry): BusEntry | null {
   const { key } = entry;
   if (!key.includes(".") || key === CLOCK_STEP_KEY) return entry;
-  if (!key.startsWith(COPY_PREFIX) || !isLasting(key)) return null;
+  if (!key.startsWith(COPY_PREFIX) || !mustOutlastCompaction(key)) return null;
   const copy = reportedValue(decodeEntry(entry, copyDocument, COPY_MAX_BYTES));
   // A copy that precedes its original was on its way while the server restarted, and describes the lost bucket.
   if (copy === undefined || copy.revision >= entry.revision) return null;

@@ -55,7 +55,7 @@ import { CLOCK_STEP_KEY, steppedAtMs } from "../liveness/clock_step.ts";
 import { readEntryContent } from "../deployments/entries.ts";
 import { getHeartbeat, listHeartbeats } from "./heartbeat_copies.ts";
 import { changesWithWorkloads, rolloutsWithWorkloads } from "../history/workloads.ts";
-import type { Heard } from "../liveness/liveness.ts";
+import type { HeartbeatTime } from "../liveness/liveness.ts";
 import {
   decodeEntry,
   type DeploymentOnDevice,
@@ -78,7 +78,7 @@ import { loadLeftOut, loadManifest, loadPlan } from "../tasks/plan.ts";
 export const HEARTBEATS_ONE_BY_ONE_MAX = 16;
 
 /** Decodes only the interval of a heartbeat. Decoding a fleet's heartbeats in full would take several times as long. */
-const announcement = object({ intervalMs: optional(integer(1, HEARTBEAT_INTERVAL_MAX_MS)) });
+const announcedInterval = object({ intervalMs: optional(integer(1, HEARTBEAT_INTERVAL_MAX_MS)) });
 
 /**
  * Extracts when a device was last heard from, and how often it reports. Even a malformed heartbeat shows that the
@@ -86,30 +86,33 @@ const announcement = object({ intervalMs: optional(integer(1, HEARTBEAT_INTERVAL
  *
  * @param mark The entry at {@link CLOCK_STEP_KEY}
  */
-export function heardIn(heartbeat: BusEntry, mark: BusEntry | null): Heard {
+export function decodeHeartbeatTime(heartbeat: BusEntry, mark: BusEntry | null): HeartbeatTime {
   const heard = defined({ atMs: heartbeat.receivedAtMs, steppedAtMs: steppedAtMs(heartbeat, mark) });
   try {
-    const { intervalMs } = decodeBytes(announcement, heartbeat.value, DEVICE_DOCUMENT_MAX_BYTES);
+    const { intervalMs } = decodeBytes(announcedInterval, heartbeat.value, DEVICE_DOCUMENT_MAX_BYTES);
     return { heartbeatIntervalMs: intervalMs, ...heard };
   } catch {
     return heard;
   }
 }
 
-export async function readHeartbeatTimes(bus: Bus, ids: readonly string[]): Promise<Listing<Map<string, Heard>>> {
+export async function readHeartbeatTimes(
+  bus: Bus,
+  ids: readonly string[],
+): Promise<Listing<Map<string, HeartbeatTime>>> {
   const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
   const mark = await getHeartbeat(bucket, CLOCK_STEP_KEY);
-  const found = new Map<string, Heard>();
+  const found = new Map<string, HeartbeatTime>();
   if (ids.length > HEARTBEATS_ONE_BY_ONE_MAX) {
     await listHeartbeats(bucket, (entry) => {
       if (entry.key === CLOCK_STEP_KEY) return;
       if (entry.deleted) found.delete(entry.key);
-      else found.set(entry.key, heardIn(entry, mark));
+      else found.set(entry.key, decodeHeartbeatTime(entry, mark));
     });
   } else {
     for (const id of ids) {
       const entry = await getHeartbeat(bucket, deviceKey(id));
-      if (entry !== null) found.set(id, heardIn(entry, mark));
+      if (entry !== null) found.set(id, decodeHeartbeatTime(entry, mark));
     }
   }
   return { found };
@@ -136,13 +139,17 @@ async function readDesiredEntries(bucket: KvBucket, filter: string) {
   const found = new Map<string, Pick<DeploymentOnDevice, "desired" | "entry">>();
   const decoded = new Map<string, { desired: DeploymentOnDevice["desired"]; content: EntryContent | undefined }>();
   const workloads = new Map<string, PodmanV0>();
-  const share = (version: string, own: PodmanV0) => workloads.get(version) ?? (workloads.set(version, own), own);
+  const internWorkload = (version: string, own: PodmanV0) =>
+    workloads.get(version) ?? (workloads.set(version, own), own);
   await bucket.snapshot(filter, (stored) => {
     const { deleted, key, receivedAtMs, value } = stored;
     if (deleted) return void found.delete(key);
     const digest = sha256Hex(value);
     const known = decoded.get(digest) ??
-      { desired: decodeEntry(stored, desiredEntry, DESIRED_STATE_MAX_BYTES), content: readEntryContent(value, share) };
+      {
+        desired: decodeEntry(stored, desiredEntry, DESIRED_STATE_MAX_BYTES),
+        content: readEntryContent(value, internWorkload),
+      };
     decoded.set(digest, known);
     const desired = { ...known.desired, receivedAtMs };
     found.set(key, { desired, entry: known.content && { ...known.content, receivedAtMs } });

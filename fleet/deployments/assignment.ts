@@ -42,7 +42,7 @@ import {
   type StagedDeployment,
   type WorkloadView,
 } from "./staged_deployment.ts";
-import { canTakeBack, type DeploymentStanding, isUntaken, ranWell, standingOf } from "./standing.ts";
+import { canWithdraw, type DeploymentStanding, isEntryUndelivered, ranWell, standingOf } from "./standing.ts";
 import { namesHeldSecret, valuesFor, valuesWith } from "./values.ts";
 
 /** Whether a rollout lets a device start. While that is `undecided`, the device's entry stays as it is. */
@@ -85,8 +85,8 @@ export function assignEntry(
   // If a restore has lost the record of what a device runs, the device stays as it is until its wave. Edited values
   // wait until their round has begun, because the entry names that round.
   const moves = unknown !== undefined || standing.edit !== undefined
-    ? [takeBack, presentWorkload, latestValues]
-    : [takeBack, presentWorkload, stableWorkload, latestValues, stableValues, presentSettings];
+    ? [withdrawChange, presentWorkload, latestValues]
+    : [withdrawChange, presentWorkload, stableWorkload, latestValues, stableValues, presentSettings];
   const assignment = moves.values().map((move) => move(deployment, assignee)).find(Boolean) ?? {};
   const { put } = assignment;
   if (put === undefined) return assignment;
@@ -102,9 +102,9 @@ export function assignEntry(
 }
 
 /** Withdraws a change from an offline device that has lost its turn, so that it does not start when it returns. */
-function takeBack(deployment: StagedDeployment, view: Assignee): Move {
+function withdrawChange(deployment: StagedDeployment, view: Assignee): Move {
   const { entry, report, standing, turns } = view;
-  if (entry === undefined || !isUntaken(view) || !canTakeBack(deployment, view)) return undefined;
+  if (entry === undefined || !isEntryUndelivered(view) || !canWithdraw(deployment, view)) return undefined;
   // If the device runs the entry's workload already, then only the values are new to it.
   const part = report?.generation === entry.generation ? "values" : "version";
   const isBeingRolledOut = standing[part]?.toldAtMs !== undefined;
@@ -114,7 +114,7 @@ function takeBack(deployment: StagedDeployment, view: Assignee): Move {
   const running = report && reportedEntry(deployment, view, report);
   // The entry that a failing device never received has inherited the suspect of the failure, so that suspect is kept.
   const suspect = isFailing(deployment, view) ? suspectOf(deployment, entry) : "version";
-  if (running) return { put: withPast(deployment, view, running, suspect), reliesOn };
+  if (running) return { put: withDeviceHistory(deployment, view, running, suspect), reliesOn };
   const stable = stableEntry(deployment);
   return stable ? { put: withWorkload(deployment, view, stable), reliesOn } : { withdraw: true, reliesOn };
 }
@@ -130,15 +130,15 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   // A retry would change nothing on an offline device that has the workload.
   if (!isOnline && entry !== undefined && entry.version === present.version && hasAnswered(entry, report)) return;
   const put = withWorkload(deployment, view, present);
-  const isSafe = isOnline || isStableVersion(deployment) || couldTakeBack(deployment, view, put);
+  const isSafe = isOnline || isStableVersion(deployment) || couldWithdraw(deployment, view, put);
   return isSafe ? { put, reliesOn: ["version", "open"] } : undefined;
 }
 
 /** Whether a hold could still withdraw this entry from an offline device, once it has replaced the present entry. */
-function couldTakeBack(deployment: StagedDeployment, view: WorkloadView, put: StagedEntry): boolean {
+function couldWithdraw(deployment: StagedDeployment, view: WorkloadView, put: StagedEntry): boolean {
   // Without a report, only the present entry tells what the device may run.
-  if (view.report === undefined) return canTakeBack(deployment, view);
-  return canTakeBack(deployment, { ...view, entry: { ...entryContent(put), receivedAtMs: view.report.receivedAtMs } });
+  if (view.report === undefined) return canWithdraw(deployment, view);
+  return canWithdraw(deployment, { ...view, entry: { ...entryContent(put), receivedAtMs: view.report.receivedAtMs } });
 }
 
 function stableWorkload(deployment: StagedDeployment, view: Assignee): Move {
@@ -165,11 +165,11 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
     const suspect = suspectOf(deployment, entry);
     // The device joins the round only if values broke it. A workload's failure must not count against the round.
     const fixed = defined({ ...next, round: suspect === "values" ? round : entry.round });
-    return { put: withPast(deployment, view, fixed, suspect) };
+    return { put: withDeviceHistory(deployment, view, fixed, suspect) };
   }
   if (turns.values !== "open") return undefined;
   return {
-    put: withPast(deployment, view, next, nextSuspect(deployment, view, "values")),
+    put: withDeviceHistory(deployment, view, next, nextSuspect(deployment, view, "values")),
     reliesOn: ["values", "open"],
   };
 }
@@ -184,7 +184,7 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
   const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
   // This needs no turn. `reliesOn` only makes the operator check that the record which calls the values stable is
   // current.
-  return { put: withPast(deployment, view, withValues(entry, values), suspect), reliesOn: ["values", "open"] };
+  return { put: withDeviceHistory(deployment, view, withValues(entry, values), suspect), reliesOn: ["values", "open"] };
 }
 
 /** Updates `rollBack` and the registry logins. They restart nothing, so they do not wait for a wave. */
@@ -226,20 +226,25 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   const isSame = entry?.version === document.version && sameJson(values, entry?.document.values);
   if (isRetry && isSame && entry !== undefined && report.phase !== "failed") {
     const atMs = hasAnswered(entry, report) ? changedAtMs(entry, report) : entry.changedAtMs ?? entry.receivedAtMs;
-    return withPast(deployment, view, defined({ ...next, changedAtMs: atMs }), suspectOf(deployment, entry));
+    return withDeviceHistory(deployment, view, defined({ ...next, changedAtMs: atMs }), suspectOf(deployment, entry));
   }
   const suspect = nextSuspect(deployment, view, "version");
   // If a failing device gets a stable version and still fails, the fault is the device's.
   const isCleared = suspect === "version" && isFailing(deployment, view) &&
     isStableVersion(deployment, document.version);
-  return withPast(deployment, view, next, isCleared ? "device" : suspect);
+  return withDeviceHistory(deployment, view, next, isCleared ? "device" : suspect);
 }
 
 /**
  * Adds the device's history to an entry: what it has run well, the suspect, and whether it is unhealthy. Defaults are
  * left out, so that the devices of a fleet without secrets get the same bytes.
  */
-function withPast(deployment: StagedDeployment, view: WorkloadView, entry: StagedEntry, suspect: Suspect): StagedEntry {
+function withDeviceHistory(
+  deployment: StagedDeployment,
+  view: WorkloadView,
+  entry: StagedEntry,
+  suspect: Suspect,
+): StagedEntry {
   const past = ranWell(deployment, view).slice(0, RAN_WELL_MAX);
   const isDefault = suspect === "version" && entry.round === undefined;
   return defined({

@@ -109,7 +109,7 @@ Deno.test("an offline device gets an unstable workload only if the new entry sti
   };
   const values = { labels: { a: "1" } };
   const stable = workloadEntry(RESOURCE, reading("stable", "a"), GENERATIONS.stable);
-  const held = { ...entryContent({ ...stable, values }), receivedAtMs: 5_000 };
+  const current = { ...entryContent({ ...stable, values }), receivedAtMs: 5_000 };
   const imageWith = (labels: string[], entry: DeviceEntry | undefined) => {
     const resource = deployment({ name: "web", ...reading("new", ...labels) });
     const staged = {
@@ -121,7 +121,7 @@ Deno.test("an offline device gets an unstable workload only if the new entry sti
     const view = recover(staged, {
       device: device("Stale"),
       entry,
-      report: report("stable", { version: stable.version ?? "", values: held.values ?? "" }),
+      report: report("stable", { version: stable.version ?? "", values: current.values ?? "" }),
       source: { id: "d", groups: [], labels: { a: "2", b: "x" }, status: undefined, catalog: new SecretCatalog() },
       isOnHold: false,
       isUncounted: entry === undefined,
@@ -129,8 +129,8 @@ Deno.test("an offline device gets an unstable workload only if the new entry sti
     });
     return assignEntry(staged, view).put?.podmanV0.containers[0]?.image;
   };
-  assertEquals(imageWith(["a"], held), "app:new");
-  assertEquals(imageWith(["a", "b"], held), "app:stable");
+  assertEquals(imageWith(["a"], current), "app:new");
+  assertEquals(imageWith(["a", "b"], current), "app:stable");
   // After a restore, no entry says which values those are.
   assertEquals(imageWith(["a"], undefined), undefined);
 });
@@ -145,7 +145,7 @@ function secretFor(record: Partial<RolloutRecord>, liveness: "Online" | "Stale",
   const podmanV0 = { containers: [{ name: "app", image: "app:1", secrets: [{ name: "db", env: "DB" }] }] };
   const resource = deployment({ name: "web", podmanV0, paused });
   const document = workloadEntry(resource, resource.spec, 1);
-  const held = { ...entryContent({ ...document, values: { secrets: { db: "v1" } } }), receivedAtMs: 5_000 };
+  const current = { ...entryContent({ ...document, values: { secrets: { db: "v1" } } }), receivedAtMs: 5_000 };
   const change = { type: "secret", name: "db", group: "edge" } as const;
   const round = { id: 7, since: 7, revision: 1, change, versions: ["v2"], earlier: ["v1"] };
   const records = { version: openRecord({ phase: "Succeeded" }), values: { ...ADMITTED, round, ...record } };
@@ -155,8 +155,8 @@ function secretFor(record: Partial<RolloutRecord>, liveness: "Online" | "Stale",
   const staged = { resource, workloadGeneration: 1, stable: [stableVersionOf(document)], records };
   const { put } = assignEntry(staged, {
     device: device(liveness),
-    entry: held,
-    report: report("old", { version: held.version, values: held.values ?? "" }),
+    entry: current,
+    report: report("old", { version: current.version, values: current.values ?? "" }),
     source: { id: "d", groups: ["edge"], labels: {}, status, catalog },
     isOnHold: false,
     isUncounted: false,

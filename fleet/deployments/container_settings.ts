@@ -22,33 +22,33 @@ export function settingsSections({ containers }: PodmanV0): Block[] {
 
 function settingsOf(container: WorkloadContainer): Field[] {
   const { aliases = [], capabilities: { add = [], drop = [] } = {}, hostname, name, shmSizeMiB } = container;
-  const each = <T>(items: readonly T[] = [], text: (item: T) => string) => joined(items.map(text));
+  const listText = <T>(items: readonly T[] = [], text: (item: T) => string) => joined(items.map(text));
   const names = [...new Set([name, hostname, ...aliases])];
   return [
     ["Found as", container.sharedNetwork ? joined(names) : undefined],
     ["Hostname", hostname],
-    ["Extra hosts", each(container.extraHosts, ({ address, name }) => `${name}=${address}`)],
-    ["Waits for", each(container.dependsOn, ({ condition = "started", name }) => `${name} (${condition})`)],
+    ["Extra hosts", listText(container.extraHosts, ({ address, name }) => `${name}=${address}`)],
+    ["Waits for", listText(container.dependsOn, ({ condition = "started", name }) => `${name} (${condition})`)],
     ["Files", filesText(container)],
-    ["Secrets", each(container.secrets, ({ env, name, target = env }) => target ? `${name} as ${target}` : name)],
-    ["Hardware", each(container.devices, ({ source, target }) => target ? `${source} as ${target}` : source)],
+    ["Secrets", listText(container.secrets, ({ env, name, target = env }) => target ? `${name} as ${target}` : name)],
+    ["Hardware", listText(container.devices, ({ source, target }) => target ? `${source} as ${target}` : source)],
     [
       "From the device",
-      each(
+      listText(
         Object.entries(container.deviceEnv ?? {}),
         ([name, { label }]) => `${name}=${label ? `label ${label}` : "id"}`,
       ),
     ],
     ["Capabilities", joined([...drop.map((one) => `-${one}`), ...add.map((one) => `+${one}`)])],
-    ["Sysctls", each(Object.entries(container.sysctls ?? {}), (entry) => entry.join("="))],
+    ["Sysctls", listText(Object.entries(container.sysctls ?? {}), (entry) => entry.join("="))],
     [
       "In memory",
-      each(
+      listText(
         [...container.tmpfs ?? [], ...shmSizeMiB ? [{ target: "/dev/shm", sizeMiB: shmSizeMiB }] : []],
         ({ sizeMiB, target }) => sizeMiB ? `${target} (${sizeMiB} MiB)` : target,
       ),
     ],
-    ["Ulimits", each(container.ulimits, ({ hard, name, soft }) => `${name}=${soft}:${hard}`)],
+    ["Ulimits", listText(container.ulimits, ({ hard, name, soft }) => `${name}=${soft}:${hard}`)],
     ["Root", container.readOnlyRoot ? "read-only" : undefined],
     ["New privileges", container.noNewPrivileges ? "none" : undefined],
     ["Working folder", container.workingDir],

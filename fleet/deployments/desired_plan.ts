@@ -90,7 +90,7 @@ export interface DesiredPlan<D extends PlacedDeployment = PlacedDeployment> {
 export function planEntries<D extends PlacedDeployment>(
   subject: PlacementSubject | null,
   facts: DeploymentFacts<D>,
-  held: HeldDesired,
+  stored: HeldDesired,
   assign: (deployment: D) => Assignment,
 ): DesiredPlan<D> {
   const known = new Set<string>();
@@ -101,19 +101,19 @@ export function planEntries<D extends PlacedDeployment>(
     if (subject !== null && place(deployment.spec, subject).placed) placed.push(deployment);
     else if (subject !== null && facts.retains?.(deployment.name, subject)) retained.push(deployment);
   }
-  const unknown = [...held.entries].filter(([token, { name }]) =>
+  const unknown = [...stored.entries].filter(([token, { name }]) =>
     subject !== null && !known.has(token) && !isGone(name, facts) && facts.retains?.(name ?? "", subject) !== false
   );
-  const kept = retained.filter(({ uid }) => held.entries.has(uid));
+  const kept = retained.filter(({ uid }) => stored.entries.has(uid));
   // The agent rejects a larger set entirely, so a device gets the oldest deployments that fit.
   const room = Math.max(0, DESIRED_ENTRIES_MAX - unknown.length - kept.length);
   const wanted = placed.length <= room ? placed : placed.sort(byAge).slice(0, room);
   const stays = new Set([...[...wanted, ...kept].map(({ uid }) => uid), ...unknown.map(([token]) => token)]);
   const puts: EntryPut<D>[] = [];
-  const withheld = retained.filter(({ uid }) => !held.entries.has(uid));
+  const withheld = retained.filter(({ uid }) => !stored.entries.has(uid));
   let mayRunWithheld = false;
   for (const deployment of wanted) {
-    const [{ mayRun, put, withdraw }, entry] = [assign(deployment), held.entries.get(deployment.uid)];
+    const [{ mayRun, put, withdraw }, entry] = [assign(deployment), stored.entries.get(deployment.uid)];
     if (put !== undefined) puts.push({ deployment, entry: put, revision: entry?.revision ?? null });
     else if (withdraw || entry === undefined) withheld.push(deployment);
     if (mayRun && put === undefined) mayRunWithheld = true;
@@ -121,8 +121,8 @@ export function planEntries<D extends PlacedDeployment>(
   }
   // A deployment that was lost and applied again has a new UID. The old entry stays until the device gets the new one.
   const awaited = new Set<string | null>(withheld.map(({ name }) => name));
-  for (const [token, { name }] of held.entries) if (!known.has(token) && awaited.has(name)) stays.add(token);
-  const deletes = [...held.entries].flatMap(([token, { name, revision }]) =>
+  for (const [token, { name }] of stored.entries) if (!known.has(token) && awaited.has(name)) stays.add(token);
+  const deletes = [...stored.entries].flatMap(([token, { name, revision }]) =>
     stays.has(token) ? [] : [{ token, name, revision }]
   );
   return { puts, deletes, withheld, mayRunWithheld, refused: placed.length - wanted.length, unknown: unknown.length };
@@ -161,8 +161,8 @@ export interface NextGeneration {
  *
  * @param hasChanged Whether this reconcile wrote or deleted an entry
  */
-export function nextGeneration(held: HeldDesired, hasChanged: boolean, nowMs: number): NextGeneration | null {
-  const { entries, generation } = held;
+export function nextGeneration(stored: HeldDesired, hasChanged: boolean, nowMs: number): NextGeneration | null {
+  const { entries, generation } = stored;
   const last = generation?.value ?? null;
   let newestRevision = 0;
   for (const { revision } of entries.values()) newestRevision = Math.max(newestRevision, revision);
@@ -176,17 +176,17 @@ export function nextGeneration(held: HeldDesired, hasChanged: boolean, nowMs: nu
  * were lost, or while it may run one that is `withheld`; `needless` while it has nothing to run or remove.
  */
 export function firstGeneration(
-  held: HeldDesired,
+  stored: HeldDesired,
   reports: ReportedNames,
   facts: DeploymentFacts,
   withheld: readonly PlacedDeployment[] = [],
 ): "due" | "wait" | "needless" {
-  const left = [...reports].filter(([uid]) => !held.entries.has(uid));
+  const left = [...reports].filter(([uid]) => !stored.entries.has(uid));
   if (left.length > 0) {
     const known = new Set([...facts.deployments].map(({ uid }) => uid));
     if (left.some(([uid, { name }]) => !known.has(uid) && !isGone(name ?? null, facts))) return "wait";
   }
-  if (held.entries.size === 0 && left.length === 0) return "needless";
+  if (stored.entries.size === 0 && left.length === 0) return "needless";
   const mayRun = ({ name, uid }: PlacedDeployment) =>
     reports.size === 0 || left.some(([reported, report]) => reported === uid || report.name === name);
   return withheld.some(mayRun) ? "wait" : "due";

@@ -77,7 +77,7 @@ export function reportedEntry(
   report: Report,
 ): StagedEntry | undefined {
   const { records, resource, stable } = deployment;
-  const [{ entry: held, source }, { generation = 0, specRevision }] = [view, report];
+  const [{ entry: existing, source }, { generation = 0, specRevision }] = [view, report];
   const present = presentVersion(deployment);
   const known = mayHavePresent(deployment, view, generation) ? [{ ...present, generation }, ...stable] : stable;
   const digest = reportedVersion(report, known.map(({ digest: version, generation }) => ({ version, generation })));
@@ -86,12 +86,12 @@ export function reportedEntry(
   const revision = report.version === undefined ? found.revision : specRevision;
   const document = workloadEntry(resource, defined({ ...found, podmanV0: found.podmanV0, revision }), generation);
   // The report may have been published again, so only the entry or the device's clock tells when the device changed.
-  const changedAtMs = held?.changedAtMs ?? Math.min(report.receivedAtMs, report.spell ?? Infinity);
+  const changedAtMs = existing?.changedAtMs ?? Math.min(report.receivedAtMs, report.spell ?? Infinity);
   const entry = { ...document, changedAtMs };
 
   if (report.values === undefined) return entry;
   // The device's entry may still name its values, although they have been edited since.
-  const { round, values: named } = held?.stored ?? {};
+  const { round, values: named } = existing?.stored ?? {};
   if (valuesDigest(named) === report.values) return defined({ ...entry, values: named, round });
   const { latest, stable: values } = valuesFor(deployment, source, entry.podmanV0, undefined);
   if (valuesDigest(values) === report.values) return defined({ ...entry, values });

@@ -75,11 +75,12 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
 export function showsValues({ records }: StagedDeployment, standings: readonly DeploymentStanding[]): boolean {
   const { values, version } = records;
   if (values === undefined || standings.every((standing) => standing.values === undefined)) return false;
-  if (troubleOf(values) !== troubleOf(version)) return troubleOf(values) > troubleOf(version);
-  if (troubleOf(values) > 0) {
+  if (severityOf(values) !== severityOf(version)) return severityOf(values) > severityOf(version);
+  if (severityOf(values) > 0) {
     // One failure can hold both rollouts. The part that is blamed for more failures is shown, or else the later change.
-    const failed = (part: Part) => standings.filter(({ [part]: target }) => target && hasFailedByChange(target)).length;
-    const lead = failed("values") - failed("version");
+    const countFailed = (part: Part) =>
+      standings.filter(({ [part]: target }) => target && hasFailedByChange(target)).length;
+    const lead = countFailed("values") - countFailed("version");
     return lead === 0 ? values.startedAt >= (version?.startedAt ?? "") : lead > 0;
   }
   const isVersionDue = standings.some((one) => one.version?.slot !== undefined && one.values?.slot !== "uses");
@@ -87,6 +88,6 @@ export function showsValues({ records }: StagedDeployment, standings: readonly D
   return !isStable(values) && !isVersionAtWork;
 }
 
-function troubleOf({ dying, hold }: Pick<RolloutRecord, "dying" | "hold"> = {}): number {
+function severityOf({ dying, hold }: Pick<RolloutRecord, "dying" | "hold"> = {}): number {
   return Number(dying !== undefined) + 2 * Number(hold !== undefined) + Number(holdRule(hold)?.isUrgent ?? false);
 }

@@ -55,7 +55,7 @@ import { procBindWarnings } from "./proc_bind.ts";
 import { pendingRemoval } from "./removal.ts";
 import { removalAdvice } from "./removal_advice.ts";
 import { isUpAfterRollback, upText } from "./rolled_back.ts";
-import { wayBackOf } from "../secrets/advice.ts";
+import { valueRollbackOf } from "../secrets/advice.ts";
 import { secretText, valueChangeText } from "../secrets/catalog.ts";
 import { holdAdvice, pausedAdvice, type Progress, revisionWarnings, rolloutFields } from "../rollout/advice.ts";
 import { hasSucceeded, rolloutState } from "../rollout/conditions.ts";
@@ -239,7 +239,7 @@ function progressAdvice(deployment: FleetDeployment, canUndo: boolean): Advice[]
   const values = change === undefined || !isTroubled || hasSucceeded(rollout) ? [] : [{
     code: "ValueChanged",
     problem: `What is being rolled out is the ${valueChangeText(change)}`,
-    steps: [`set a corrected value; ${wayBackOf(change, deployment.status?.secretProblems).text}`],
+    steps: [`set a corrected value; ${valueRollbackOf(change, deployment.status?.secretProblems).text}`],
   }];
   const hold = holdAdvice("deployment", name, rollout, canUndo, waiting > 0);
   const failures: Advice[] = failed === 0 ? [] : [{

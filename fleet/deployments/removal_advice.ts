@@ -5,7 +5,7 @@
  */
 import type { FleetDeployment } from "../../contracts/deployments/fleet_deployment.ts";
 import type { RetainedDevices } from "../../contracts/deployments/removal.ts";
-import { type ConditionInput, stalled } from "../resources/conditions.ts";
+import { type ConditionInput, stalledCondition } from "../resources/conditions.ts";
 import type { Advice } from "../display/blocks.ts";
 import { counted, someNames } from "../display/format.ts";
 import { commandStep, rolloutAction } from "../display/suggestions.ts";
@@ -42,7 +42,7 @@ export function removalConditions(retained: RetainedDevices | undefined, targets
   const choice = `revert the edit, or set spec.acknowledgedHold to ${
     removalId(retained.generation)
   } to remove them now`;
-  return [stalled("RemovalPending", `${removalProblem(retained, targets)}; ${choice}`)];
+  return [stalledCondition("RemovalPending", `${removalProblem(retained, targets)}; ${choice}`)];
 }
 
 export function removalAdvice(deployment: FleetDeployment): Advice[] {

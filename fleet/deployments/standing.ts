@@ -185,7 +185,7 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   const isOnline = status?.liveness === "Online";
   const stage = stageOf(deployment, view, progress);
   const silence = silenceOf(metadata, status);
-  const tookAtMs = isRunning ? tookAt(deployment, view, part, silence.silentSinceMs) : undefined;
+  const tookAtMs = isRunning ? installTimeOf(deployment, view, part, silence.silentSinceMs) : undefined;
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
   // A crash that no unstable change explains may be part of an outage, which the analysis looks for.
   const crashesOnStable = hasCrashed(report) && !isSuspectUnstable(deployment, view);
@@ -197,7 +197,7 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
     problem: stage === "failed" ? joined([what, report?.error ?? report?.reason], ": ") : undefined,
     fault: stage === "failed" ? faultOf(deployment, view, part) : undefined,
     hasRestarted: report?.reason === "ContainerRestarts",
-    prior: priorOf(deployment, view, progress),
+    prior: priorStateOf(deployment, view, progress),
     cohort,
     // Each group may have another secret, so the first wave of values must try each.
     labels: part === "values" ? { ...labels, groups: view.source?.groups.join("+") ?? "" } : labels,
@@ -240,7 +240,7 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
   // An online device reports when it starts. An offline device may have started, unless its entry can still be
   // withdrawn.
   if (device.status?.liveness === "Online") return "due";
-  return isUntaken(view) && canTakeBack(deployment, view) ? "due" : "underWay";
+  return isEntryUndelivered(view) && canWithdraw(deployment, view) ? "due" : "underWay";
 }
 
 /**
@@ -248,7 +248,12 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
  * but only until this part has succeeded. Otherwise a bad secret would count against a workload that has run for
  * months.
  */
-function tookAt(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part, silentSinceMs = Infinity) {
+function installTimeOf(
+  deployment: StagedDeployment,
+  { entry, report }: WorkloadView,
+  part: Part,
+  silentSinceMs = Infinity,
+) {
   if (entry === undefined || report === undefined) return undefined;
   // A device that comes back reports its download before its status shows that it is online.
   if (report.reason === "Pulling" && report.receivedAtMs > silentSinceMs) return undefined;
@@ -257,7 +262,11 @@ function tookAt(deployment: StagedDeployment, { entry, report }: WorkloadView, p
 }
 
 /** How the device was before this rollout reached it. */
-function priorOf(deployment: StagedDeployment, view: WorkloadView, { content, isSent, part }: Progress): PriorState {
+function priorStateOf(
+  deployment: StagedDeployment,
+  view: WorkloadView,
+  { content, isSent, part }: Progress,
+): PriorState {
   const { device: { status }, entry, unknown } = view;
   // If this rollout wrote the entry, only the entry records the device's earlier state. A device may also have the
   // workload from an earlier rollout, if the spec was changed and changed back. Its entry then has an older generation.
@@ -302,7 +311,7 @@ export function ranWell(deployment: StagedDeployment, view: WorkloadView): reado
 }
 
 /** Whether a device has been offline since before its entry was written, so that the entry can be safely withdrawn. */
-export function isUntaken({ device: { status }, entry, heartbeatAtMs, report }: WorkloadView): boolean {
+export function isEntryUndelivered({ device: { status }, entry, heartbeatAtMs, report }: WorkloadView): boolean {
   if (entry === undefined || hasAnswered(entry, report) || status?.liveness === "Online") return false;
   const goneSinceMs = status === undefined ? 0 : Date.parse(status.livenessSince);
   // A heartbeat that the status does not show yet means that the device is back.
@@ -310,9 +319,9 @@ export function isUntaken({ device: { status }, entry, heartbeatAtMs, report }: 
 }
 
 /** Whether an entry could be written that leaves the device as it is: it runs nothing, or something stable. */
-export function canTakeBack(deployment: StagedDeployment, view: WorkloadView): boolean {
+export function canWithdraw(deployment: StagedDeployment, view: WorkloadView): boolean {
   const { entry, report } = view;
-  if (report === undefined) return entry === undefined || (isUntaken(view) && entry.ranWell.length === 0);
+  if (report === undefined) return entry === undefined || (isEntryUndelivered(view) && entry.ranWell.length === 0);
   const running = reportedEntry(deployment, view, report);
   // `reportedEntry` names a suspect if the device runs values that are not stable, or not known any more.
   const isKnown = running !== undefined && running.suspect === undefined;

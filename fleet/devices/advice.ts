@@ -62,8 +62,8 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
   }
   const failedDeployments = workloadAdvice(details);
   return [
-    quarantine(status),
-    sharedId(status, details),
+    quarantineAdvice(status),
+    sharedIdAdvice(status, details),
     ...activeHolds(details.device, details.nowMs).map((hold) =>
       advise("OnHold", `The device is on hold ${holdText(hold)}`, [
         hold.isLocal
@@ -71,19 +71,19 @@ export function deviceAdvice(details: DeviceDetails): Advice[] {
           : commandStep("to end it early", shell`fleetctl device unhold ${name}`),
       ])
     ),
-    silence(status, details),
-    changedBeforeSilence(details),
-    startup(status, name),
-    restarting(status, name),
-    failedUpgrade(status, details),
-    rollback(status, details),
-    blockedRelease(status, details),
+    silenceAdvice(status, details),
+    recentChangeAdvice(details),
+    startupAdvice(status, name),
+    restartingAdvice(status, name),
+    failedUpgradeAdvice(status, details),
+    rollbackAdvice(status, details),
+    blockedReleaseAdvice(status, details),
     ...failedDeployments,
-    failedDeployments.length === 0 ? applicationDown(details) : undefined,
+    failedDeployments.length === 0 ? applicationDownAdvice(details) : undefined,
     ...awaitedDeployments(details),
-    failedSystemUpgrade(details),
-    failedPackage(status, name),
-    damagedAgent(status, name),
+    failedSystemUpgradeAdvice(details),
+    failedPackageAdvice(status, name),
+    damagedAgentAdvice(status, name),
     ...vitalsAdvice(details),
     ...machineAdvice(details),
   ].filter((advice) => advice !== undefined);
@@ -100,7 +100,7 @@ function agentLogSteps(name: string): Step[] {
   ];
 }
 
-function quarantine({ quarantined, upgrade }: DeviceStatus): Advice | undefined {
+function quarantineAdvice({ quarantined, upgrade }: DeviceStatus): Advice | undefined {
   if (!quarantined) return undefined;
   const cause = withDetail("The updater could not restore the previous agent", upgrade?.reason);
   return advise("Quarantined", `${cause}, and rejects all upgrades until root repairs it on the device`, [
@@ -110,7 +110,7 @@ function quarantine({ quarantined, upgrade }: DeviceStatus): Advice | undefined 
   ]);
 }
 
-function failedPackage({ packageProblem }: DeviceStatus, name: string): Advice | undefined {
+function failedPackageAdvice({ packageProblem }: DeviceStatus, name: string): Advice | undefined {
   if (packageProblem === undefined) return undefined;
   return advise("UpdaterPackageFailed", `The previous updater is still running: ${packageProblem}`, [
     "fix the cause or publish a fixed package, then start 'fleetctl task run'",
@@ -118,7 +118,7 @@ function failedPackage({ packageProblem }: DeviceStatus, name: string): Advice |
   ]);
 }
 
-function damagedAgent(status: DeviceStatus, name: string): Advice | undefined {
+function damagedAgentAdvice(status: DeviceStatus, name: string): Advice | undefined {
   const damage = conditionOf({ status }, "AgentDamaged");
   if (damage === undefined) return undefined;
   const problem = `The updater went back to the previous agent at ${damage.lastTransitionTime}: ${damage.message}`;
@@ -128,7 +128,7 @@ function damagedAgent(status: DeviceStatus, name: string): Advice | undefined {
   ]);
 }
 
-function sharedId({ sharedIdSince }: DeviceStatus, { device }: DeviceDetails): Advice | undefined {
+function sharedIdAdvice({ sharedIdSince }: DeviceStatus, { device }: DeviceDetails): Advice | undefined {
   if (sharedIdSince === undefined) return undefined;
   const { name } = device.metadata;
   return advise(
@@ -143,7 +143,7 @@ function sharedId({ sharedIdSince }: DeviceStatus, { device }: DeviceDetails): A
 }
 
 /** Explains why a device is down although no deployment has failed on it, as while it still downloads a fix. */
-function applicationDown({ device, nowMs }: DeviceDetails): Advice | undefined {
+function applicationDownAdvice({ device, nowMs }: DeviceDetails): Advice | undefined {
   const { fromMs = nowMs, state } = timedState(device);
   if (state !== "down") return undefined;
   const cause = deviceFault(device.status)?.error ?? "a deployment is unhealthy";
@@ -152,7 +152,7 @@ function applicationDown({ device, nowMs }: DeviceDetails): Advice | undefined {
   ]);
 }
 
-function silence(status: DeviceStatus, { device, heartbeat, nowMs }: DeviceDetails): Advice | undefined {
+function silenceAdvice(status: DeviceStatus, { device, heartbeat, nowMs }: DeviceDetails): Advice | undefined {
   const seen = heartbeat.kind === "value"
     ? `last heartbeat ${age(nowMs - heartbeat.receivedAtMs)} ago`
     : "no heartbeat on record";
@@ -189,7 +189,7 @@ function silence(status: DeviceStatus, { device, heartbeat, nowMs }: DeviceDetai
   ]);
 }
 
-function changedBeforeSilence({ recentChanges = [] }: DeviceDetails): Advice | undefined {
+function recentChangeAdvice({ recentChanges = [] }: DeviceDetails): Advice | undefined {
   if (recentChanges.length === 0) return undefined;
   const changes = recentChanges.map(({ beforeMs, title }) => `${title} (${age(beforeMs)} before)`);
   return advise(
@@ -229,7 +229,7 @@ const REPAIR_UPDATER = [
   "then follow docs/troubleshooting/repair.md",
 ];
 
-function startup({ step, blocked, updaterVersion }: DeviceStatus, name: string): Advice | undefined {
+function startupAdvice({ step, blocked, updaterVersion }: DeviceStatus, name: string): Advice | undefined {
   if (step === undefined || step === "ready") {
     if (blocked === undefined) return undefined;
     const needsRepair = UPDATER_CAUSES.some((cause) => blockedMessage(blocked, cause) !== undefined);
@@ -244,7 +244,7 @@ function startup({ step, blocked, updaterVersion }: DeviceStatus, name: string):
   );
 }
 
-function restarting({ restartingSince: since }: DeviceStatus, name: string): Advice | undefined {
+function restartingAdvice({ restartingSince: since }: DeviceStatus, name: string): Advice | undefined {
   if (since === undefined) return undefined;
   return advise("Restarting", `The agent has kept restarting since ${since}`, [
     commandStep("see why it ended", logsAction(name, { host: "agent" })),
@@ -252,7 +252,7 @@ function restarting({ restartingSince: since }: DeviceStatus, name: string): Adv
   ]);
 }
 
-function failedUpgrade(status: DeviceStatus, { device, isReleaseStopped }: DeviceDetails): Advice | undefined {
+function failedUpgradeAdvice(status: DeviceStatus, { device, isReleaseStopped }: DeviceDetails): Advice | undefined {
   const { quarantined, upgrade, desiredReason, desiredRelease = "NAME" } = status;
   if (quarantined || (desiredReason !== "Failed" && desiredReason !== "RolledBack")) return undefined;
   const earlier = status.earlierFailures?.find(({ blocking }) => blocking);
@@ -301,7 +301,7 @@ function failureSteps(
   }
 }
 
-function rollback({ upgrade, liveness }: DeviceStatus, { nowMs }: DeviceDetails): Advice | undefined {
+function rollbackAdvice({ upgrade, liveness }: DeviceStatus, { nowMs }: DeviceDetails): Advice | undefined {
   if (upgrade?.phase !== "rolling-back" || liveness !== "Online") return undefined;
   const problem = `The updater has been restoring the previous agent for ${ageOf(upgrade.updatedAt, nowMs)}`;
   return advise("RollingBack", withDetail(problem, upgrade.reason), [
@@ -311,7 +311,7 @@ function rollback({ upgrade, liveness }: DeviceStatus, { nowMs }: DeviceDetails)
 }
 
 /** Why no release reaches the device, or why it cannot install the one that does. */
-function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | undefined {
+function blockedReleaseAdvice(status: DeviceStatus, details: DeviceDetails): Advice | undefined {
   if (status.quarantined) return undefined;
   const { desiredReason: code, desiredRelease = "NAME", tiedReleases = [], capabilities = [] } = status;
   const { name } = details.device.metadata;
@@ -373,13 +373,13 @@ function blockedRelease(status: DeviceStatus, details: DeviceDetails): Advice | 
     case "NoDeviceInfo":
       return advise(code, "No agent has reported under this name", [CHECK_NAME]);
     case "Pending":
-      return status.liveness === "Online" ? ignoredIntent(details) : undefined;
+      return status.liveness === "Online" ? ignoredIntentAdvice(details) : undefined;
     default:
       return undefined;
   }
 }
 
-function ignoredIntent({ device, upgradeIntent, heartbeat, nowMs }: DeviceDetails): Advice | undefined {
+function ignoredIntentAdvice({ device, upgradeIntent, heartbeat, nowMs }: DeviceDetails): Advice | undefined {
   if (upgradeIntent.kind !== "value" || reportedValue(heartbeat)?.deferred !== undefined) return undefined;
   const waitedMs = nowMs - upgradeIntent.receivedAtMs;
   if (waitedMs < INTENT_PENDING_WARNING_MS) return undefined;
@@ -414,7 +414,7 @@ const SYSTEM_UPGRADE_STEPS: Readonly<Partial<Record<SystemUpgradeReason, string>
 };
 
 /** Advises on a failed system upgrade. Only the latest upgrade counts: a success supersedes earlier failures. */
-function failedSystemUpgrade({ device, systemUpgrades }: DeviceDetails): Advice | undefined {
+function failedSystemUpgradeAdvice({ device, systemUpgrades }: DeviceDetails): Advice | undefined {
   const [latest] = systemUpgrades.found.filter(({ isReboot }) => !isReboot).flatMap(({ status }) =>
     reportedValue(status) ?? []
   );

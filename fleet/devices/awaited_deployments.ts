@@ -28,7 +28,7 @@ export function awaitedDeployments(details: DeviceDetails): Advice[] {
   const { deployments: { problem }, placed } = details;
   if (problem !== undefined) return [];
   return placed.flatMap((deployment) => {
-    const code = awaitedTurn(deployment, details);
+    const code = whyNotSent(deployment, details);
     if (code === undefined) return [];
     const { name } = deployment.metadata;
     const step = code === "Paused"
@@ -43,7 +43,7 @@ export function awaitedDeployments(details: DeviceDetails): Advice[] {
 }
 
 /** Why a rollout has not sent the current workload to one of its targets, as far as the deployment's status shows. */
-function awaitedTurn(deployment: FleetDeployment, { deployments: { found }, device, nowMs }: DeviceDetails) {
+function whyNotSent(deployment: FleetDeployment, { deployments: { found }, device, nowMs }: DeviceDetails) {
   const { metadata, spec, status: { rollout } = {} } = deployment;
   const { identity } = deploymentChange(deployment);
   const { entry } = found.find(({ deploymentId }) => deploymentId === resourceIdentity(metadata).uid) ?? {};

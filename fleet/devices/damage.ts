@@ -25,17 +25,17 @@ interface DamageFacts {
 
 /** The damage to show, if there is any. */
 export function recentDamage(facts: DamageFacts): Damage | undefined {
-  const damage = reported(facts) ?? remembered(facts);
+  const damage = reportedDamage(facts) ?? rememberedDamage(facts);
   return damage !== undefined && facts.nowMs < damage.shownUntilMs ? damage : undefined;
 }
 
-function reported({ upgrade }: DamageFacts): Damage | undefined {
+function reportedDamage({ upgrade }: DamageFacts): Damage | undefined {
   if (upgrade?.reason !== "AgentDamaged") return undefined;
   const message = upgrade.error ?? "the agent's file was damaged";
   return { message, shownUntilMs: upgrade.receivedAtMs + DAMAGE_SHOWN_MS };
 }
 
-function remembered({ device }: DamageFacts): Damage | undefined {
+function rememberedDamage({ device }: DamageFacts): Damage | undefined {
   const known = conditionOf(device, "AgentDamaged");
   return known && { message: known.message, shownUntilMs: Date.parse(known.lastTransitionTime) + DAMAGE_SHOWN_MS };
 }

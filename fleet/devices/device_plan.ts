@@ -15,9 +15,9 @@ import {
   type AttemptContent,
   type AttemptDecision,
   type AttemptFacts,
+  blockAtGate,
   decideAttempt,
   DEVICE_INFO_SETTLE_MS,
-  holdBack,
   type IntentFacts,
   type UpgradeFacts,
 } from "../releases/attempt.ts";
@@ -224,7 +224,7 @@ function decideAtGate(gate: Gate, heartbeat: HeartbeatReport | null, facts: Atte
   // A device that defers its attempt gives up its `maxInFlight` slot. It keeps the intent, or it would ask for a slot
   // again.
   const isDeferring = gate === "Queued" && decision.write === null && heartbeat?.deferred !== undefined;
-  return gate === "open" || isDeferring ? decision : holdBack(decision, facts, gate);
+  return gate === "open" || isDeferring ? decision : blockAtGate(decision, facts, gate);
 }
 
 /**
@@ -253,9 +253,9 @@ function openPhaseAtMs({ heartbeat, upgrade }: DeviceFacts): number | null {
 function desiredRelease(facts: DeviceFacts, { releases, unreadable }: ReleaseFacts): DesiredRelease | null {
   const { device, groups } = facts;
   if (groups === null) return null;
-  const held = device.status?.desiredRelease;
+  const lastDesired = device.status?.desiredRelease;
   // No other release takes over from an unreadable one until it is fixed or deleted.
-  if (held !== undefined && unreadable.has(held)) return { kind: "unreadable", name: held };
+  if (lastDesired !== undefined && unreadable.has(lastDesired)) return { kind: "unreadable", name: lastDesired };
   return selectRelease(releases, { groups, labels: device.metadata.labels ?? {} });
 }
 

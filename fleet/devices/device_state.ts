@@ -13,7 +13,7 @@
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { usuallyBackByMs } from "../liveness/absences.ts";
 import { isIntermittent } from "../liveness/intermittent.ts";
-import { isHeld, isSilent } from "./health.ts";
+import { hasDeviceHoldCondition, isSilent } from "./health.ts";
 
 export const DEVICE_STATES = ["up", "down", "silent", "excused"] as const;
 export type DeviceState = (typeof DEVICE_STATES)[number];
@@ -37,7 +37,7 @@ export function timedState(device: Device): TimedState {
     const { reason, since } = status.applications;
     return reason === "Installing" ? { state: "excused" } : { state: "down", fromMs: Date.parse(since) };
   }
-  if (isHeld(device)) return { state: "excused" };
+  if (hasDeviceHoldCondition(device)) return { state: "excused" };
   if (status === undefined || !isSilent(status)) return { state: "silent" };
   const offSinceMs = Date.parse(status.livenessSince);
   if (isIntermittent(metadata)) {

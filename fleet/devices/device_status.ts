@@ -82,10 +82,10 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     os: installed?.os,
     inventory: installed?.inventory,
     joined: facts.joined ?? previous?.joined,
-    systemUpgradedAt: latest(previous?.systemUpgradedAt, facts.systemUpgradedAtMs),
+    systemUpgradedAt: laterInstant(previous?.systemUpgradedAt, facts.systemUpgradedAtMs),
     keptPackages: nextKeptPackages(previous, facts),
-    systemChangedAt: latest(previous?.systemChangedAt, facts.systemChangedAtMs),
-    rebootOrderedAt: latest(previous?.rebootOrderedAt, facts.rebootOrderedAtMs),
+    systemChangedAt: laterInstant(previous?.systemChangedAt, facts.systemChangedAtMs),
+    rebootOrderedAt: laterInstant(previous?.rebootOrderedAt, facts.rebootOrderedAtMs),
     updaterVersion: reported?.updaterVersion,
     packageProblem: reported?.packageProblem,
     capabilities: reported?.capabilities,
@@ -138,7 +138,7 @@ function nextKeptPackages(previous: DeviceStatus | undefined, facts: DeviceStatu
   return isStoredLater ? previous?.keptPackages : keptPackages;
 }
 
-function latest(stored: string | undefined, seenMs: number | undefined): string | undefined {
+function laterInstant(stored: string | undefined, seenMs: number | undefined): string | undefined {
   return seenMs === undefined || Date.parse(stored ?? "") >= seenMs ? stored : new Date(seenMs).toISOString();
 }
 

@@ -78,7 +78,7 @@ export function nextFailures(
     failedIdentities: failedIdentities.includes(identity)
       ? failedIdentities
       : [...failedIdentities, identity].slice(-FAILED_IDENTITIES_MAX),
-    notRetried: notRetried.includes(failed) ? notRetried : withoutGone([...notRetried, failed], releases),
+    notRetried: notRetried.includes(failed) ? notRetried : pruneFailures([...notRetried, failed], releases),
   };
 }
 
@@ -91,7 +91,7 @@ function candidateOf({ targetVersion, artifactSha256 }: FailureReport, revision:
  * Once the list of failures is full, drops those that no release offers any more. If the list stays full, the device
  * gets no further attempts.
  */
-function withoutGone(notRetried: readonly string[], releases: readonly AgentRelease[]): readonly string[] {
+function pruneFailures(notRetried: readonly string[], releases: readonly AgentRelease[]): readonly string[] {
   if (notRetried.length < NOT_RETRIED_MAX) return notRetried;
   const released = new Set<string>();
   for (const { spec: { version, revision, artifacts } } of releases) {

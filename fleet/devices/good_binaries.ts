@@ -14,7 +14,7 @@ import { GOOD_BINARIES_MAX } from "../../contracts/rollouts/wave_limits.ts";
  */
 export function withGoodBinaries(status: DeviceStatus, previous: DeviceStatus | undefined): DeviceStatus {
   let good = previous?.goodBinaries ?? [];
-  const left = previous && binaryLeft(previous, status);
+  const left = previous && outgoingBinary(previous, status);
   if (previous !== undefined && left !== undefined) {
     const wasWell = previous.liveness === "Online" && previous.step === undefined && !previous.restartingSince;
     good = [...good.filter((known) => known !== left), ...wasWell ? [left] : []];
@@ -29,7 +29,7 @@ export function withGoodBinaries(status: DeviceStatus, previous: DeviceStatus | 
  * The digest of the binary that the device is switching away from, if any. The report of an attempt and the device info
  * of the new agent may arrive in either order.
  */
-function binaryLeft({ agentVersion, binarySha256, upgrade }: DeviceStatus, next: DeviceStatus): string | undefined {
+function outgoingBinary({ agentVersion, binarySha256, upgrade }: DeviceStatus, next: DeviceStatus): string | undefined {
   const hasMovedOn = upgrade?.attemptId !== next.upgrade?.attemptId || agentVersion !== next.agentVersion;
   // An operator that lags behind another may still see the previous attempt, or the agent that this attempt replaced.
   const isBehind = (next.upgrade?.updatedAt ?? "") < (upgrade?.updatedAt ?? "");

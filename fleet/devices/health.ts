@@ -141,7 +141,9 @@ export function deviceProblems(device: Device): DeviceProblem[] {
   const { metadata, spec, status } = device;
   if (spec.retired !== undefined) return [];
   if (status === undefined) return [{ code: "DevicesNeverSeen", since: metadata.creationTimestamp }];
-  const found = signs(status).filter((sign) => sign !== undefined).filter(({ code }) => !isExplained(code, device));
+  const found = listProblemSigns(status).filter((sign) => sign !== undefined).filter(({ code }) =>
+    !isExplained(code, device)
+  );
   if (cannotMeter(device)) found.push({ code: "CannotMeter" });
   if (found.length === 0) return found;
   const symptom = SYMPTOMS.find((code) => found.some((sign) => sign.code === code));
@@ -157,10 +159,10 @@ export function isSymptom(code: DeviceProblemCode): boolean {
 }
 
 /** Lists every sign of a problem in a status. Of two signs with the same code, the more informative comes first. */
-function signs(status: DeviceStatus): (DeviceProblem | undefined)[] {
+function listProblemSigns(status: DeviceStatus): (DeviceProblem | undefined)[] {
   const { blocked, desiredReason, fullDisks, liveness, packageProblem, restartingSince, sharedIdSince, step } = status;
   const isReady = step === undefined || step === "ready";
-  const sign = (applies: unknown, code: DeviceProblemCode | null, detail?: string, since?: string) =>
+  const problemIf = (applies: unknown, code: DeviceProblemCode | null, detail?: string, since?: string) =>
     applies && code !== null ? { code, detail, since } : undefined;
   const hasNoUpdater = isReady ? status.updaterVersion === undefined : step === "updater" && blocked !== undefined;
   const taken = status.diskUse && diskUseText(status.diskUse);
@@ -169,38 +171,40 @@ function signs(status: DeviceStatus): (DeviceProblem | undefined)[] {
   // Every upgrade starts an agent, so an agent that is not ready yet is normal during an upgrade.
   const isStarting = blocked === undefined && isOpen(status.upgrade?.phase);
   return [
-    sign(true, isSilent(status) ? "DevicesSilent" : LIVENESS_VERDICTS[liveness], undefined, status.livenessSince),
-    sign(status.agentVersion === undefined, "DevicesNeverSeen"),
-    sign(fullDisks?.length, "DisksFull", joined([fullDisks?.join(", "), taken], ": ")),
-    sign(hasNoUpdater, "UpdatersUnreachable", blocked),
-    sign(
+    problemIf(true, isSilent(status) ? "DevicesSilent" : LIVENESS_VERDICTS[liveness], undefined, status.livenessSince),
+    problemIf(status.agentVersion === undefined, "DevicesNeverSeen"),
+    problemIf(fullDisks?.length, "DisksFull", joined([fullDisks?.join(", "), taken], ": ")),
+    problemIf(hasNoUpdater, "UpdatersUnreachable", blocked),
+    problemIf(
       !isReady && !isStarting && !hasNoUpdater,
       "AgentsNotReady",
       joined([`waiting at step ${step}`, blocked], ": "),
     ),
-    sign(restartingSince, "AgentsRestarting", undefined, restartingSince),
-    sign(blocked !== undefined && !hasNoUpdater, "AgentsBlocked", blocked),
-    sign(status.clockWrong, "ClocksWrong"),
-    sign(isHeard && status.diskNearlyFull && !fullDisks?.length, "DisksNearlyFull", taken),
-    sign(isHeard && status.memoryLow, "MemoryLow"),
-    sign(isHeard && status.tooHot, "DevicesHot"),
-    sign(status.quarantined, "DevicesQuarantined"),
-    sign(packageProblem !== undefined, "UpdaterPackageFailed", packageProblem),
-    ...status.conditions?.map(conditionSign) ?? [],
-    sign(sharedIdSince, "SharedId", undefined, sharedIdSince),
-    desiredReason === undefined ? undefined : judged(REASON_VERDICTS, desiredReason, `its state is ${desiredReason}`),
+    problemIf(restartingSince, "AgentsRestarting", undefined, restartingSince),
+    problemIf(blocked !== undefined && !hasNoUpdater, "AgentsBlocked", blocked),
+    problemIf(status.clockWrong, "ClocksWrong"),
+    problemIf(isHeard && status.diskNearlyFull && !fullDisks?.length, "DisksNearlyFull", taken),
+    problemIf(isHeard && status.memoryLow, "MemoryLow"),
+    problemIf(isHeard && status.tooHot, "DevicesHot"),
+    problemIf(status.quarantined, "DevicesQuarantined"),
+    problemIf(packageProblem !== undefined, "UpdaterPackageFailed", packageProblem),
+    ...status.conditions?.map(judgeCondition) ?? [],
+    problemIf(sharedIdSince, "SharedId", undefined, sharedIdSince),
+    desiredReason === undefined
+      ? undefined
+      : judgeState(REASON_VERDICTS, desiredReason, `its state is ${desiredReason}`),
   ];
 }
 
-function conditionSign({ lastTransitionTime, message, reason, type }: Condition): DeviceProblem | undefined {
+function judgeCondition({ lastTransitionTime, message, reason, type }: Condition): DeviceProblem | undefined {
   const isKnown = Object.hasOwn(CONDITION_VERDICTS, type);
   const sign = type === "UpgradeDeferred"
-    ? judged(DEFERRAL_VERDICTS, reason, `an upgrade is deferred (${reason})`)
-    : judged(CONDITION_VERDICTS, type, isKnown ? message : `condition ${type} (${reason}): ${message}`);
+    ? judgeState(DEFERRAL_VERDICTS, reason, `an upgrade is deferred (${reason})`)
+    : judgeState(CONDITION_VERDICTS, type, isKnown ? message : `condition ${type} (${reason}): ${message}`);
   return sign && { ...sign, since: lastTransitionTime };
 }
 
-function judged(verdicts: Partial<Verdicts<string>>, state: string, detail: string): DeviceProblem | undefined {
+function judgeState(verdicts: Partial<Verdicts<string>>, state: string, detail: string): DeviceProblem | undefined {
   const code = Object.hasOwn(verdicts, state) ? verdicts[state] : "UnknownState";
   return code ? { code, detail } : undefined;
 }
@@ -211,11 +215,11 @@ function isExplained(code: DeviceProblemCode, device: Device): boolean {
   // Two machines that report under one id look like one machine whose agent restarts.
   if (code === "AgentsRestarting") return device.status?.sharedIdSince !== undefined;
   // Whoever works on a held device may stop its updater.
-  return code === "UpdatersUnreachable" && isHeld(device);
+  return code === "UpdatersUnreachable" && hasDeviceHoldCondition(device);
 }
 
 /** Whether the device was on hold when the operator last wrote its status. */
-export function isHeld(device: Device): boolean {
+export function hasDeviceHoldCondition(device: Device): boolean {
   return conditionOf(device, "OnHold") !== undefined;
 }
 
@@ -227,6 +231,6 @@ function isOpen(phase: UpgradePhase | undefined): boolean {
 export function upgradingSinceMs(device: Device, problems: readonly DeviceProblem[]): number | undefined {
   const { spec, status } = device;
   if (status?.upgrade === undefined || !isOpen(status.upgrade.phase) || spec.retired !== undefined) return undefined;
-  if (isHeld(device) || problems.some(({ code }) => isSymptom(code))) return undefined;
+  if (hasDeviceHoldCondition(device) || problems.some(({ code }) => isSymptom(code))) return undefined;
   return Math.max(Date.parse(status.upgrade.updatedAt), Date.parse(status.livenessSince));
 }

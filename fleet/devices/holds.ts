@@ -13,7 +13,7 @@ import type { DeviceHold } from "../../contracts/devices/device.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 
 /** Longest wait between two checks of a hold, in ms: timers neither span months nor notice a stepped clock. */
-const HOLD_LOOK_MS = 600_000;
+const HOLD_RECHECK_MAX_MS = 600_000;
 
 export interface ActiveHold extends DeviceHold {
   /** Whether the hold was set on the device. Such a hold can be ended early only there. */
@@ -44,7 +44,7 @@ export function whyLeftAlone(device: Holdable, nowMs: number): "OnHold" | "Retir
 
 /** How long to wait before checking whether a hold has ended. */
 export function holdWaitMs({ until }: DeviceHold, nowMs: number): number {
-  return Math.min(Date.parse(until) - nowMs, HOLD_LOOK_MS);
+  return Math.min(Date.parse(until) - nowMs, HOLD_RECHECK_MAX_MS);
 }
 
 /** Describes a hold, such as `until 2026-01-31T12:00:00.000Z, set on the device: new disk` */

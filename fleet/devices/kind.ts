@@ -37,13 +37,13 @@ import {
 } from "./containers.ts";
 import { deviceProblems, isSilent } from "./health.ts";
 import { activeHolds, holdText, whyLeftAlone } from "./holds.ts";
-import { type Heard, overdueLiveness } from "../liveness/liveness.ts";
+import { type HeartbeatTime, overdueLiveness } from "../liveness/liveness.ts";
 import { isPlacedOn } from "../resources/placement.ts";
 import { hostColumn, machineColumns, machineSection } from "./inventory.ts";
 import { absencesSection, healthSection } from "./machine_health.ts";
 import { meteringCell } from "./metering.ts";
 import { patchedColumn } from "./patching.ts";
-import { DeploymentPasts, readRecentChanges } from "./recent_changes.ts";
+import { DeploymentHistories, readRecentChanges } from "./recent_changes.ts";
 import { type DeviceDetails, deviceSections } from "./sections.ts";
 import { upAfterRollbackCell } from "../deployments/kind.ts";
 
@@ -143,10 +143,10 @@ export function livenessColumns<Row>(
   nowMs: number,
   deviceOf: (row: Row) => ResourceRow<Device> | undefined,
 ): Column<Row>[] {
-  const seen = (atMs: number | undefined) => atMs === undefined ? undefined : age(nowMs - atMs);
+  const ageText = (atMs: number | undefined) => atMs === undefined ? undefined : age(nowMs - atMs);
   return [
     { title: "LIVENESS", cell: (row) => livenessCell(deviceOf(row)) },
-    { title: "SEEN", optional: 3, cell: (row) => seen(deviceOf(row)?.heartbeatAtMs) },
+    { title: "SEEN", optional: 3, cell: (row) => ageText(deviceOf(row)?.heartbeatAtMs) },
   ];
 }
 
@@ -156,7 +156,7 @@ function livenessCell(device: Device | undefined): Cell {
 }
 
 /** Corrects a liveness that the operator should have updated by now. Otherwise returns the same object. */
-function withCurrentLiveness(device: Device, heard: Heard | undefined, nowMs: number): Device {
+function withCurrentLiveness(device: Device, heard: HeartbeatTime | undefined, nowMs: number): Device {
   if (device.status === undefined || heard === undefined) return device;
   const liveness = overdueLiveness(device.status, heard, nowMs);
   if (liveness === undefined) return device;
@@ -214,7 +214,7 @@ async function describe(stored: Device, nowMs: number, fleet: FleetAccess): Prom
   const device = withCurrentLiveness(stored, heard.found.get(name), nowMs);
   const reports = { heartbeat, upgradeStatus, upgradeIntent, deployments, systemUpgrades };
   const recentChanges = device.status && isSilent(device.status)
-    ? await readRecentChanges(device, deployments.found, new DeploymentPasts(fleet), nowMs)
+    ? await readRecentChanges(device, deployments.found, new DeploymentHistories(fleet), nowMs)
     : [];
   const details = { device, recentChanges, ...reports, ...await readRollouts(stored, fleet), nowMs };
   return {
@@ -320,21 +320,21 @@ function releaseFields(details: DeviceDetails): Field[] {
 }
 
 function reportsData(details: DeviceDetails) {
-  const data = (reported: Reported<unknown>) => reportData(reported, details.nowMs);
-  const tasks = (areReboots: boolean) =>
+  const dataOf = (reported: Reported<unknown>) => reportData(reported, details.nowMs);
+  const taskData = (areReboots: boolean) =>
     details.systemUpgrades.found.filter(({ isReboot = false }) => isReboot === areReboots)
       .map(({ runId, runName, intent, status }) => (
-        { runId, run: runName ?? null, intent: data(intent), status: data(status) }
+        { runId, run: runName ?? null, intent: dataOf(intent), status: dataOf(status) }
       ));
-  const reboots = tasks(true);
+  const reboots = taskData(true);
   return {
-    heartbeat: data(details.heartbeat),
-    upgradeStatus: data(details.upgradeStatus),
-    upgradeIntent: data(details.upgradeIntent),
-    systemUpgrades: tasks(false),
+    heartbeat: dataOf(details.heartbeat),
+    upgradeStatus: dataOf(details.upgradeStatus),
+    upgradeIntent: dataOf(details.upgradeIntent),
+    systemUpgrades: taskData(false),
     ...reboots.length > 0 && { reboots },
     deployments: details.deployments.found.map(({ deploymentId, desired, status }) => (
-      { deploymentId, told: data(desired), status: data(status) }
+      { deploymentId, told: dataOf(desired), status: dataOf(status) }
     )),
   };
 }

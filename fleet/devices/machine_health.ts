@@ -71,7 +71,7 @@ function bootedAt(heardAtMs: number, upS: number): string {
 export function healthSection(details: MachineDetails): Block {
   const { device: { status }, heartbeat, nowMs } = details;
   const { diskPct, diskUse, isHot, isNearlyFull, isShort, memMiB, tempC, upS } = machineOf(details);
-  const figure = (value: number | undefined, text: (value: number) => string, isBad?: boolean) =>
+  const figureCell = (value: number | undefined, text: (value: number) => string, isBad?: boolean) =>
     toned(value === undefined ? undefined : text(value), isBad ? "bad" : undefined);
   const hasFigures = heartbeat.kind === "value" && (diskPct ?? memMiB ?? upS) !== undefined;
   const heardAtMs = heartbeat.kind === "value" ? heartbeat.receivedAtMs : nowMs;
@@ -81,11 +81,11 @@ export function healthSection(details: MachineDetails): Block {
         "As of",
         hasFigures && status?.liveness !== "Online" ? toned(`${age(nowMs - heardAtMs)} ago`, "busy") : undefined,
       ],
-      ["Disk", figure(diskPct, (percent) => `${percent}% in use`, isNearlyFull)],
+      ["Disk", figureCell(diskPct, (percent) => `${percent}% in use`, isNearlyFull)],
       ["Taken by", diskUse && diskUseText(diskUse)],
-      ["Memory", figure(memMiB, (sizeMiB) => `${byteSize(MIB * sizeMiB)} available`, isShort)],
-      ["Temperature", figure(tempC, (degrees) => `${degrees} °C`, isHot)],
-      ["Last boot", figure(upS, (seconds) => instantWithAge(bootedAt(heardAtMs, seconds), nowMs))],
+      ["Memory", figureCell(memMiB, (sizeMiB) => `${byteSize(MIB * sizeMiB)} available`, isShort)],
+      ["Temperature", figureCell(tempC, (degrees) => `${degrees} °C`, isHot)],
+      ["Last boot", figureCell(upS, (seconds) => instantWithAge(bootedAt(heardAtMs, seconds), nowMs))],
     ],
   });
 }

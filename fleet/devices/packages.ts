@@ -83,7 +83,7 @@ export function answerPackageQuery(
   const lacking = ids.filter((id) => reported.get(id)?.length === 0).length;
   const others = ids.length - matches.size - lacking - unreported.length;
   const summary = `${query.name}: ${matches.size} matching, ${others} with another version, ${lacking} without it, ` +
-    `${unreported.length} not reported${examples(unreported)}`;
+    `${unreported.length} not reported${examplesText(unreported)}`;
   return { matches, summary, warning: epochWarning(query, installed) };
 }
 
@@ -91,7 +91,7 @@ function isMatch({ bound }: PackageQuery, version: string): boolean {
   return bound === undefined || bound.signs.includes(Math.sign(compareDebianVersions(version, bound.version)));
 }
 
-function examples(ids: readonly string[]): string {
+function examplesText(ids: readonly string[]): string {
   if (ids.length === 0) return "";
   return ` (${ids.slice(0, NAMED_MAX).join(", ")}${ids.length > NAMED_MAX ? ", …" : ""})`;
 }

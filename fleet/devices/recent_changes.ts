@@ -37,22 +37,22 @@ export interface RecentChange {
 type Installed = Omit<RecentChange, "beforeMs">;
 
 /** What the history says about one deployment. */
-interface DeploymentPast {
+interface DeploymentHistory {
   /** The deployment's rollouts, newest first. */
   readonly rollouts: readonly RolloutHistoryRecord[];
   readonly edits: readonly DeploymentChangeRecord[];
 }
 
 /** Reads each deployment's history once, however many devices ask for it. Without a history, no secret is named. */
-export class DeploymentPasts {
+export class DeploymentHistories {
   readonly #fleet: FleetAccess;
-  readonly #read = new Map<string, DeploymentPast>();
+  readonly #read = new Map<string, DeploymentHistory>();
 
   constructor(fleet: FleetAccess) {
     this.#fleet = fleet;
   }
 
-  async of(name: string): Promise<DeploymentPast> {
+  async of(name: string): Promise<DeploymentHistory> {
     const past = this.#read.get(name) ?? {
       rollouts: (await this.#fleet.deploymentRollouts(name)).found,
       edits: (await this.#fleet.deploymentChanges(name)).found,
@@ -72,7 +72,7 @@ export class DeploymentPasts {
 export async function readRecentChanges(
   device: Device,
   deployments: readonly DeploymentOnDevice[],
-  pasts: Pick<DeploymentPasts, "of">,
+  histories: Pick<DeploymentHistories, "of">,
   nowMs: number,
   crashedAtMs = nowMs,
 ): Promise<RecentChange[]> {
@@ -92,7 +92,7 @@ export async function readRecentChanges(
   for (const { atMs, onDevice } of switches.filter(({ atMs }) => atMs >= fromMs)) {
     const name = reportedValue(onDevice.status)?.name;
     if (name === undefined) continue;
-    installed.push(...deploymentChanges(device, onDevice, await pasts.of(name), { fromMs, atMs }));
+    installed.push(...deploymentChanges(device, onDevice, await histories.of(name), { fromMs, atMs }));
   }
   // What an online device installed after the crash cannot have caused the crash.
   return installed.filter(({ atMs }) => isSilent(status) || atMs <= troubleAtMs)
@@ -141,7 +141,7 @@ interface Period {
 function deploymentChanges(
   device: Device,
   { deploymentId, entry, status }: DeploymentOnDevice,
-  past: DeploymentPast,
+  past: DeploymentHistory,
   period: Period,
 ): Installed[] {
   const { generation = 0, name, values, version: reported } = reportedValue(status) ?? {};
@@ -184,7 +184,7 @@ function whatIsNew(ranWell: readonly string[], version: string | undefined, valu
 }
 
 /** The edits of secrets and labels that concern the device and were made by `untilMs`, latest first. */
-function editsFor({ metadata, spec: { groups } }: Device, subject: string, past: DeploymentPast, untilMs: number) {
+function editsFor({ metadata, spec: { groups } }: Device, subject: string, past: DeploymentHistory, untilMs: number) {
   const edits = past.edits.flatMap(({ at, valueChange: edit }): Installed[] => {
     const atMs = Date.parse(at);
     if (edit === undefined || atMs > untilMs) return [];

@@ -52,10 +52,10 @@ function wordMatcher(word: string): Matcher {
  * of letters and digits, such as the start of an id.
  */
 function wordPattern(word: string): RegExp {
-  const escaped = (text: string) => text.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+  const escapeRegExp = (text: string) => text.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&");
   const [, start = "", number] = /^((?:.*[^\da-z])?[a-z]*)(\d{1,3})$/i.exec(word) ?? [];
-  if (number === undefined) return new RegExp(escaped(word), "i");
-  return new RegExp(`${escaped(start) || "(?<![\\d.])"}0*${number}(?![\\da-z])`, "i");
+  if (number === undefined) return new RegExp(escapeRegExp(word), "i");
+  return new RegExp(`${escapeRegExp(start) || "(?<![\\d.])"}0*${number}(?![\\da-z])`, "i");
 }
 
 function addressMatcher(word: string): Matcher {

@@ -145,7 +145,7 @@ function systemUpgradeFields(
   nowMs: number,
 ): Field[] {
   const { completedAt, failedCommand, firstHeartbeat, journalUnit, startedAt, summary = {} } = status;
-  const names = (group?: PackageGroup) => group?.names.length ? partialList(group.names, group.count) : undefined;
+  const namesText = (group?: PackageGroup) => group?.names.length ? partialList(group.names, group.count) : undefined;
   const elapsed = completedAt && duration(Date.parse(completedAt) - Date.parse(startedAt));
   // The task counts a success only once a heartbeat has followed it.
   const heartbeat = firstHeartbeat === undefined
@@ -157,9 +157,9 @@ function systemUpgradeFields(
     ["Started", instantWithAge(startedAt, nowMs)],
     ["Ended", completedAt && `${instantWithAge(completedAt, nowMs)}, after ${elapsed}`],
     ["Packages", packagesText(summary)],
-    ["Installed", names(summary.installed)],
-    ["Removed", names(summary.removed)],
-    ["Kept back", names(summary.kept)],
+    ["Installed", namesText(summary.installed)],
+    ["Removed", namesText(summary.removed)],
+    ["Kept back", namesText(summary.kept)],
     ["Downloaded", summary.downloadedBytes === undefined ? undefined : byteSize(summary.downloadedBytes)],
     ["Kernel", kernelText(summary)],
     ["Boots", summary.bootFallback ? "a copy of the earlier kernel, until an upgrade succeeds" : undefined],
@@ -181,8 +181,14 @@ function systemPhaseCell({ intent, status }: SystemUpgradeOnDevice, nowMs: numbe
 
 function packagesText({ installed, kept, removed, upgraded }: SystemUpgradeSummary = {}): string | undefined {
   if (upgraded === undefined) return undefined;
-  const any = (group: PackageGroup | undefined, what: string) => group?.count ? `${group.count} ${what}` : undefined;
-  return joined([`${upgraded.count} upgraded`, any(installed, "new"), any(removed, "removed"), any(kept, "kept back")]);
+  const countText = (group: PackageGroup | undefined, what: string) =>
+    group?.count ? `${group.count} ${what}` : undefined;
+  return joined([
+    `${upgraded.count} upgraded`,
+    countText(installed, "new"),
+    countText(removed, "removed"),
+    countText(kept, "kept back"),
+  ]);
 }
 
 function kernelText({ kernelAfter, kernelBefore }: SystemUpgradeSummary = {}): string | undefined {

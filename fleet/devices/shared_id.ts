@@ -22,11 +22,11 @@ export interface Beat {
 export interface BeatHistory {
   readonly last: Beat;
   /** The interrupted sequence that is being watched. Null if `last` continues the heartbeat before it. */
-  readonly watch: Watch | null;
+  readonly watch: InterruptedSequence | null;
 }
 
 /** Tracks an interrupted sequence of heartbeats, to see whether it resumes. */
-interface Watch {
+interface InterruptedSequence {
   readonly interrupted: Beat;
   /** How many heartbeats have come since the interruption. */
   readonly waited: number;
@@ -42,10 +42,10 @@ interface Watch {
 /** Adds a heartbeat. `history` is undefined before the first. */
 export function nextBeatHistory(history: BeatHistory | undefined, beat: Beat): BeatHistory {
   if (history === undefined || continues(history.last, beat)) return { last: beat, watch: null };
-  return { last: beat, watch: nextWatch(history, beat) };
+  return { last: beat, watch: nextInterruptedSequence(history, beat) };
 }
 
-function nextWatch({ last, watch }: BeatHistory, beat: Beat): Watch {
+function nextInterruptedSequence({ last, watch }: BeatHistory, beat: Beat): InterruptedSequence {
   const anew = { interrupted: last, waited: 1 };
   if (watch === null) return { ...anew, patience: 2, alternations: 0 };
   const { alternations, interrupted, patience, waited } = watch;

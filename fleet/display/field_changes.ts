@@ -24,8 +24,8 @@ export function fieldChanges(from: unknown, to: unknown, path: string): FieldCha
   // Artifacts and containers are listed individually, even when they are new.
   if (from === undefined && !hasNamedItems(to)) return [{ path, to }];
   if (to === undefined) return [{ path, from }];
-  const before = from === undefined ? new Map<string, unknown>() : members(from, path);
-  const after = members(to, path);
+  const before = from === undefined ? new Map<string, unknown>() : comparableParts(from, path);
+  const after = comparableParts(to, path);
   if (before === undefined || after === undefined) {
     return JSON.stringify(from) === JSON.stringify(to) ? [] : [{ path, from, to }];
   }
@@ -37,15 +37,16 @@ export function fieldChanges(from: unknown, to: unknown, path: string): FieldCha
 /** Whether the value is, or contains, a list of artifacts, containers or files. */
 function hasNamedItems(value: unknown): boolean {
   if (typeof value !== "object" || value === null) return false;
-  return Array.isArray(value) ? members(value, "") !== undefined : Object.values(value).some(hasNamedItems);
+  return Array.isArray(value) ? comparableParts(value, "") !== undefined : Object.values(value).some(hasNamedItems);
 }
 
 /** Detects reordered containers. Containers start in order, so reordering them is a change. */
 function orderChange(from: unknown, to: unknown, path: string): FieldChange[] {
   const [before, after] = [containerNames(from), containerNames(to)];
   if (before === undefined || after === undefined) return [];
-  const kept = (names: readonly string[], others: readonly string[]) => names.filter((name) => others.includes(name));
-  const [left, right] = [kept(before, after), kept(after, before)];
+  const intersect = (names: readonly string[], others: readonly string[]) =>
+    names.filter((name) => others.includes(name));
+  const [left, right] = [intersect(before, after), intersect(after, before)];
   return left.join() === right.join() ? [] : [{ path: `${path}.order`, from: left, to: right }];
 }
 
@@ -62,7 +63,7 @@ function isContainer(value: unknown): value is { readonly name: string; readonly
 }
 
 /** The parts to compare individually, by path. Undefined for a value that is compared as a whole. */
-function members(value: unknown, path: string): Map<string, unknown> | undefined {
+function comparableParts(value: unknown, path: string): Map<string, unknown> | undefined {
   if (typeof value !== "object" || value === null) return undefined;
   if (!Array.isArray(value)) return new Map(Object.entries(value).map(([name, entry]) => [`${path}.${name}`, entry]));
   const keys = value.map(itemKey);
@@ -81,12 +82,12 @@ function itemKey(value: unknown): string | undefined {
 export function fieldChangeText({ path, from, to }: FieldChange): string {
   const member = path.slice(path.lastIndexOf(".") + 1);
   const isFile = /\.files\[.*\]\.(?:content|base64)$|\]\.packedFiles$/.test(path);
-  const shown = (value: unknown) => JSON.stringify(isFile ? sizeOf(value) : value, withoutFileContents);
-  if (from === undefined) return `+ ${path}: ${shown(to)}`;
-  if (to === undefined) return `- ${path}: ${shown(from)}`;
+  const format = (value: unknown) => JSON.stringify(isFile ? sizeOf(value) : value, withoutFileContents);
+  if (from === undefined) return `+ ${path}: ${format(to)}`;
+  if (to === undefined) return `- ${path}: ${format(from)}`;
   if (isFile && member === "content") return `~ ${path}: ${firstChangedLine(String(from), String(to))}`;
   if (isFile) return `~ ${path}: ${sizeOf(from)} -> ${sizeOf(to)}`;
-  const [before, after] = [from, to].map((value) => withoutUrlSecrets(shown(value)));
+  const [before, after] = [from, to].map((value) => withoutUrlSecrets(format(value)));
   return `~ ${path}: ${before === after ? `${after} (only the hidden part changed)` : `${before} -> ${after}`}`;
 }
 
@@ -108,7 +109,7 @@ function firstChangedLine(from: string, to: string): string {
   const [before, after] = [from.split("\n"), to.split("\n")];
   let index = 0;
   while (index < before.length && before[index] === after[index]) index++;
-  const shown = (line: string | undefined) =>
+  const format = (line: string | undefined) =>
     line === undefined ? "the end" : JSON.stringify(bounded(withoutUrlSecrets(line), LINE_MAX_CHARS));
-  return `from line ${index + 1}: ${shown(before[index])} -> ${shown(after[index])}`;
+  return `from line ${index + 1}: ${format(before[index])} -> ${format(after[index])}`;
 }

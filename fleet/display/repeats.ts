@@ -14,21 +14,23 @@ const POINTER = 'see "What to do next"';
 
 /** Removes from the blocks the texts that the advice already quotes. Tables in piped output keep those texts. */
 export function withoutQuoted(blocks: readonly Block[], advice: readonly Advice[]): Block[] {
-  const quoted = (value: CellValue) => {
+  const quotedTextOf = (value: CellValue) => {
     const text = typeof value === "string" ? value : value?.text ?? "";
     // Strip the prefix: `lastError` starts with a device's name, and the message of `Stalled` with a reason.
     const core = text.replace(/^\S+: /, "");
     const isSentence = core.length >= REPEAT_MIN_CHARS && core.includes(" ");
     return isSentence && advice.some(({ problem }) => problem.includes(core)) ? text : undefined;
   };
-  const pointed = (value: CellValue): CellValue => {
-    const inPipe = quoted(value);
+  const replaceWithPointer = (value: CellValue): CellValue => {
+    const inPipe = quotedTextOf(value);
     return inPipe === undefined ? value : { text: POINTER, tone: "faint", inPipe };
   };
   return blocks.map((block) => {
     if ("blocks" in block) return { ...block, blocks: withoutQuoted(block.blocks, advice) };
-    if ("rows" in block) return { ...block, rows: block.rows.map((row) => row.map(pointed)) };
+    if ("rows" in block) return { ...block, rows: block.rows.map((row) => row.map(replaceWithPointer)) };
     if (!("fields" in block)) return block;
-    return { fields: block.fields.filter(([name, value]) => !/error$/i.test(name) || quoted(value) === undefined) };
+    return {
+      fields: block.fields.filter(([name, value]) => !/error$/i.test(name) || quotedTextOf(value) === undefined),
+    };
   });
 }

@@ -68,7 +68,7 @@ export function changeRecords(
   nowMs: number,
 ): ChangeRecord<Spec>[] {
   const now = new Date(nowMs).toISOString();
-  const head = ({ metadata: { generation, name, uid } }: StagedResource) => ({
+  const commonFieldsOf = ({ metadata: { generation, name, uid } }: StagedResource) => ({
     schema: HISTORY_SCHEMA,
     name,
     uid,
@@ -76,10 +76,10 @@ export function changeRecords(
   });
   const kept = before?.metadata.uid === after?.metadata.uid ? before : null;
   const records: ChangeRecord<Spec>[] = [];
-  if (before !== null && kept === null) records.push({ ...head(before), at: now, previous: before.spec });
+  if (before !== null && kept === null) records.push({ ...commonFieldsOf(before), at: now, previous: before.spec });
   if (after !== null && after.metadata.generation > (kept?.metadata.generation ?? 0)) {
     const at = after.metadata.generation === 1 ? after.metadata.creationTimestamp : now;
-    records.push(defined({ ...head(after), at, previous: kept?.spec, spec: after.spec }));
+    records.push(defined({ ...commonFieldsOf(after), at, previous: kept?.spec, spec: after.spec }));
   }
   return records;
 }
@@ -95,7 +95,7 @@ export function recordingStore(
   onUnrecorded: (kind: StagedKind, name: string, problem: string) => Promise<void>,
 ): ResourceStore {
   const { store } = fleet;
-  async function recorded<W extends StoreWrite<ResourceKind> | StoreDelete>(
+  async function recordWrite<W extends StoreWrite<ResourceKind> | StoreDelete>(
     kind: ResourceKind,
     name: string,
     write: () => Promise<W>,
@@ -125,11 +125,11 @@ export function recordingStore(
     changes: (...args) => store.changes(...args),
     watch: (...args) => store.watch(...args),
     replaceStatus: (...args) => store.replaceStatus(...args),
-    create: (kind, input, ...rest) => recorded(kind, input.name, () => store.create(kind, input, ...rest)),
-    replace: (kind, input, ...rest) => recorded(kind, input.name, () => store.replace(kind, input, ...rest)),
-    replaceLabels: (kind, name, ...rest) => recorded(kind, name, () => store.replaceLabels(kind, name, ...rest)),
-    changeSpec: (kind, name, ...rest) => recorded(kind, name, () => store.changeSpec(kind, name, ...rest)),
-    delete: (kind, name, ...rest) => recorded(kind, name, () => store.delete(kind, name, ...rest)),
+    create: (kind, input, ...rest) => recordWrite(kind, input.name, () => store.create(kind, input, ...rest)),
+    replace: (kind, input, ...rest) => recordWrite(kind, input.name, () => store.replace(kind, input, ...rest)),
+    replaceLabels: (kind, name, ...rest) => recordWrite(kind, name, () => store.replaceLabels(kind, name, ...rest)),
+    changeSpec: (kind, name, ...rest) => recordWrite(kind, name, () => store.changeSpec(kind, name, ...rest)),
+    delete: (kind, name, ...rest) => recordWrite(kind, name, () => store.delete(kind, name, ...rest)),
   };
 }
 
@@ -150,7 +150,7 @@ export function explainChanges(records: readonly AnyChange[]): ExplainedChange[]
   // spec show which resource of that name came first.
   const isValue = (record: AnyChange) => Number(record.valueChange !== undefined);
   const byTime = records.toSorted((a, b) => isValue(a) - isValue(b) || Date.parse(a.at) - Date.parse(b.at));
-  return [...Map.groupBy(byTime, ({ uid }) => uid).values()].map(inOrder).flatMap((life) =>
+  return [...Map.groupBy(byTime, ({ uid }) => uid).values()].map(sortChanges).flatMap((life) =>
     life.map((record, index): ExplainedChange => {
       if (record.valueChange !== undefined) return { ...record, action: "changed", fields: [] };
       const before = life.findLast(({ valueChange }, at) => at < index && valueChange === undefined);
@@ -165,7 +165,7 @@ export function explainChanges(records: readonly AnyChange[]): ExplainedChange[]
  * Sorts the changes of one resource, oldest first. A secret that was set before a workload named it is sorted by the
  * time at which it was set, not by the start of its rollout.
  */
-function inOrder(life: readonly AnyChange[]): AnyChange[] {
+function sortChanges(life: readonly AnyChange[]): AnyChange[] {
   const edits = life.filter((record) => record.valueChange === undefined && !isDeletion(record));
   const positionOf = (record: AnyChange) => {
     if (isDeletion(record)) return Infinity;

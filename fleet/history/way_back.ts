@@ -13,7 +13,7 @@ import { stableFromHistory } from "../rollout/migration.ts";
 import { contentOf, isSameVersion, type VersionContent, versionOf } from "./content.ts";
 
 /** A rollback target. A record of the history may lack its content. */
-export interface Destination {
+export interface RollbackTarget {
   readonly generation: number;
   readonly version: string;
   readonly content: VersionContent | undefined;
@@ -21,23 +21,23 @@ export interface Destination {
   readonly isListed?: boolean;
 }
 
-export function destinationOf({ artifacts, generation, podmanV0, version }: RolloutHistoryRecord): Destination {
+export function rollbackTargetOf({ artifacts, generation, podmanV0, version }: RolloutHistoryRecord): RollbackTarget {
   return { generation, version, content: artifacts ? { version, artifacts } : podmanV0 && { podmanV0 } };
 }
 
-interface WayBack {
+interface RollbackTargets {
   /**
    * What `undo` restores: the stable version before the spec's version, or the newest stable version if the spec's is
    * not stable.
    */
-  readonly lastGood: Destination | undefined;
+  readonly lastGood: RollbackTarget | undefined;
   /** The stable versions, newest first. */
-  readonly stable: readonly Destination[];
+  readonly stable: readonly RollbackTarget[];
   /** Why some stable versions may be missing. */
   readonly problem: string | undefined;
 }
 
-export async function readWayBack(resource: StagedResource, fleet: FleetAccess): Promise<WayBack> {
+export async function readRollbackTargets(resource: StagedResource, fleet: FleetAccess): Promise<RollbackTargets> {
   const { found: stable, problem } = await readStable(resource, fleet);
   const present = stable.findIndex(({ content, version }) =>
     content === undefined ? version === versionOf(resource.spec) : isSameVersion(content, resource.spec)
@@ -45,7 +45,7 @@ export async function readWayBack(resource: StagedResource, fleet: FleetAccess):
   return { lastGood: stable[present + 1], stable, problem };
 }
 
-async function readStable(resource: StagedResource, fleet: FleetAccess): Promise<Listing<Destination[]>> {
+async function readStable(resource: StagedResource, fleet: FleetAccess): Promise<Listing<RollbackTarget[]>> {
   const { kind, metadata } = resource;
   const { found, problem } = await fleet.stableVersions(kind, metadata.name, resourceIdentity(metadata).uid);
   if (found === undefined && problem === undefined) return await readUnlisted(resource, fleet);
@@ -57,7 +57,7 @@ async function readStable(resource: StagedResource, fleet: FleetAccess): Promise
 }
 
 /** Derives the stable versions from the history, because older operators keep no list of them. */
-async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promise<Listing<Destination[]>> {
+async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promise<Listing<RollbackTarget[]>> {
   const { metadata, metadata: { name } } = resource;
   const { uid } = resourceIdentity(metadata);
   const isRelease = resource.kind === "AgentRelease";
@@ -66,7 +66,7 @@ async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promi
   const records = found.filter((record) => record.uid === uid);
   if (isRelease || records.some(({ version }) => version !== present)) {
     const earlier = stableFromHistory(records, present).filter(({ version }) => version !== present);
-    return { found: earlier.map(destinationOf), problem };
+    return { found: earlier.map(rollbackTargetOf), problem };
   }
   // The history may have been lost, so the earlier operator's list of stable workloads is read too. But if the current
   // workload is stable, only the history shows whether another stable workload was undone.
@@ -79,7 +79,7 @@ async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promi
 export async function offersUndo(resource: StagedResource, fleet: FleetAccess): Promise<boolean> {
   // A secret or a label has changed, not the workload, so an undo of the deployment would not help.
   if (resource.kind === "FleetDeployment" && resource.status?.valueChange !== undefined) return false;
-  return await mayBeAtFault(resource, fleet) && (await readWayBack(resource, fleet)).lastGood !== undefined;
+  return await mayBeAtFault(resource, fleet) && (await readRollbackTargets(resource, fleet)).lastGood !== undefined;
 }
 
 /** Whether devices have had trouble with the change that is being rolled out. */

@@ -17,9 +17,9 @@ import { withFailureAdvice } from "./staged.ts";
 import { withoutQuoted } from "../display/repeats.ts";
 
 export const KINDS: { readonly [K in ResourceKind]: KindDefinition<ResourceOf[K]> } = {
-  Device: sayingOnce(DEVICE_KIND),
-  AgentRelease: sayingOnce(RELEASE_KIND),
-  FleetDeployment: sayingOnce({
+  Device: withoutRepeatedErrors(DEVICE_KIND),
+  AgentRelease: withoutRepeatedErrors(RELEASE_KIND),
+  FleetDeployment: withoutRepeatedErrors({
     ...DEPLOYMENT_KIND,
     describe: async (deployment, nowMs, fleet) =>
       await withFailureAdvice(await DEPLOYMENT_KIND.describe(deployment, nowMs, fleet), deployment, fleet),
@@ -29,7 +29,7 @@ export const KINDS: { readonly [K in ResourceKind]: KindDefinition<ResourceOf[K]
 };
 
 /** Wraps a kind so that its description does not repeat the errors that its advice quotes. */
-function sayingOnce<R extends ResourceOf[ResourceKind]>(kind: KindDefinition<R>): KindDefinition<R> {
+function withoutRepeatedErrors<R extends ResourceOf[ResourceKind]>(kind: KindDefinition<R>): KindDefinition<R> {
   return {
     ...kind,
     describe: async (resource, nowMs, fleet) => {

@@ -36,12 +36,12 @@ function describedSpec(kind: ResourceKind): Decoder<unknown> {
 /** Describes a schema's limits, rules and default, one sentence each. The values of an enum are left to the caller. */
 export function constraintsOf(schema: Schema): string[] {
   const { items, propertyNames, additionalProperties } = schema;
-  const each = (part: string, inner: Schema = {}) => limitsOf(inner).map((limits) => `each ${part}: ${limits}`);
+  const limitsOfEach = (part: string, inner: Schema = {}) => limitsOf(inner).map((limits) => `each ${part}: ${limits}`);
   return [
     ...limitsOf(schema),
-    ...each("item", items),
-    ...each("key", propertyNames),
-    ...each("value", additionalProperties),
+    ...limitsOfEach("item", items),
+    ...limitsOfEach("key", propertyNames),
+    ...limitsOfEach("value", additionalProperties),
     ...[schema, items].flatMap((part) => part?.["x-kubernetes-validations"] ?? []).map(({ message }) => message),
     ...schema.default === undefined ? [] : [`default ${JSON.stringify(schema.default)}`],
   ].map((text) => `${text.charAt(0).toUpperCase()}${text.slice(1)}.`);

@@ -106,11 +106,11 @@ function listsOnReturn(silent: DeviceStatus, until: string) {
   else if (ageMs(ended) > 0 && silent.agentVersion !== undefined) short.push(ended);
 
   const isRelevant = (absence: Absence) => ageMs(absence) <= MEMORY_DAYS * DAY_MS;
-  const latest = (list: Absence[], max: number) => list.length === 0 ? undefined : list.slice(-max);
+  const keepLatest = (list: Absence[], max: number) => list.length === 0 ? undefined : list.slice(-max);
   return {
-    absences: latest(long, ABSENCES_MAX),
-    earlierAbsences: latest(long.slice(0, -ABSENCES_MAX).filter(isRelevant), EARLIER_ABSENCES_MAX),
-    shortAbsences: latest(joinOldest(short.filter(isRelevant)), ABSENCES_MAX),
+    absences: keepLatest(long, ABSENCES_MAX),
+    earlierAbsences: keepLatest(long.slice(0, -ABSENCES_MAX).filter(isRelevant), EARLIER_ABSENCES_MAX),
+    shortAbsences: keepLatest(joinOldest(short.filter(isRelevant)), ABSENCES_MAX),
   };
 }
 

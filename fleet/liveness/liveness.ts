@@ -15,12 +15,12 @@ import { isAhead } from "./clock_step.ts";
 export const LIVENESS_OVERDUE_MS = 10_000;
 
 /** A device's heartbeat interval, from its heartbeat or its status. */
-export interface Pace {
+export interface HeartbeatInterval {
   readonly heartbeatIntervalMs?: number | undefined;
 }
 
 /** When the broker received a device's newest heartbeat, and the interval that the heartbeat announced. */
-export interface Heard extends Pace {
+export interface HeartbeatTime extends HeartbeatInterval {
   readonly atMs: number;
   /** See {@link LivenessFacts.steppedAtMs}. */
   readonly steppedAtMs?: number | undefined;
@@ -30,12 +30,12 @@ export interface Heard extends Pace {
  * How much longer than usual a device may be silent, in ms. Every limit on silence grows by this much, so a heartbeat
  * may be equally late at any heartbeat interval.
  */
-export function extraSilenceMs(pace: Pace | undefined, usualMs = HEARTBEAT_INTERVAL_MS): number {
+export function extraSilenceMs(pace: HeartbeatInterval | undefined, usualMs = HEARTBEAT_INTERVAL_MS): number {
   return Math.max(0, (pace?.heartbeatIntervalMs ?? 0) - usualMs);
 }
 
 /** When a device turns `Stale` unless it is heard again. */
-export function staleAtMs(heard: Heard): number {
+export function staleAtMs(heard: HeartbeatTime): number {
   return (heard.steppedAtMs ?? heard.atMs) + extraSilenceMs(heard) + STALE_AFTER_MS;
 }
 
@@ -49,7 +49,7 @@ export interface LivenessBounds {
 }
 
 /** What liveness is judged by; every time is the broker's, in ms since the epoch. */
-export interface LivenessFacts extends Pace {
+export interface LivenessFacts extends HeartbeatInterval {
   readonly nowMs: number;
   /** Start of the operator's unbroken connection; null during an outage. */
   readonly watchedSinceMs: number | null;
@@ -103,9 +103,10 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
   const mayBeOnline = steppedAtMs === undefined || previous?.liveness === "Online";
   if (
     isFresh && mayBeOnline &&
-    !(silentBefore && isOldNews(heartbeatAtMs + bounds.heartbeatIntervalMs, extraMs, previous.sinceMs, nowMs))
+    !(silentBefore &&
+      wasKnownBeforeSilence(heartbeatAtMs + bounds.heartbeatIntervalMs, extraMs, previous.sinceMs, nowMs))
   ) {
-    return { ...became("Online", heartbeatAtMs, previous), recheckAtMs: quietUntilMs + bounds.staleAfterMs + 1 };
+    return { ...transitionTo("Online", heartbeatAtMs, previous), recheckAtMs: quietUntilMs + bounds.staleAfterMs + 1 };
   }
   if (nowMs <= silentFromMs) return { ...unchanged, recheckAtMs: silentFromMs + 1 };
   return judgeSilent(facts, bounds, Math.max(quietUntilMs, watchedSinceMs) + bounds.staleAfterMs);
@@ -119,14 +120,19 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
  */
 export function overdueLiveness(
   { liveness, livenessSince }: Pick<DeviceStatus, "liveness" | "livenessSince">,
-  heard: Heard,
+  heard: HeartbeatTime,
   nowMs: number,
 ): Liveness | undefined {
   if (liveness === "Online") return nowMs > staleAtMs(heard) + LIVENESS_OVERDUE_MS ? "Stale" : undefined;
   if (heard.steppedAtMs !== undefined) return undefined;
   const isHeard = nowMs > heard.atMs + LIVENESS_OVERDUE_MS && nowMs <= staleAtMs(heard) - HEARTBEAT_INTERVAL_MS;
   return isHeard &&
-      !isOldNews(heard.atMs + HEARTBEAT_INTERVAL_MS, extraSilenceMs(heard), Date.parse(livenessSince), nowMs)
+      !wasKnownBeforeSilence(
+        heard.atMs + HEARTBEAT_INTERVAL_MS,
+        extraSilenceMs(heard),
+        Date.parse(livenessSince),
+        nowMs,
+      )
     ? "Online"
     : undefined;
 }
@@ -140,23 +146,23 @@ export function overdueLiveness(
  * @param knownAtMs When every operator had seen the heartbeat. A lagging operator may find a device silent just after
  *   it
  */
-function isOldNews(knownAtMs: number, extraMs: number, silentSinceMs: number, nowMs: number): boolean {
+function wasKnownBeforeSilence(knownAtMs: number, extraMs: number, silentSinceMs: number, nowMs: number): boolean {
   return extraMs > 0 && knownAtMs <= silentSinceMs && !isAhead(silentSinceMs, nowMs);
 }
 
 function judgeSilent(facts: LivenessFacts, bounds: LivenessBounds, sinceMs: number): LivenessJudgement {
   const { nowMs, watchedSinceMs, openPhaseAtMs, previous } = facts;
-  if (openPhaseAtMs === null) return { ...became("Stale", sinceMs, previous), recheckAtMs: null };
+  if (openPhaseAtMs === null) return { ...transitionTo("Stale", sinceMs, previous), recheckAtMs: null };
   // A phase may have progressed unseen during an outage, so its timeout starts over.
   const lostAtMs = Math.max(isAhead(openPhaseAtMs, nowMs) ? 0 : openPhaseAtMs, watchedSinceMs ?? 0) +
     bounds.lostAfterMs;
   if (nowMs > lostAtMs || previous?.liveness === "Lost") {
-    return { ...became("Lost", lostAtMs, previous), recheckAtMs: null };
+    return { ...transitionTo("Lost", lostAtMs, previous), recheckAtMs: null };
   }
-  return { ...became("Stale", sinceMs, previous), recheckAtMs: lostAtMs + 1 };
+  return { ...transitionTo("Stale", sinceMs, previous), recheckAtMs: lostAtMs + 1 };
 }
 
-function became(
+function transitionTo(
   liveness: Liveness,
   sinceMs: number,
   previous: LivenessFacts["previous"],

@@ -18,7 +18,7 @@ import { admittedAs, type KeyRecord, KEYS, needsApproval, type RevocationRecord,
 import { revokedSince } from "./revocations.ts";
 
 /** What is stored under one device id. */
-export interface Holder {
+export interface DeviceRecords {
   readonly id: string;
   readonly device: Device | null;
   readonly keys: readonly Stored<KeyRecord>[];
@@ -35,14 +35,16 @@ export interface Handover {
   readonly revokedAt: string | undefined;
 }
 
-const isOnline = ({ device }: Holder) => device?.status?.liveness === "Online";
+const isOnline = ({ device }: DeviceRecords) => device?.status?.liveness === "Online";
 
 /** The key that will get the name, or that got it in an earlier run of the same command. */
-export function successorKeys(old: Holder, fresh: Holder): Stored<KeyRecord>[] {
-  const usable = ({ keys }: Holder) => keys.filter(({ record }) => record.replacedAt === undefined);
+export function successorKeys(old: DeviceRecords, fresh: DeviceRecords): Stored<KeyRecord>[] {
+  const usableKeys = ({ keys }: DeviceRecords) => keys.filter(({ record }) => record.replacedAt === undefined);
   // After a restore, a key that had taken over the name asks for approval under that name.
-  if (old.id === fresh.id) return usable(fresh).filter(({ record }) => needsApproval(record));
-  return fresh.keys.length > 0 ? usable(fresh) : usable(old).filter(({ record }) => record.formerId === fresh.id);
+  if (old.id === fresh.id) return usableKeys(fresh).filter(({ record }) => needsApproval(record));
+  return fresh.keys.length > 0
+    ? usableKeys(fresh)
+    : usableKeys(old).filter(({ record }) => record.formerId === fresh.id);
 }
 
 /**
@@ -53,8 +55,8 @@ export function successorKeys(old: Holder, fresh: Holder): Stored<KeyRecord>[] {
  * @throws {FleetError} `E_CONFLICT` if the names look mistaken, or the old login could not be kept out
  */
 export function planHandover(
-  old: Holder,
-  fresh: Holder,
+  old: DeviceRecords,
+  fresh: DeviceRecords,
   successor: Stored<KeyRecord>,
   tokenGroups: readonly string[],
 ): Handover {

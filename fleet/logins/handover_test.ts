@@ -1,7 +1,7 @@
 import { assertEquals, assertThrows } from "@std/assert";
 import type { Device, DeviceSpec, Liveness } from "../../contracts/membership/device_resource.ts";
 import { FleetError } from "../../contracts/core/errors.ts";
-import { type Holder, planHandover, successorKeys } from "./handover.ts";
+import { type DeviceRecords, planHandover, successorKeys } from "./handover.ts";
 import type { KeyRecord, Stored } from "./records.ts";
 import { HANDOVER_REASON } from "./revocations.ts";
 
@@ -16,15 +16,15 @@ function device(spec: Partial<DeviceSpec>, liveness: Liveness = "Lost"): Device 
   return { spec: { groups: ["pumps"], ...spec }, status: { liveness } } as Device;
 }
 
-const OLD: Holder = { id: "old", device: device({}), keys: [key("old", EARLY)], revocation: undefined };
-const NEW: Holder = {
+const OLD: DeviceRecords = { id: "old", device: device({}), keys: [key("old", EARLY)], revocation: undefined };
+const NEW: DeviceRecords = {
   id: "new",
   device: device({ groups: ["dock"] }),
   keys: [key("new", LATE)],
   revocation: undefined,
 };
 
-function plan(oldChanges: Partial<Holder>, newChanges: Partial<Holder>) {
+function plan(oldChanges: Partial<DeviceRecords>, newChanges: Partial<DeviceRecords>) {
   const [old, fresh] = [{ ...OLD, ...oldChanges }, { ...NEW, ...newChanges }];
   const [successor] = successorKeys(old, fresh);
   return successor && planHandover(old, fresh, successor, ["dock"]);
@@ -32,7 +32,7 @@ function plan(oldChanges: Partial<Holder>, newChanges: Partial<Holder>) {
 
 Deno.test("a handover is refused if the names look mistaken, or the old login would stay valid", () => {
   const revocation = { revokedAt: LATE };
-  const cases: [string, Partial<Holder>, Partial<Holder>][] = [
+  const cases: [string, Partial<DeviceRecords>, Partial<DeviceRecords>][] = [
     ["did you mean 'fleetctl device replace new old", { keys: [key("old", LATE)] }, { keys: [key("new", EARLY)] }],
     ["in use in group core", {}, { device: device({ groups: ["core"] }) }],
     ["new is revoked", {}, { revocation }],

@@ -22,13 +22,13 @@ const RENEW_AFTER_MS = 30 * 60_000;
 /** The age of a timestamp. It is an absolute value, because setting a clock back puts timestamps in the future. */
 const ageMs = (at: string, nowMs: number) => Math.abs(nowMs - Date.parse(at));
 
-function recent(record: RefusalsRecord | undefined, nowMs: number): Map<string, string> {
+function recentRefusals(record: RefusalsRecord | undefined, nowMs: number): Map<string, string> {
   return new Map(Object.entries(record?.keys ?? {}).filter(([, at]) => ageMs(at, nowMs) < REFUSAL_COUNTS_MS));
 }
 
 /** The record after one more refusal, or null if that is not worth a write. */
 export function withRefusal(record: RefusalsRecord | undefined, key: string, nowMs: number): RefusalsRecord | null {
-  const keys = recent(record, nowMs);
+  const keys = recentRefusals(record, nowMs);
   const name = key.slice(-REFUSED_KEY_CHARS);
   const lastAt = keys.get(name);
   if (lastAt === undefined && keys.size >= REFUSED_KEYS_MAX) return null;
@@ -49,5 +49,5 @@ export async function recordRefusal(bucket: KvBucket, tokenId: string, key: stri
 /** How many devices would join if the token were extended, up to {@link REFUSED_KEYS_MAX}. */
 export function refusedCount(token: TokenRecord, record: RefusalsRecord | undefined, nowMs: number): number {
   const refusal = tokenRefusal(token, nowMs);
-  return refusal === "TokenExpired" || refusal === "TokenUsedUp" ? recent(record, nowMs).size : 0;
+  return refusal === "TokenExpired" || refusal === "TokenUsedUp" ? recentRefusals(record, nowMs).size : 0;
 }

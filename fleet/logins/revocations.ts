@@ -33,12 +33,12 @@ export async function revokeDevice(
   keys: readonly Stored<KeyRecord>[],
   { reason, revokedAt }: Pick<RevocationRecord, "reason" | "revokedAt">,
 ): Promise<RevocationRecord> {
-  const again = ({ eviction: _, ...stored }: RevocationRecord) =>
+  const renewRevocation = ({ eviction: _, ...stored }: RevocationRecord) =>
     revokedSince(stored) === undefined ? defined({ reason, revokedAt }) : { ...stored, ...defined({ reason }) };
   const entry = await bucket.get(REVOCATIONS.key(deviceId));
   // A malformed revocation decodes to null, and is overwritten.
   const earlier = entry && REVOCATIONS.decode(entry);
-  const record = earlier === null ? defined({ reason, revokedAt }) : again(earlier.record);
+  const record = earlier === null ? defined({ reason, revokedAt }) : renewRevocation(earlier.record);
   const isWritten = await REVOCATIONS.write(bucket, deviceId, record, entry?.revision);
   if (!isWritten) return await revokeDevice(bucket, deviceId, keys, defined({ reason, revokedAt }));
   // A key that waits for approval is taken off the list. An admitted key is left unchanged, so that it works again

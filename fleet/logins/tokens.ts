@@ -60,7 +60,7 @@ export interface Extension {
  *
  * @throws {FleetError} `E_STATE` if the token is revoked, or would let fewer devices join than before
  */
-function extended(id: string, token: TokenRecord, extension: Extension): TokenRecord {
+function applyExtension(id: string, token: TokenRecord, extension: Extension): TokenRecord {
   const refusal = (why: string) => new FleetError(`Cannot extend token/${id}: ${why}`, { code: "E_STATE" });
   const { expiresAt = token.expiresAt ?? null, uses = token.uses } = extension;
   const endMs = (at: string | null | undefined) => at ? Date.parse(at) : Infinity;
@@ -79,7 +79,7 @@ function extended(id: string, token: TokenRecord, extension: Extension): TokenRe
  * ask.
  *
  * @returns null if there is no such token
- * @throws {FleetError} as {@link extended}
+ * @throws {FleetError} as {@link applyExtension}
  */
 export async function extendToken(
   bucket: KvBucket,
@@ -87,7 +87,7 @@ export async function extendToken(
   extension: Extension,
   nowMs: number,
 ): Promise<TokenRecord | null> {
-  const token = await TOKENS.change(bucket, id, (stored) => extended(id, stored, extension));
+  const token = await TOKENS.change(bucket, id, (stored) => applyExtension(id, stored, extension));
   // The refused devices will join now, and must not be counted again when they have used up the token.
   if (token !== null && tokenRefusal(token, nowMs) === null) await bucket.delete(REFUSALS.key(id));
   return token;

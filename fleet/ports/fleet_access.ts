@@ -31,7 +31,7 @@ import type { DeploymentBaseline, TaskHistoryRecord, TaskPlanManifest } from "..
 import type { BucketUsage, BusEntry } from "../../lib/bus/port.ts";
 import type { ControlPlane } from "./alarms.ts";
 import type { DeviceEntry } from "../../contracts/deployments/deployment_rollout.ts";
-import type { Heard } from "../liveness/liveness.ts";
+import type { HeartbeatTime } from "../liveness/liveness.ts";
 import type { ResourceStore, StagedKind, StagedResource } from "./resource_store.ts";
 import type { SecretStore } from "../secrets/secret_store.ts";
 
@@ -199,7 +199,7 @@ export interface FleetAccess {
   info(deviceId: string): Promise<Reported<DeviceInfo>>;
   heartbeat(deviceId: string): Promise<Reported<Heartbeat>>;
   /** When the broker received the latest heartbeat of these devices, and possibly of others. */
-  heartbeatTimes(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, Heard>>>;
+  heartbeatTimes(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, HeartbeatTime>>>;
   upgradeStatus(deviceId: string): Promise<Reported<AgentUpgradeStatus>>;
   upgradeIntent(deviceId: string): Promise<Reported<AgentUpgradeAttempt>>;
   /** When the device was revoked, if it is. Its Device says so only once `fleetctl device revoke` has finished. */

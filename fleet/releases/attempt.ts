@@ -161,11 +161,11 @@ export interface AttemptDecision {
 }
 
 /** Holds back a decision's attempt. Like a pause, it withdraws an intent that the device has not picked up. */
-export function holdBack(decision: AttemptDecision, facts: AttemptFacts, gate: ClosedGate): AttemptDecision {
+export function blockAtGate(decision: AttemptDecision, facts: AttemptFacts, gate: ClosedGate): AttemptDecision {
   // A device that has lost its place in a wave while it deferred the attempt must not start later, so its intent is
   // withdrawn.
   if (gate === "WaitingForWave" && isStalled(facts)) return { ...noWrite(gate), withdraw: true };
-  const withdraw = isUntaken(facts);
+  const withdraw = isIntentPending(facts);
   return decision.write !== null || (decision.reason === "Pending" && withdraw)
     ? { ...noWrite(gate), withdraw }
     : decision;
@@ -180,7 +180,7 @@ export function decideAttempt(facts: AttemptFacts): AttemptDecision {
   // because a person who works on the device may have stopped it.
   const isWaiting = isStalled(facts) || decision.reason === "Pending" || decision.reason === "UpdaterUnavailable";
   const reason = isWaiting || leftAlone === "Retired" ? leftAlone : decision.reason;
-  return { ...decision, reason, write: null, withdraw: isStalled(facts) || isUntaken(facts) };
+  return { ...decision, reason, write: null, withdraw: isStalled(facts) || isIntentPending(facts) };
 }
 
 /** Whether the agent has announced an operator's attempt, and is putting it off. */
@@ -191,19 +191,21 @@ function isStalled({ deferredId, intent, upgrade }: AttemptFacts): boolean {
 
 function decideByRelease(facts: AttemptFacts): AttemptDecision {
   const { desired, info } = facts;
-  if (desired.kind === "none") return { ...noWrite(desired.reason), withdraw: isUntaken(facts) };
+  if (desired.kind === "none") return { ...noWrite(desired.reason), withdraw: isIntentPending(facts) };
   // A person must resolve a tie or an unreadable release. Until then nothing changes.
   if (desired.kind === "tie") return noWrite("Conflict");
   if (desired.kind === "unreadable") return noWrite("ReleaseUnreadable");
   if (facts.quarantined || facts.upgrade?.phase === "rollback-failed") return noWrite("Quarantined");
-  if (facts.hasSharedId) return { ...noWrite("SharedId"), withdraw: isUntaken(facts) };
+  if (facts.hasSharedId) return { ...noWrite("SharedId"), withdraw: isIntentPending(facts) };
   if (info === null) return noWrite("NoDeviceInfo");
   const { artifact, identity, candidate } = releaseTarget(desired.release, info.arch, info.form) ?? {};
   const target: Target = { spec: desired.release.spec, artifact, identity, candidate };
   const kept = decideUnderWay(facts, info, target);
   if (kept !== null) return kept;
   const decision = decideSettled(facts, info, target) ?? decideGates(facts, info, target);
-  return decision.write === null ? { ...decision, withdraw: isUntaken(facts) && !isCarried(facts, target) } : decision;
+  return decision.write === null
+    ? { ...decision, withdraw: isIntentPending(facts) && !hasIntentFor(facts, target) }
+    : decision;
 }
 
 interface Target {
@@ -218,7 +220,7 @@ function noWrite(reason: DesiredReason, recheckAtMs: number | null = null): Atte
 }
 
 /** Whether the status refers to this intent. */
-function answers(upgrade: UpgradeFacts | null, intent: IntentFacts): boolean {
+function answersIntent(upgrade: UpgradeFacts | null, intent: IntentFacts): boolean {
   if (upgrade === null) return false;
   return upgrade.attemptId === undefined
     ? upgrade.rejectedRevision === intent.revision
@@ -226,7 +228,7 @@ function answers(upgrade: UpgradeFacts | null, intent: IntentFacts): boolean {
 }
 
 /** Whether an intent carries the desired release; one that was written by hand may have no identity. */
-function carries(attempt: NonNullable<IntentFacts["attempt"]>, { spec, artifact, identity }: Target): boolean {
+function carriesRelease(attempt: NonNullable<IntentFacts["attempt"]>, { spec, artifact, identity }: Target): boolean {
   if (attempt.releaseIdentity !== undefined) return attempt.releaseIdentity === identity;
   return attempt.targetVersion === spec.version && attempt.artifactSha256 === artifact?.sha256;
 }
@@ -278,31 +280,31 @@ function isReplacedByRoot({ notRetried, upgrade }: AttemptFacts, target: Target)
     notRetried.includes(target.candidate ?? "");
 }
 
-function isCarried({ intent }: AttemptFacts, target: Target): boolean {
-  return intent !== null && intent.attempt !== null && carries(intent.attempt, target);
+function hasIntentFor({ intent }: AttemptFacts, target: Target): boolean {
+  return intent !== null && intent.attempt !== null && carriesRelease(intent.attempt, target);
 }
 
 /** Whether an operator's intent has not been picked up. An intent without an identity was written by hand. */
-function isUntaken({ intent, upgrade }: AttemptFacts): boolean {
-  return intent !== null && intent.attempt?.releaseIdentity !== undefined && !answers(upgrade, intent);
+function isIntentPending({ intent, upgrade }: AttemptFacts): boolean {
+  return intent !== null && intent.attempt?.releaseIdentity !== undefined && !answersIntent(upgrade, intent);
 }
 
 /** Keeps a pending or running intent that carries the desired release. Null leaves it to the later checks. */
 function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): AttemptDecision | null {
   const { intent, upgrade } = facts;
   const running = upgrade !== null && !isTerminalPhase(upgrade.phase);
-  if (intent !== null && isCarried(facts, target)) {
-    if (answers(upgrade, intent)) return running ? noWrite("Upgrading") : null;
+  if (intent !== null && hasIntentFor(facts, target)) {
+    if (answersIntent(upgrade, intent)) return running ? noWrite("Upgrading") : null;
     // The intent has not been picked up and no other attempt is running, so the reported version is final.
     if (!running && info.agentVersion === target.spec.version) return noWrite("UpToDate");
     // Root replaced the agent, but the report came so late that the operator assumed a reflash and wrote an intent.
-    if (isUntaken(facts) && isReplacedByRoot(facts, target)) return { ...noWrite("RolledBack"), withdraw: true };
+    if (isIntentPending(facts) && isReplacedByRoot(facts, target)) return { ...noWrite("RolledBack"), withdraw: true };
     // Pausing stops only attempts that have not started.
-    return target.spec.paused && isUntaken(facts) ? { ...noWrite("Paused"), withdraw: true } : noWrite("Pending");
+    return target.spec.paused && isIntentPending(facts) ? { ...noWrite("Paused"), withdraw: true } : noWrite("Pending");
   }
   // Only the URL differs, so the running attempt may be all the device needs.
   const sameRevision = intent !== null && intent.attempt?.releaseRevision === target.spec.revision;
-  if (running && sameRevision && answers(upgrade, intent) && isOfSameBytes(upgrade, target)) {
+  if (running && sameRevision && answersIntent(upgrade, intent) && isOfSameBytes(upgrade, target)) {
     return noWrite("Upgrading");
   }
   // Somebody deleted the intent of the running attempt, which will finish anyway.
@@ -317,7 +319,7 @@ function decideSettled(facts: AttemptFacts, info: InfoFacts, { spec }: Target): 
   const { intent, upgrade } = facts;
   const running = upgrade !== null && !isTerminalPhase(upgrade.phase);
   // The device refuses a malformed intent, so that intent can stay until there is an attempt to write.
-  const waiting = intent !== null && intent.attempt !== null && !answers(upgrade, intent);
+  const waiting = intent !== null && intent.attempt !== null && !answersIntent(upgrade, intent);
   if (running || waiting) return null;
   if (info.agentVersion === spec.version) return noWrite("UpToDate");
   if (upgrade?.phase !== "complete" || upgrade.targetVersion !== spec.version) return null;
@@ -336,7 +338,7 @@ function decideGates(facts: AttemptFacts, info: InfoFacts, target: Target): Atte
   if (info.form === "source") return noWrite("SourceForm");
   if (artifact === undefined || identity === undefined || candidate === undefined) return noWrite("NoArtifact");
   const { intent, upgrade } = facts;
-  const carried = intent !== null && answers(upgrade, intent) && isCarried(facts, target);
+  const carried = intent !== null && answersIntent(upgrade, intent) && hasIntentFor(facts, target);
   const isKnown = facts.notRetried.includes(identity) || facts.notRetried.includes(candidate);
   const isLatest = carried || upgrade?.releaseIdentity === identity;
   const hasFailed = upgrade?.phase === "failed" && countsAsFailure(upgrade.reason);

@@ -56,7 +56,7 @@ export interface ReleaseTarget {
 }
 
 /** Caches the digests for each spec and artifact, so that devices share them. A spec never changes once it is read. */
-const KNOWN = new WeakMap<AgentReleaseSpec, Map<ReleaseArtifact, ReleaseTarget>>();
+const TARGET_CACHE = new WeakMap<AgentReleaseSpec, Map<ReleaseArtifact, ReleaseTarget>>();
 
 /**
  * Finds a release's artifact and identities for an architecture and build type. Undefined if it has no such artifact.
@@ -65,8 +65,8 @@ export function releaseTarget({ spec }: AgentRelease, arch: string, form: string
   const { version, revision, artifacts } = spec;
   const artifact = matchArtifact(artifacts, arch, form);
   if (artifact === undefined) return undefined;
-  let targets = KNOWN.get(spec);
-  if (targets === undefined) KNOWN.set(spec, targets = new Map());
+  let targets = TARGET_CACHE.get(spec);
+  if (targets === undefined) TARGET_CACHE.set(spec, targets = new Map());
   let target = targets.get(artifact);
   if (target === undefined) {
     target = {

@@ -118,8 +118,10 @@ function withKstatus(stated: readonly ConditionInput[]): ConditionInput[] {
   const find = (type: ConditionType) => stated.find((condition) => condition.type === type);
   const others = stated.filter(({ type }) => type !== "Stalled" && type !== "Reconciling");
   const [accepted, complete] = [find("Accepted"), find("Complete")];
-  if (accepted?.status === "False") return [...others, stalled("NotAccepted", accepted.message)];
-  if (complete?.status === "False") return [...others, stalled("RunFailed", `${complete.reason}: ${complete.message}`)];
+  if (accepted?.status === "False") return [...others, stalledCondition("NotAccepted", accepted.message)];
+  if (complete?.status === "False") {
+    return [...others, stalledCondition("RunFailed", `${complete.reason}: ${complete.message}`)];
+  }
   if (complete?.status === "Unknown") {
     return [...others, { type: "Reconciling", status: "True", reason: "RunActive", message: "the run has not ended" }];
   }
@@ -128,7 +130,10 @@ function withKstatus(stated: readonly ConditionInput[]): ConditionInput[] {
 }
 
 /** Says that the resource will not get ready unless somebody acts. */
-export function stalled(reason: (typeof CONDITION_REASONS)["Stalled"][number], message: string): ConditionInput {
+export function stalledCondition(
+  reason: (typeof CONDITION_REASONS)["Stalled"][number],
+  message: string,
+): ConditionInput {
   return { type: "Stalled", status: "True", reason, message };
 }
 

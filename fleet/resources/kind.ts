@@ -111,11 +111,11 @@ export const LABELS_COLUMN: Column<Resource> = {
 };
 
 export function placementColumns<R>(ruleOf: (resource: R) => PlacementRule): Column<R>[] {
-  const selector = ({ targetSelector: { matchExpressions, matchLabels } }: PlacementRule) =>
+  const selectorCell = ({ targetSelector: { matchExpressions, matchLabels } }: PlacementRule) =>
     matchExpressions === undefined ? joined(labelPairs(matchLabels), ",") : toned("unsupported", "bad");
   return [
     { title: "GROUPS", cell: (resource) => ruleOf(resource).allowedGroups.join(",") },
-    { title: "SELECTOR", cell: (resource) => selector(ruleOf(resource)) },
+    { title: "SELECTOR", cell: (resource) => selectorCell(ruleOf(resource)) },
   ];
 }
 

@@ -160,9 +160,9 @@ function judgeSilence(
     const times = group.hit.map(([, { comeback, silentSinceMs }]) => silentSinceMs ?? comeback?.leftAtMs ?? 0);
     times.sort((a, b) => a - b);
     const [fromMs, toMs] = [(times[0] ?? 0) - overdueMs, (times.at(-1) ?? 0) + overdueMs];
-    const among = (devices: Iterable<Silence>) => silenceAmong(devices, fromMs, toMs, nowMs);
-    const targets = among(baseline);
-    const baselines = [targets, among(baseline.filter(group.includes)), among(facts.others())];
+    const measureSilence = (devices: Iterable<Silence>) => silenceAmong(devices, fromMs, toMs, nowMs);
+    const targets = measureSilence(baseline);
+    const baselines = [targets, measureSilence(baseline.filter(group.includes)), measureSilence(facts.others())];
     if (baselines.some((one) => shareOf(countOf(group)) <= UNLIKE_FACTOR * shareOf(one))) continue;
     // An outage may show on these devices before the baseline or the rest of their site, so the rollout first pauses.
     const { doubtedAt = instantAt(nowMs) } = record;

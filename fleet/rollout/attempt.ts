@@ -72,13 +72,13 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   if (target.isOnHold) return { result: "withdrawn" };
 
   const runs = stage === "done" && process !== undefined;
-  let soak = runs ? continuedSoak(stored, process, facts.nowMs) : undefined;
+  let soak = runs ? continueSoak(stored, process, facts.nowMs) : undefined;
   if (runs && soak === undefined) {
     // A restart remains the attempt's result, even if the device goes offline afterwards.
     if (prior !== "failing") return { result: "restarted", soak: stored };
-    soak = continuedSoak(undefined, process, facts.nowMs);
+    soak = continueSoak(undefined, process, facts.nowMs);
   }
-  if (!target.isOnline) return { result: "paused", soak: stored && pausedAt(stored, heartbeatAtMs ?? facts.nowMs) };
+  if (!target.isOnline) return { result: "paused", soak: stored && pauseSoak(stored, heartbeatAtMs ?? facts.nowMs) };
   if (soak === undefined) return { result: "underWay", soak: stored };
   // Time alone proves nothing: the process must have been heard from after the soak.
   const hasPassed = facts.soakMs === 0 || (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
@@ -98,7 +98,7 @@ export function isLate(target: Target, nowMs: number): boolean {
   return nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
 }
 
-function pausedAt(soak: Soak, atMs: number): Soak {
+function pauseSoak(soak: Soak, atMs: number): Soak {
   return { pausedAt: new Date(Math.max(atMs, Date.parse(soak.since))).toISOString(), ...soak };
 }
 
@@ -108,7 +108,7 @@ function pausedAt(soak: Soak, atMs: number): Soak {
  *
  * A restart is missed if no operator saw the earlier process, but the new process must still last the whole soak.
  */
-function continuedSoak(soak: Soak | undefined, process: Process, nowMs: number): Soak | undefined {
+function continueSoak(soak: Soak | undefined, process: Process, nowMs: number): Soak | undefined {
   const { boot, id, order, sinceMs } = process;
   const fresh = defined({ process: id, since: new Date(sinceMs).toISOString(), boot, order });
   if (soak === undefined || (soak.order ?? order) !== order) return fresh;

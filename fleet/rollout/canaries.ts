@@ -14,7 +14,7 @@ import {
 } from "../../contracts/rollouts/rollout_record.ts";
 import { joined, someNames } from "../display/format.ts";
 import { isLate, judgeAttempt, type Result, type SoakFacts } from "./attempt.ts";
-import { isReturn, type RolloutFacts } from "./change.ts";
+import { isRollback, type RolloutFacts } from "./change.ts";
 import { listedIn } from "./gate.ts";
 import type { Problem } from "./holds.ts";
 import type { Member } from "./sample.ts";
@@ -48,7 +48,7 @@ export function chooseCanaries(targets: Targets): Canary[] {
 /** Returns a `NoCanaryOnline` problem if every canary is offline or on hold. A rollback does not wait for them. */
 export function absentCanaries(facts: RolloutFacts): Problem | undefined {
   const devices = [...candidatesOf(facts.targets).map(([id]) => id), ...facts.unreadable ?? []].sort();
-  if (devices.length === 0 || chooseCanaries(facts.targets).length > 0 || isReturn(facts)) return undefined;
+  if (devices.length === 0 || chooseCanaries(facts.targets).length > 0 || isRollback(facts)) return undefined;
   return { reason: "NoCanaryOnline", message: `every canary is offline or on hold (${someNames(devices)})`, devices };
 }
 

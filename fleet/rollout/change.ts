@@ -85,6 +85,6 @@ export function soakMsOf(
 }
 
 /** Whether the change is a rollback: its version is stable, or a target has run it successfully before. */
-export function isReturn({ change, targets }: Pick<RolloutFacts, "change" | "targets">): boolean {
+export function isRollback({ change, targets }: Pick<RolloutFacts, "change" | "targets">): boolean {
   return change.isStable === true || targets.values().some(({ prior }) => prior === "ranWell");
 }

@@ -10,7 +10,7 @@ import {
   type ConditionInput,
   conditionOf,
   offlineTargetsLeft,
-  stalled,
+  stalledCondition,
 } from "../resources/conditions.ts";
 import { counted } from "../display/format.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
@@ -109,11 +109,13 @@ export function rolloutConditions(facts: ConditionFacts, own: readonly Condition
   const held: ConditionInput = hold === undefined
     ? { type: "Held", status: "False", reason: "NotHeld", message: `nothing holds the ${noun}` }
     : { type: "Held", status: "True", reason: hold.reason as HoldReason, message: hold.message };
-  const stall = hold !== undefined && isFinal(hold, facts) ? [stalled("Held", `${hold.reason}: ${hold.message}`)] : [];
-  return [acceptedCondition(spec, noun), ready(facts), progressing(facts), ...own, held, ...stall];
+  const stall = hold !== undefined && isFinal(hold, facts)
+    ? [stalledCondition("Held", `${hold.reason}: ${hold.message}`)]
+    : [];
+  return [acceptedCondition(spec, noun), readyCondition(facts), progressingCondition(facts), ...own, held, ...stall];
 }
 
-function ready(facts: ConditionFacts): ConditionInput {
+function readyCondition(facts: ConditionFacts): ConditionInput {
   const { areOthersAway, counts, isPlacing, isRemovalPending, noun, rollout, spec, texts } = facts;
   const notReady = { type: "Ready", status: "False", message: texts.ready } as const;
   if (isPlacing) return { ...notReady, reason: "Placing" };
@@ -137,7 +139,7 @@ function ready(facts: ConditionFacts): ConditionInput {
   return { ...notReady, reason, message: messages[reason] };
 }
 
-function progressing({ counts, isPlacing, noun, rollout, spec, texts }: ConditionFacts): ConditionInput {
+function progressingCondition({ counts, isPlacing, noun, rollout, spec, texts }: ConditionFacts): ConditionInput {
   const waves = counts.waiting > 0 && rollout?.openedAt !== undefined ? rollout.waves ?? [] : [];
   const common = { type: "Progressing", message: [texts.progress, ...waves.map(waveText)].join("; ") } as const;
   if (isPlacing) return { ...common, status: "True", reason: "Placing" };

@@ -51,7 +51,7 @@ export function nextCrashes(
     const atMs = earlierMs < tookAtMs ? Math.max(nowMs, tookAtMs) : earlierMs;
     if (atMs < (outageSinceMs ?? Infinity) - OUTAGE_SPREAD_MS) crashes.push({ id, at: instantAt(atMs) });
   }
-  return crashes.sort((a, b) => lotOf(a.id) - lotOf(b.id)).slice(0, CRASHES_MAX);
+  return crashes.sort((a, b) => sampleRankOf(a.id) - sampleRankOf(b.id)).slice(0, CRASHES_MAX);
 }
 
 /**
@@ -60,9 +60,9 @@ export function nextCrashes(
  */
 export function sampleOf(crashes: Crashes, changed: readonly Member[]): readonly Member[] {
   const last = crashes[CRASHES_MAX - 1];
-  return last === undefined ? changed : changed.filter(([id]) => lotOf(id) <= lotOf(last.id));
+  return last === undefined ? changed : changed.filter(([id]) => sampleRankOf(id) <= sampleRankOf(last.id));
 }
 
-function lotOf(deviceId: string): number {
+function sampleRankOf(deviceId: string): number {
   return hash(deviceId, 0);
 }

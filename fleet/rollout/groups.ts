@@ -44,9 +44,9 @@ export interface Group {
   readonly hit: readonly Member[];
 }
 
-type Judged = Pick<Group, "hit" | "members">;
+type JudgedDevices = Pick<Group, "hit" | "members">;
 
-export function countOf({ hit, members }: Judged): Share {
+export function countOf({ hit, members }: JudgedDevices): Share {
   return { hit: hit.length, size: members.length };
 }
 
@@ -93,7 +93,7 @@ type Cause = (member: Member) => boolean;
  * Leaves out the site with the most silent devices, if it is *dark* and the change runs well elsewhere. A site is dark
  * if most of its targets are silent, and so are at least half of those without the change.
  */
-function withoutDarkSite(devices: Judged, facts: RolloutFacts): Judged {
+function withoutDarkSite(devices: JudgedDevices, facts: RolloutFacts): JudgedDevices {
   const [{ hit, members }, { targets }] = [devices, facts];
   const silent = new Map<string, number>();
   for (const [, { isOnline, labels: { [SITE_LABEL]: site } }] of hit) {
@@ -106,7 +106,7 @@ function withoutDarkSite(devices: Judged, facts: RolloutFacts): Judged {
   const unchanged = silenceOf(there.filter(({ tookAtMs }) => tookAtMs === undefined));
   const isDark = areMost(silenceOf(there)) && 2 * unchanged.hit >= unchanged.size;
   const isThere: Cause = ([, { labels }]) => labels[SITE_LABEL] === site;
-  if (!isDark || !clears(isThere, devices, facts.nowMs)) return devices;
+  if (!isDark || !explainsTrouble(isThere, devices, facts.nowMs)) return devices;
   return { members: members.filter((member) => !isThere(member)), hit: hit.filter((member) => !isThere(member)) };
 }
 
@@ -123,7 +123,7 @@ function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
   const isComplete = () => !facts.targets.values().some((one) => group.includes(one) && one.tookAtMs === undefined);
   return otherChanges(group, facts).some((cause) => {
     const compared = group.members.every(cause) && isComplete() ? all : group;
-    return clears(cause, compared, tookByMs);
+    return explainsTrouble(cause, compared, tookByMs);
   });
 }
 
@@ -153,9 +153,9 @@ type TakenAt = (deviceId: string) => number | undefined;
  * the other, and both would spread.
  */
 function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { targets }: RolloutFacts): boolean {
-  const hasIt = ([id]: Member) => takenAt(id) !== undefined;
+  const hasChange = ([id]: Member) => takenAt(id) !== undefined;
   // Past crashes are not recorded for devices without the change, so only present trouble can be compared.
-  const down = hit.filter(([, { isOnline, stage }]) => !isOnline || stage === "failed").filter(hasIt);
+  const down = hit.filter(([, { isOnline, stage }]) => !isOnline || stage === "failed").filter(hasChange);
   const tookByMs = down.reduce((last, [id]) => Math.max(last, takenAt(id) ?? 0), 0);
   const alone = targets.entries().filter(([id, target]) =>
     target.tookAtMs === undefined && includes(target) && (takenAt(id) ?? Infinity) <= tookByMs
@@ -163,7 +163,7 @@ function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { ta
   const well = alone.filter(([, { failingSinceMs, isOnline, prior, stage }]) =>
     isOnline && stage !== "failed" && failingSinceMs === undefined && prior !== "failing" && prior !== "broken"
   );
-  const expected = alone.length * shareOf({ hit: down.length, size: members.filter(hasIt).length });
+  const expected = alone.length * shareOf({ hit: down.length, size: members.filter(hasChange).length });
   return expected >= BRAKE_FAILURES_MIN && (alone.length - well.length) * BRAKE_ONE_IN <= alone.length;
 }
 
@@ -174,7 +174,7 @@ function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { ta
  *
  * @param tookByMs A device that took the change after this time does not count as running it well
  */
-function clears(isExposed: Cause, { hit, members }: Judged, tookByMs: number): boolean {
+function explainsTrouble(isExposed: Cause, { hit, members }: JudgedDevices, tookByMs: number): boolean {
   const troubled = new Set(hit.map(([id]) => id));
   const others = members.filter((member) => !isExposed(member));
   const othersHit = others.filter(([id]) => troubled.has(id)).length;

@@ -20,7 +20,7 @@ export function summaryIn(
 }
 
 /** The record for a change that an operator without rollouts began. Such a change stays open to all devices. */
-export function unguarded(fresh: RolloutRecord): RolloutRecord {
+export function openToAllDevices(fresh: RolloutRecord): RolloutRecord {
   return defined({ ...fresh, phase: "Waves", rule: "Unguarded", openedAt: fresh.startedAt, cohorts: undefined });
 }
 

@@ -155,13 +155,13 @@ export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): numb
   const active = starting.length + attempts.filter(({ result }) => result === "underWay").length;
   if (active > 0 || facts.soakMs === 0 || first.some(({ excused }) => excused)) return active;
 
-  const runsIt = (id: string) => facts.targets.get(id)?.stage === "done";
+  const runsChange = (id: string) => facts.targets.get(id)?.stage === "done";
   const interrupted = attempts.filter(({ id, result }) =>
-    runsIt(id) && (result === "paused" || result === "withdrawn")
+    runsChange(id) && (result === "paused" || result === "withdrawn")
   );
   if (interrupted.length === 0) return 0;
   const unpassed = new Set(attempts.map(({ id }) => id));
-  const hasOnePassed = facts.targets.keys().some((id) => runsIt(id) && !unpassed.has(id));
+  const hasOnePassed = facts.targets.keys().some((id) => runsChange(id) && !unpassed.has(id));
   return hasOnePassed ? 0 : interrupted.length;
 }
 

@@ -8,7 +8,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { RolloutRecord, RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { LOOK_BACK_MS } from "./analysis.ts";
 import { judgedContent, type StartFacts } from "./change.ts";
-import { unguarded, withPhase } from "./migration.ts";
+import { openToAllDevices, withPhase } from "./migration.ts";
 import { newCohort } from "./places.ts";
 import { isRolloutOf, newRollout } from "./rollout.ts";
 
@@ -17,7 +17,7 @@ export function currentRollout(stored: RolloutRecord | undefined, facts: StartFa
   if (stored !== undefined && isRolloutOf(change, stored)) return withPhase(stored, facts);
   if (stored?.releaseUid === change.uid) return newRollout(stored, facts);
   const fresh = newRollout(undefined, facts);
-  if (summary === "unguarded") return unguarded(fresh);
+  if (summary === "unguarded") return openToAllDevices(fresh);
   // Canaries that had not passed are chosen again.
   if (summary?.identity !== identity || summary.openedAt === undefined) return fresh;
   return withPhase(fromSummary(fresh, summary, facts), facts);

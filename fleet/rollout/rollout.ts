@@ -8,7 +8,7 @@ import { defined } from "../../contracts/core/defined.ts";
 import { ROLLOUT_SCHEMA, type RolloutRecord, type RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
 import { analyze, judgedSinceMs, LOOK_BACK_MS } from "./analysis.ts";
 import { absentCanaries, canaryProblem, judgeCanaries } from "./canaries.ts";
-import { type Change, isReturn, judgedContent, type RolloutFacts, soakMsOf, type StartFacts } from "./change.ts";
+import { type Change, isRollback, judgedContent, type RolloutFacts, soakMsOf, type StartFacts } from "./change.ts";
 import { holdRule, nextHold, type Problem } from "./holds.ts";
 import { followPlaces, stillSoaking, type WaveFacts, waveStatus } from "./places.ts";
 import { assignSlots, slotProblem } from "./slots.ts";
@@ -29,7 +29,7 @@ export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts
   const { change, nowMs } = facts;
   const isRetry = earlier !== undefined && earlier.content?.name === change.content;
   // A rollback ignores earlier attempts: the few devices that still run its version are those that were switched off.
-  const ownSinceMs = isReturn(facts) ? nowMs : nowMs - LOOK_BACK_MS;
+  const ownSinceMs = isRollback(facts) ? nowMs : nowMs - LOOK_BACK_MS;
   const sinceMs = isRetry ? judgedSinceMs(earlier, nowMs) : ownSinceMs;
   return {
     schema: ROLLOUT_SCHEMA,

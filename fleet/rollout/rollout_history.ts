@@ -101,13 +101,13 @@ export function recordOf(snapshot: RolloutSnapshot, continued?: RolloutHistoryRe
 }
 
 /** Whether a snapshot should replace the known counts. Devices that merely leave and return do not change them. */
-export function isNews(snapshot: RolloutCount, known: RolloutCount | RolloutHistoryRecord): boolean {
+export function shouldReplaceCounts(snapshot: RolloutCount, known: RolloutCount | RolloutHistoryRecord): boolean {
   const [now, before] = [countsOf(snapshot), "tally" in known ? countsOf(known) : known];
   // Lost and quarantined devices may yet finish.
-  const finished = ({ current, failed, rolledBack }: RolloutCounts) => current + failed + rolledBack;
+  const countFinished = ({ current, failed, rolledBack }: RolloutCounts) => current + failed + rolledBack;
   // On a tie, fewer `failed` devices win: after a later attempt, a device may remember only that this one failed, and
   // not how.
-  const lead = finished(now) - finished(before) || now.targets - before.targets || before.failed - now.failed;
+  const lead = countFinished(now) - countFinished(before) || now.targets - before.targets || before.failed - now.failed;
   return lead === 0 ? COUNTS.some((name) => now[name] !== before[name]) : lead > 0;
 }
 
@@ -137,7 +137,7 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   const records = [...stored];
   for (const snapshot of snapshots) {
     const known = rolloutOf(snapshot.resource, records);
-    const furthest = known === undefined || isNews(snapshot, known) ? recordOf(snapshot, known) : known;
+    const furthest = known === undefined || shouldReplaceCounts(snapshot, known) ? recordOf(snapshot, known) : known;
     const { resource: { spec: { artifacts, podmanV0 } }, verdict } = snapshot;
     const good = verdict === undefined ? furthest.good : verdict === "good";
     // The artifacts and the workload are always copied from the spec, so that the record has the latest URLs.

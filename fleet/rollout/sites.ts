@@ -19,10 +19,10 @@ export function spreadOverSites<T>(devices: Iterable<T>, count: number, facts: S
   const { busy = [], isEligible = () => true, siteOf } = facts;
   if (count <= 0) return [];
   const loads = new Map<string, number>();
-  const load = (site: string | undefined) => {
+  const countAtSite = (site: string | undefined) => {
     if (site !== undefined) addCount(loads, site, 1);
   };
-  for (const device of busy) load(siteOf(device));
+  for (const device of busy) countAtSite(siteOf(device));
 
   // Round N has the devices that would find N others at work in their site.
   const rounds: T[][] = [];
@@ -31,7 +31,7 @@ export function spreadOverSites<T>(devices: Iterable<T>, count: number, facts: S
     const site = siteOf(device);
     const round = site === undefined ? 0 : loads.get(site) ?? 0;
     if (round >= lastRound || !isEligible(device)) continue;
-    load(site);
+    countAtSite(site);
     (rounds[round] ??= []).push(device);
     if (++kept < count) continue;
     // Enough are chosen, so from now on a device can only replace one of a later round.

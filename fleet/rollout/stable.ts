@@ -39,12 +39,12 @@ export function nextStableVersions(
   // Devices compare only an agent's version number, so earlier artifacts of the same number cannot be a rollback
   // target.
   const others = older.filter(({ release }) => release === undefined || release.version !== present.release?.version);
-  if (verdict === "good") return trimmed([defined({ ...present, isObserved: !isFinal || undefined }), ...others]);
+  if (verdict === "good") return trimVersions([defined({ ...present, isObserved: !isFinal || undefined }), ...others]);
   if (known === undefined || (verdict === "bad" && !isFinal)) return older;
   return [defined({ ...known, release: present.release }), ...older];
 }
 
-function trimmed(versions: readonly StableVersion[]): StableVersion[] {
+function trimVersions(versions: readonly StableVersion[]): StableVersion[] {
   const kept = versions.slice(0, STABLE_VERSIONS_MAX);
   while (kept.length > 2 && JSON.stringify(kept).length > LIST_MAX_BYTES) kept.pop();
   return kept;

@@ -36,7 +36,7 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
   if (settings.paused) return undefined;
   if (hold?.reason === "NoCanaryOnline") {
     const canaries = targets.entries().filter(([, target]) => isCanary(target) && !isPresent(target));
-    return summed(canaries.map(([id]): Delay => ({ id, reason: "CanariesAway" })).toArray());
+    return groupDelays(canaries.map(([id]): Delay => ({ id, reason: "CanariesAway" })).toArray());
   }
   if (hold !== undefined) return undefined;
 
@@ -44,14 +44,14 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
   let areOthersReady = false;
   for (const [id, target] of targets) {
     if (!isUnfinished(target)) continue;
-    if (hindrance(target, nowMs) !== undefined) unfinished.push(id);
+    if (obstacleOf(target, nowMs) !== undefined) unfinished.push(id);
     else if (target.stage === "underWay" || gateOf(record, settings, id, target) === "open") return undefined;
     else areOthersReady = true;
   }
   // Every canary was offline throughout its last change window. Each night the rollout would find these canaries gone,
   // and each morning it would choose them again.
   if (members.length > 0 && members.every(({ id }) => targets.get(id)?.window?.wasAbsent)) {
-    return summed(members.map(({ id }) => ({ id, reason: "CanariesOffInWindow" })));
+    return groupDelays(members.map(({ id }) => ({ id, reason: "CanariesOffInWindow" })));
   }
 
   // While devices wait for a later wave, only the canaries and the current wave are reported as delays.
@@ -63,7 +63,7 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
   const delays = [...new Set([...placed, ...rest])].flatMap((id): Delay[] => {
     const target = targets.get(id);
     if (target === undefined || !(isUnfinished(target) || target.stage === "done")) return [];
-    const delay = hindrance(target, nowMs);
+    const delay = obstacleOf(target, nowMs);
     if (delay !== undefined) return [{ id, ...delay }];
     // A device that has restarted keeps its soak in the record, but will never finish it.
     const { result, soak } = judgeAttempt(target, soaks.get(id), { nowMs, soakMs, isOutage: false });
@@ -74,7 +74,7 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
   });
   const pauseEndsMs = cohorts.flatMap(({ passedAt }) => passedAt ? Date.parse(passedAt) + soakMs : []);
   const pause = areOthersReady && pauseEndsMs.length > 0 ? Math.min(...pauseEndsMs) : undefined;
-  return summed(delays, pause);
+  return groupDelays(delays, pause);
 }
 
 function isUnfinished(target: Target | undefined): boolean {
@@ -84,7 +84,7 @@ function isUnfinished(target: Target | undefined): boolean {
 }
 
 /** Why the device could not go on even if the rollout allowed it to. */
-function hindrance(target: Target, nowMs: number): Omit<Delay, "id"> | undefined {
+function obstacleOf(target: Target, nowMs: number): Omit<Delay, "id"> | undefined {
   const { backByMs, deferral, isOnHold, isOnline, stage, window } = target;
   if (isOnHold) return { reason: "OnHold" };
   if (window !== undefined && window.opensMs > nowMs) return { reason: "Window", untilMs: window.opensMs };
@@ -97,7 +97,7 @@ function hindrance(target: Target, nowMs: number): Omit<Delay, "id"> | undefined
  *
  * @param pauseEndsMs When the first wave that has passed may widen
  */
-function summed(delays: readonly Delay[], pauseEndsMs?: number): Awaited[] | undefined {
+function groupDelays(delays: readonly Delay[], pauseEndsMs?: number): Awaited[] | undefined {
   const byReason = Map.groupBy(delays, ({ reason }) => reason);
   const list = AWAITED_REASONS.flatMap((reason): Awaited[] => {
     if (reason === "NextWave") return pauseEndsMs ? [{ reason, until: new Date(pauseEndsMs).toISOString() }] : [];

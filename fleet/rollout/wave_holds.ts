@@ -12,10 +12,10 @@ import { isIdle, type WaveFacts } from "./places.ts";
 import { isTrying } from "./target.ts";
 import {
   areAtMost,
-  having,
   LOST_ONE_IN,
   lostIn,
   type Place,
+  placesWithRole,
   roomIn,
   SLOW_ONE_IN,
   type Wave,
@@ -46,10 +46,10 @@ function restartsIn(wave: Wave, { phase }: RolloutRecord): Problem | undefined {
 /** Why a full wave keeps online devices waiting, unless it can still pass. */
 function blockageIn(wave: Wave): Problem | undefined {
   if (roomIn(wave) > 0) return undefined;
-  const failed = having(wave, "failed");
+  const failed = placesWithRole(wave, "failed");
   if (!areAtMost(wave, failed.length, LOST_ONE_IN)) return problemIn(wave, "WaveFailed", failed, "failed or restarted");
-  const stuck = having(wave, "late", "gone");
-  const late = having(wave, "late").length;
+  const stuck = placesWithRole(wave, "late", "gone");
+  const late = placesWithRole(wave, "late").length;
   const mayPass = areAtMost(wave, late + lostIn(wave).length, late > 0 ? SLOW_ONE_IN : LOST_ONE_IN);
   if (mayPass || stuck.length === 0) return undefined;
   return problemIn(wave, "WaveStuck", stuck, "have made no progress for an hour");

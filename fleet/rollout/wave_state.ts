@@ -73,7 +73,7 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
   const hasPass = all.some(({ role }) => role === "passed");
   // Healthy devices are replaced only after a pass, and only up to the wave's size. If no device gets the change to
   // run, or too many do not, the cause may well be the change.
-  const spared = sparedAmong(all, record, hasPass && !isHoldInherited(record) ? size : 0);
+  const spared = selectSpared(all, record, hasPass && !isHoldInherited(record) ? size : 0);
 
   const listed = new Set(record.cohorts?.flatMap(placesOf));
   const names = cohorts.map(({ name }) => name);
@@ -101,7 +101,7 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
  *
  * @param healthyMax How many may be selected that were neither failing nor unfit before
  */
-function sparedAmong(places: readonly Place[], { phase }: RolloutRecord, healthyMax: number): Set<Place> {
+function selectSpared(places: readonly Place[], { phase }: RolloutRecord, healthyMax: number): Set<Place> {
   // After success, many new devices are switched off for shipping as soon as they are ready.
   const isShipped = ({ result, target }: Place) =>
     phase === "Succeeded" && result !== "passed" && target?.stage === "done" && !target.isOnline;
@@ -134,7 +134,7 @@ function roleOf(result: Result, target: Target | undefined, nowMs: number): Role
   return "failed";
 }
 
-export function having({ places }: Wave, ...roles: Role[]): Place[] {
+export function placesWithRole({ places }: Wave, ...roles: Role[]): Place[] {
   return places.filter(({ role }) => roles.includes(role));
 }
 
@@ -153,12 +153,12 @@ export function areAtMost({ excused, places }: Wave, devices: number, oneIn: num
  * waits, because an outage may hide that the change took them down.
  */
 export function lostIn(wave: Wave): Place[] {
-  const areFew = areAtMost(wave, having(wave, "paused").length, SLOW_ONE_IN);
-  return areFew ? having(wave, "failed", "gone", "paused") : having(wave, "failed", "gone");
+  const areFew = areAtMost(wave, placesWithRole(wave, "paused").length, SLOW_ONE_IN);
+  return areFew ? placesWithRole(wave, "failed", "gone", "paused") : placesWithRole(wave, "failed", "gone");
 }
 
 /** Whether a wave has passed: four in five of its devices have, or half have and the rest are in {@link lostIn}. */
 export function hasPassed(wave: Wave): boolean {
-  const unfinished = wave.places.length - having(wave, "passed").length;
+  const unfinished = wave.places.length - placesWithRole(wave, "passed").length;
   return areAtMost(wave, unfinished, lostIn(wave).length === unfinished ? LOST_ONE_IN : SLOW_ONE_IN);
 }

@@ -23,7 +23,16 @@ import { BRAKE_FAILURES_MIN } from "./groups.ts";
 import { isIdle, newCohort, type WaveFacts } from "./places.ts";
 import { highestRanked, kindLabels, type Member, sample, traitOf } from "./sample.ts";
 import { isImpaired } from "./target.ts";
-import { hasPassed, having, judgePlaces, type Place, roomIn, SLOW_ONE_IN, type Wave, wavesOf } from "./wave_state.ts";
+import {
+  hasPassed,
+  judgePlaces,
+  type Place,
+  placesWithRole,
+  roomIn,
+  SLOW_ONE_IN,
+  type Wave,
+  wavesOf,
+} from "./wave_state.ts";
 
 /** How many times as large as the wave before it a wave is. */
 export const WAVE_GROWTH = 10;
@@ -53,7 +62,7 @@ export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] 
  * because a device is declared offline only after minutes.
  */
 function areFirstAlive(wave: Wave, { nowMs, overdueMs }: WaveFacts): boolean {
-  const first = having(wave, "passed").slice(0, FIRST_WAVE_SIZE).flatMap(({ target }) => target ?? []);
+  const first = placesWithRole(wave, "passed").slice(0, FIRST_WAVE_SIZE).flatMap(({ target }) => target ?? []);
   const overdue = first.filter(({ extraSilenceMs, heartbeatAtMs = nowMs, isOnline, process }) =>
     isOnline && nowMs - Math.max(heartbeatAtMs, process?.sinceMs ?? 0) > overdueMs + extraSilenceMs
   );
@@ -174,7 +183,7 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
   const more = open.filter(({ tried }) => !tried.some(({ role }) => role === "busy"))
     .flatMap(({ tried, waiting }) => draw(waiting, TRIES_PER_KIND - tried.length));
   // The devices that have tried and not passed may have been harmed, so they count against the limit of ten.
-  const unpassed = wave.places.length - having(wave, "passed").length - wave.excused;
+  const unpassed = wave.places.length - placesWithRole(wave, "passed").length - wave.excused;
   const extraRoom = FIRST_WAVE_SIZE - Math.max(0, unpassed);
   // The map removes duplicates, because one device may be drawn for two of its labels.
   return extraRoom > 0 ? [...new Map(more)].slice(0, extraRoom) : [];

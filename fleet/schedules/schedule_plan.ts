@@ -41,7 +41,7 @@ export interface Trigger {
 }
 
 /** What the schedule's own status may have forgotten. */
-interface Past {
+interface ScheduleHistory {
   /** Triggers that the history shows as run or skipped, each with its run if that still exists. */
   readonly handled: readonly (Trigger & { readonly run: TaskRun | null })[];
   /** When NATS was last restored. The history may no longer show whether an earlier trigger has run. */
@@ -64,7 +64,7 @@ export interface SchedulePlan {
  */
 const NAME_PREFIX_CHARS = 29;
 
-const iso = (ms: number) => new Date(ms).toISOString();
+const toInstant = (ms: number) => new Date(ms).toISOString();
 const latestMs = (...times: (string | undefined)[]) => Math.max(...times.map((time) => time ? Date.parse(time) : 0));
 
 /**
@@ -114,7 +114,7 @@ export function planSchedule(
   run: TaskRun | null,
   nowMs: number,
   askedAtMs = nowMs,
-  { handled, restoredAt = "" }: Past = { handled: [] },
+  { handled, restoredAt = "" }: ScheduleHistory = { handled: [] },
 ): SchedulePlan {
   const { metadata, spec, status: stored } = schedule;
   const status: Draft = { ...stored, observedGeneration: metadata.generation };
@@ -138,7 +138,7 @@ export function planSchedule(
   const ticks = accepted.status === "True" ? parsed : undefined;
   if (status.cron !== ticks?.cron) {
     // Moving a schedule to an hour ago must not start a run.
-    status.since = stored === undefined && metadata.generation === 1 ? metadata.creationTimestamp : iso(nowMs);
+    status.since = stored === undefined && metadata.generation === 1 ? metadata.creationTimestamp : toInstant(nowMs);
     status.cron = ticks?.cron;
   }
 
@@ -151,9 +151,9 @@ export function planSchedule(
     if (dueAt !== undefined && Date.parse(dueAt) <= nowMs) {
       claimOrSkip(status, { dueAt, manual: true }, RUN_REQUEST_LATE_MAX_MS, nowMs, restoredAt);
     }
-    nextMs = ticks.after(latestMs(iso(nowMs), status.since, status.lastTick));
+    nextMs = ticks.after(latestMs(toInstant(nowMs), status.since, status.lastTick));
   }
-  status.nextTick = isSuspended || nextMs === Infinity ? undefined : iso(nextMs);
+  status.nextTick = isSuspended || nextMs === Infinity ? undefined : toInstant(nextMs);
   const dueMs = [nextMs, latestMs(status.claim?.expiresAt), latestMs(spec.runRequestedAt)];
   return {
     status: defined(status),
@@ -174,7 +174,7 @@ function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs:
     status.lastRun = runRecord(run, claim, nowMs);
   } else if (lastRun !== undefined && lastRun.completedAt === undefined) {
     status.lastRun = run === null
-      ? { ...lastRun, phase: "Deleted", completedAt: iso(nowMs) }
+      ? { ...lastRun, phase: "Deleted", completedAt: toInstant(nowMs) }
       : runRecord(run, lastRun, nowMs);
   }
 }
@@ -188,9 +188,9 @@ function newStop(before: Draft["lastRun"], run: Draft["lastRun"]): Draft["stoppe
 
 function runRecord({ metadata, spec, status }: TaskRun, { dueAt, manual }: Trigger, nowMs: number): Draft["lastRun"] {
   const phase = status?.phase ?? "Planning";
-  const expiresAt = iso(runDeadlineMs({ metadata, spec }));
+  const expiresAt = toInstant(runDeadlineMs({ metadata, spec }));
   const end = isTerminalRun(phase) &&
-    defined({ reason: status?.reason, completedAt: status?.completedAt ?? iso(nowMs) });
+    defined({ reason: status?.reason, completedAt: status?.completedAt ?? toInstant(nowMs) });
   const unprovenCanary = status?.unprovenCanary;
   return defined({ name: metadata.name, dueAt, manual, phase, expiresAt, unprovenCanary, ...end });
 }
@@ -199,7 +199,7 @@ function handleTick(status: Draft, ticks: Ticks, isSuspended: boolean, nowMs: nu
   const handledMs = latestMs(status.since, status.lastTick);
   const tickMs = ticks.latest(handledMs, nowMs);
   if (tickMs === undefined) return;
-  const tick = { dueAt: iso(tickMs), manual: false };
+  const tick = { dueAt: toInstant(tickMs), manual: false };
   // The claimed tick may yet get its run, so it is not called skipped.
   if (status.claim?.manual === false && status.claim.dueAt === tick.dueAt) return;
   if (status.stoppedBy !== undefined) {
@@ -208,7 +208,12 @@ function handleTick(status: Draft, ticks: Ticks, isSuspended: boolean, nowMs: nu
   if (isSuspended) return skip(status, tick, "Suspended", "the schedule was suspended");
   const missedMs = status.claim === undefined ? ticks.latest(handledMs, tickMs - 1) : undefined;
   if (missedMs !== undefined) {
-    skip(status, { dueAt: iso(missedMs), manual: false }, "TooLate", "no operator could start it before the next tick");
+    skip(
+      status,
+      { dueAt: toInstant(missedMs), manual: false },
+      "TooLate",
+      "no operator could start it before the next tick",
+    );
   }
   claimOrSkip(status, tick, ticks.lateMaxMs(tickMs), nowMs, restoredAt);
 }
@@ -229,7 +234,7 @@ function claimOrSkip(status: Draft, trigger: Trigger, lateMaxMs: number, nowMs: 
   } else if (nowMs - Date.parse(dueAt) > lateMaxMs) {
     skip(status, trigger, "TooLate", `no operator could start it within ${age(lateMaxMs)}`);
   } else if (lastRun === undefined || lastRun.completedAt !== undefined) {
-    status.claim = { ...trigger, expiresAt: iso(nowMs + RUN_CLAIM_MS) };
+    status.claim = { ...trigger, expiresAt: toInstant(nowMs + RUN_CLAIM_MS) };
   }
 }
 
@@ -240,5 +245,5 @@ function skip(status: Draft, trigger: Trigger, reason: SkipReason, message: stri
 
 function markHandled(status: Draft, { dueAt, manual }: Trigger): void {
   const mark = manual ? "lastRequest" : "lastTick";
-  status[mark] = iso(latestMs(status[mark], dueAt));
+  status[mark] = toInstant(latestMs(status[mark], dueAt));
 }

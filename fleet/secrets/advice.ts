@@ -15,7 +15,7 @@ import { describeAction, type SuggestedAction } from "../display/suggestions.ts"
  *
  * @param problems The deployment's problems with secrets. They show a secret that was deleted after its rollout began
  */
-export function wayBackOf(
+export function valueRollbackOf(
   { action, device, group, name, type }: ValueChange,
   problems: readonly SecretProblem[] = [],
 ): { suggested: SuggestedAction | ShellCommand; text: string } {

@@ -78,8 +78,11 @@ export function installedBeforeMs(view: FleetView, subject: string): number {
   return times.sort((a, b) => a - b)[Math.floor(times.length / 2)] ?? Number.MAX_SAFE_INTEGER;
 }
 
-function changesFor({ changesBeforeHolds, recentChanges }: FleetView, subject: string): FleetView["recentChanges"] {
-  return changesBeforeHolds.get(subject) ?? recentChanges;
+function changesFor(
+  { changesBeforeRolloutHolds, recentChanges }: FleetView,
+  subject: string,
+): FleetView["recentChanges"] {
+  return changesBeforeRolloutHolds.get(subject) ?? recentChanges;
 }
 
 function isReplaced({ subject, version }: RecentChange, { deployments, releases }: FleetView): boolean {

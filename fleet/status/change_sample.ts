@@ -10,7 +10,7 @@ import { conditionOf } from "../resources/conditions.ts";
 import { foundReport, hasCrashed } from "../deployments/reports.ts";
 import { timedState } from "../devices/device_state.ts";
 import { isSilent } from "../devices/health.ts";
-import { DeploymentPasts, readRecentChanges, type RecentChange } from "../devices/recent_changes.ts";
+import { DeploymentHistories, readRecentChanges, type RecentChange } from "../devices/recent_changes.ts";
 import type { DeploymentOnDevice, FleetAccess } from "../ports/fleet_access.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
@@ -32,9 +32,9 @@ const SEARCHED_MAX = 2_000;
  */
 export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): Promise<string | undefined> {
   const nowMs = fleet.nowMs();
-  const pasts = new DeploymentPasts(fleet);
+  const histories = new DeploymentHistories(fleet);
   const sampled = new Map<Device, readonly DeploymentOnDevice[]>();
-  for (const deviceId of sample(view, nowMs)) {
+  for (const deviceId of sampleDevices(view, nowMs)) {
     const device = view.devices.get(deviceId);
     if (device === undefined || sampled.keys().some(({ metadata }) => metadata.name === deviceId)) continue;
     const { found, problem } = await fleet.deployments({ deviceId });
@@ -47,29 +47,29 @@ export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): 
     const changes = new Map<string, readonly RecentChange[]>();
     for (const [device, found] of sampled) {
       const suspects = suspectsOf(resource, device, found);
-      const crashedAtMs = resource === undefined ? timedState(device).fromMs : heldAtMs(resource);
-      changes.set(device.metadata.name, await readRecentChanges(device, suspects, pasts, nowMs, crashedAtMs));
+      const crashedAtMs = resource === undefined ? timedState(device).fromMs : rolloutHoldSinceMs(resource);
+      changes.set(device.metadata.name, await readRecentChanges(device, suspects, histories, nowMs, crashedAtMs));
     }
     return changes;
   };
   // One device can cause holds of several rollouts at different times, so each rollout gets its own list.
   const bySubject = new Map<string, ReadonlyMap<string, readonly RecentChange[]>>();
-  for (const resource of troubled(view)) {
+  for (const resource of troubledResources(view)) {
     const noun = resource.kind === "FleetDeployment" ? "deployment" : "release";
     bySubject.set(`${noun}/${resource.metadata.name}`, await changesBefore(resource));
   }
   view.recentChanges = await changesBefore();
-  view.changesBeforeHolds = bySubject;
+  view.changesBeforeRolloutHolds = bySubject;
   return undefined;
 }
 
-function troubled({ deployments, releases }: FleetView): StagedResource[] {
+function troubledResources({ deployments, releases }: FleetView): StagedResource[] {
   return [...releases.values(), ...deployments.values()].filter(({ status }) =>
     (status?.rollout?.hold || status?.rollout?.dying) && !hasSucceeded(status.rollout)
   );
 }
 
-function heldAtMs(resource: StagedResource): number | undefined {
+function rolloutHoldSinceMs(resource: StagedResource): number | undefined {
   const since = resource.status?.rollout?.hold && conditionOf(resource, "Held")?.lastTransitionTime;
   return Date.parse(since ?? "") || undefined;
 }
@@ -87,27 +87,31 @@ function suspectsOf(resource: StagedResource | undefined, { status }: Device, fo
 }
 
 /** Yields the ids of the devices to read, beginning with those of the gravest findings. */
-function* sample(view: FleetView, nowMs: number): Generator<string> {
-  const silent = (fromMs: number, toMs: number, isMeant: (device: Device) => boolean = () => true) =>
+function* sampleDevices(view: FleetView, nowMs: number): Generator<string> {
+  const sampleSilent = (fromMs: number, toMs: number, isMeant: (device: Device) => boolean = () => true) =>
     view.silentBetween(fromMs, toMs).take(SEARCHED_MAX).filter(isMeant).take(PER_FINDING_MAX)
       .map(({ metadata }) => metadata.name);
-  for (const resource of troubled(view)) {
+  for (const resource of troubledResources(view)) {
     const { hold, startedAt = "" } = resource.status?.rollout ?? {};
     if (hold?.device !== undefined) yield hold.device;
-    yield* crashing(resource, view).take(PER_FINDING_MAX);
-    yield* silent(Date.parse(startedAt), heldAtMs(resource) ?? nowMs, (device) => isTarget(resource, device));
+    yield* sampleCrashing(resource, view).take(PER_FINDING_MAX);
+    yield* sampleSilent(
+      Date.parse(startedAt),
+      rolloutHoldSinceMs(resource) ?? nowMs,
+      (device) => isTarget(resource, device),
+    );
   }
   const { burst, silentSites } = view.counts.outages(nowMs);
-  if (burst !== undefined) yield* silent(burst.firstMs, burst.lastMs);
-  yield* silent(0, nowMs);
+  if (burst !== undefined) yield* sampleSilent(burst.firstMs, burst.lastMs);
+  yield* sampleSilent(0, nowMs);
   yield* view.down.failedDevices().take(PER_FINDING_MAX).map(([name]) => name);
   const latestFirst = silentSites.toSorted((a, b) => b.together.firstMs - a.together.firstMs);
   for (const { site, together } of latestFirst.slice(0, SAMPLED_DEVICES_MAX / PER_FINDING_MAX)) {
-    yield* silent(together.firstMs, together.lastMs, (device) => isSilentAt(device, site));
+    yield* sampleSilent(together.firstMs, together.lastMs, (device) => isSilentAt(device, site));
   }
 }
 
-function* crashing(resource: StagedResource, view: FleetView): Generator<string> {
+function* sampleCrashing(resource: StagedResource, view: FleetView): Generator<string> {
   if (resource.kind === "FleetDeployment") {
     const tally = view.deploymentTallies.get(resourceIdentity(resource.metadata).uid);
     for (const [name] of tally?.unhealthy.failedDevices() ?? []) yield name;

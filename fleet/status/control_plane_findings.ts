@@ -24,22 +24,22 @@ export const NOTHING_STARTS = "Devices keep running, but nothing new starts and 
 /** Adds the control plane's findings to the others, and drops those that are only their symptoms. */
 export function withControlPlane(others: readonly Finding[], plane: ControlPlane, nowMs: number): Finding[] {
   const servers = [
-    ...certificate(plane, nowMs),
-    ...replicas(plane),
-    ...unavailableBuckets(plane),
-    ...oldBackup(plane, nowMs),
-    ...heartbeatsInMemory(plane),
+    ...certificateFindings(plane, nowMs),
+    ...replicaFindings(plane),
+    ...unavailableBucketFindings(plane),
+    ...oldBackupFindings(plane, nowMs),
+    ...heartbeatStorageFindings(plane),
   ];
   // The resources of a store that is not in use say nothing about the fleet.
-  if (plane.wrongStore !== undefined) return [wrongStore(plane.wrongStore), ...servers];
+  if (plane.wrongStore !== undefined) return [wrongStoreFinding(plane.wrongStore), ...servers];
   const down = others.find(({ code }) => code === "OperatorDown");
-  const causes = [...restoreHold(plane), ...fullDisk(plane), ...standby(plane, down)];
+  const causes = [...restoreHoldFindings(plane), ...fullDiskFindings(plane), ...standbyFindings(plane, down)];
   const isExplained = causes.length > 0 && (down !== undefined || causes.some(({ urgent }) => urgent));
   // Only a working operator registers new devices.
   const loss = down === undefined && plane.hold === undefined ? plane : { lost: plane.lost };
   return [
     ...causes,
-    ...lostStore(loss),
+    ...lostStoreFindings(loss),
     ...servers,
     ...joinFindings(plane),
     ...others.filter(({ code }) => !isExplained || !SYMPTOMS.has(code)),
@@ -56,15 +56,18 @@ function wrongStoreText({ active, own }: NonNullable<ControlPlane["wrongStore"]>
 }
 
 function lossText({ lost, unregistered }: ControlPlane): string | undefined {
-  const named = (missing: Missing | undefined, noun: string) =>
+  const missingText = (missing: Missing | undefined, noun: string) =>
     missing?.count ? `${counted(missing.count, noun)} (${partialList(missing.names, missing.count)})` : undefined;
-  const devices = named(lost?.devices, "device");
+  const devices = missingText(lost?.devices, "device");
   const orGroups = devices && `${devices} or ${lost?.devices.count === 1 ? "its" : "their"} groups`;
-  const parts = joined([named(unregistered, "device") ?? orGroups, named(lost?.deployments, "deployment")], " and ");
+  const parts = joined(
+    [missingText(unregistered, "device") ?? orGroups, missingText(lost?.deployments, "deployment")],
+    " and ",
+  );
   return parts && `the store lacks ${parts}`;
 }
 
-function wrongStore(stores: NonNullable<ControlPlane["wrongStore"]>): Finding {
+function wrongStoreFinding(stores: NonNullable<ControlPlane["wrongStore"]>): Finding {
   const { namespace } = stores.active;
   return {
     code: "WrongStore",
@@ -80,7 +83,7 @@ function wrongStore(stores: NonNullable<ControlPlane["wrongStore"]>): Finding {
   };
 }
 
-function* lostStore(plane: ControlPlane): Iterable<Finding> {
+function* lostStoreFindings(plane: ControlPlane): Iterable<Finding> {
   const text = lossText(plane);
   if (text === undefined) return;
   yield {
@@ -95,7 +98,7 @@ function* lostStore(plane: ControlPlane): Iterable<Finding> {
   };
 }
 
-function* restoreHold({ hold }: ControlPlane): Iterable<Finding> {
+function* restoreHoldFindings({ hold }: ControlPlane): Iterable<Finding> {
   if (hold === undefined) return;
   const isDone = hold.hold === "restored";
   yield {
@@ -119,7 +122,7 @@ function* restoreHold({ hold }: ControlPlane): Iterable<Finding> {
  *
  * @param down The `OperatorDown` finding, if any, whose urgency this finding takes over
  */
-function* standby({ standby }: ControlPlane, down: Finding | undefined): Iterable<Finding> {
+function* standbyFindings({ standby }: ControlPlane, down: Finding | undefined): Iterable<Finding> {
   if (standby === undefined) return;
   yield {
     code: "OperatorStandingBy",
@@ -133,7 +136,7 @@ function* standby({ standby }: ControlPlane, down: Finding | undefined): Iterabl
   };
 }
 
-function* fullDisk({ disk }: ControlPlane): Iterable<Finding> {
+function* fullDiskFindings({ disk }: ControlPlane): Iterable<Finding> {
   if (disk === undefined) return;
   yield {
     code: "ServerDiskFull",
@@ -147,7 +150,7 @@ function* fullDisk({ disk }: ControlPlane): Iterable<Finding> {
   };
 }
 
-function* unavailableBuckets({ buckets }: ControlPlane): Iterable<Finding> {
+function* unavailableBucketFindings({ buckets }: ControlPlane): Iterable<Finding> {
   if (buckets === undefined) return;
   yield {
     code: "BucketsUnavailable",
@@ -164,7 +167,7 @@ function* unavailableBuckets({ buckets }: ControlPlane): Iterable<Finding> {
   };
 }
 
-function* oldBackup({ backup }: ControlPlane, nowMs: number): Iterable<Finding> {
+function* oldBackupFindings({ backup }: ControlPlane, nowMs: number): Iterable<Finding> {
   if (backup === undefined) return;
   yield {
     code: "BackupOld",
@@ -178,7 +181,7 @@ function* oldBackup({ backup }: ControlPlane, nowMs: number): Iterable<Finding> 
   };
 }
 
-function* heartbeatsInMemory({ heartbeats }: ControlPlane): Iterable<Finding> {
+function* heartbeatStorageFindings({ heartbeats }: ControlPlane): Iterable<Finding> {
   if (heartbeats === undefined) return;
   yield {
     code: "HeartbeatsInMemory",
@@ -192,7 +195,7 @@ function* heartbeatsInMemory({ heartbeats }: ControlPlane): Iterable<Finding> {
   };
 }
 
-function* certificate({ certificate }: ControlPlane, nowMs: number): Iterable<Finding> {
+function* certificateFindings({ certificate }: ControlPlane, nowMs: number): Iterable<Finding> {
   if (certificate === undefined) return;
   const atMs = Date.parse(certificate.expiresAt);
   if (atMs - nowMs >= CREDENTIALS_EXPIRY_WARNING_MS) return;
@@ -211,7 +214,7 @@ function* certificate({ certificate }: ControlPlane, nowMs: number): Iterable<Fi
   };
 }
 
-function* replicas({ replicas }: ControlPlane): Iterable<Finding> {
+function* replicaFindings({ replicas }: ControlPlane): Iterable<Finding> {
   for (const { bucket, buckets, isOffline, name, since } of replicas?.servers ?? []) {
     const which = buckets === 1 ? `bucket ${bucket}` : `${buckets} buckets, such as ${bucket},`;
     yield {

@@ -7,7 +7,7 @@
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { ShellCommand } from "../../lib/shell_command.ts";
 import { timedState } from "../devices/device_state.ts";
-import { isHeld, isSilent } from "../devices/health.ts";
+import { hasDeviceHoldCondition, isSilent } from "../devices/health.ts";
 import { counted } from "../display/format.ts";
 import type { Hint, SuggestedAction } from "../display/suggestions.ts";
 import type { Standing, Tally } from "../rollout/tally.ts";
@@ -163,7 +163,7 @@ export function silenceLines(silence: Tally): string[] {
 export function silenceStanding(device: Device): Standing {
   const { spec, status } = device;
   // A device on hold may have been switched off on purpose.
-  if (status === undefined || spec.retired !== undefined || isHeld(device)) return {};
+  if (status === undefined || spec.retired !== undefined || hasDeviceHoldCondition(device)) return {};
   if (timedState(device).excuse !== undefined) return {};
   if (isSilent(status)) return { device, outcome: { kind: "failed", atMs: 0 } };
   return status.liveness === "Online" ? { device, outcome: { kind: "succeeded", atMs: 0 } } : {};

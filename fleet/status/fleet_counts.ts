@@ -5,7 +5,7 @@
  * @module
  */
 import type { Device, Liveness } from "../../contracts/membership/device_resource.ts";
-import { type DeviceProblemCode, deviceProblems, isHeld, upgradingSinceMs } from "../devices/health.ts";
+import { type DeviceProblemCode, deviceProblems, hasDeviceHoldCondition, upgradingSinceMs } from "../devices/health.ts";
 import { FAILING_STATES, targetState } from "../releases/release_counts.ts";
 import { addCount, Timeline } from "../rollout/timeline.ts";
 import { SITE_LABEL } from "../rollout/target.ts";
@@ -39,7 +39,7 @@ export class FleetCounts {
   readonly #problems = new Map<DeviceProblemCode, number>();
   readonly #upgrades = new Timeline();
   readonly #patches = new Timeline();
-  #held = 0;
+  #devicesOnHold = 0;
 
   /**
    * Updates the counts when a device changes. Null stands for a device that does not exist. The caller must pass as
@@ -59,8 +59,8 @@ export class FleetCounts {
     return { ...this.#liveness };
   }
 
-  get held(): number {
-    return this.#held;
+  get devicesOnHold(): number {
+    return this.#devicesOnHold;
   }
 
   withProblem(code: DeviceProblemCode): number {
@@ -109,7 +109,7 @@ export class FleetCounts {
     for (const { code } of problems) addCount(this.#problems, code, by);
     const upgradingMs = upgradingSinceMs(device, problems);
     if (upgradingMs !== undefined) this.#upgrades.add(upgradingMs, by);
-    if (isHeld(device)) this.#held += by;
+    if (hasDeviceHoldCondition(device)) this.#devicesOnHold += by;
     this.patching.count(device, by);
     if (status?.systemUpgradedAt !== undefined) this.#patches.add(Date.parse(status.systemUpgradedAt), by);
     const liveness = status?.liveness ?? "Unknown";

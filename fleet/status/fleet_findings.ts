@@ -25,7 +25,7 @@ export const QUARANTINED_URGENT_MIN = 2;
 export const BUCKET_FULL_PERCENT = 90;
 
 export function fleetFindings(view: FleetView, nowMs: number): Finding[] {
-  return [operatorDown, quarantined, credentials, fullBuckets]
+  return [operatorDownFindings, quarantineFindings, credentialsFindings, fullBucketFindings]
     .flatMap((find) => [...find(view, nowMs)]);
 }
 
@@ -49,7 +49,7 @@ function* overdueWork(view: FleetView): Iterable<OverdueWork> {
 }
 
 /** Detects that no operator is running, from work that is overdue, including the operators' heartbeat. */
-function* operatorDown(view: FleetView, nowMs: number): Iterable<Finding> {
+function* operatorDownFindings(view: FleetView, nowMs: number): Iterable<Finding> {
   const waitedMs = ({ sinceMs = nowMs - LIVENESS_OVERDUE_MS }: OverdueWork) => nowMs - sinceMs;
   const [oldest] = [...overdueWork(view)].sort((a, b) => waitedMs(b) - waitedMs(a));
   if (oldest === undefined || waitedMs(oldest) < LIVENESS_OVERDUE_MS) return;
@@ -70,7 +70,7 @@ function namesOf(devices: readonly Device[]): string {
   return someNames(devices.map(({ metadata }) => metadata.name));
 }
 
-function* quarantined(view: FleetView, nowMs: number): Iterable<Finding> {
+function* quarantineFindings(view: FleetView, nowMs: number): Iterable<Finding> {
   const all = [...view.affectedBy("DevicesQuarantined").names()].sort().flatMap((name) => view.devices.get(name) ?? []);
   const byRelease = Map.groupBy(all, ({ status }) => status?.upgrade?.releaseName);
   for (const [name, devices] of byRelease) {
@@ -98,7 +98,7 @@ function* quarantined(view: FleetView, nowMs: number): Iterable<Finding> {
   }
 }
 
-function* credentials({ counts, firstToExpire }: FleetView, nowMs: number): Iterable<Finding> {
+function* credentialsFindings({ counts, firstToExpire }: FleetView, nowMs: number): Iterable<Finding> {
   const atMs = counts.credentialsExpireAtMs;
   if (atMs === undefined || atMs - nowMs >= CREDENTIALS_EXPIRY_WARNING_MS) return;
   const urgent = atMs - nowMs < CREDENTIALS_EXPIRY_URGENT_MS;
@@ -116,7 +116,7 @@ function* credentials({ counts, firstToExpire }: FleetView, nowMs: number): Iter
   };
 }
 
-function* fullBuckets({ buckets }: FleetView): Iterable<Finding> {
+function* fullBucketFindings({ buckets }: FleetView): Iterable<Finding> {
   for (const [name, { maxBytes, usedBytes }] of buckets) {
     if (100 * usedBytes <= BUCKET_FULL_PERCENT * maxBytes) continue;
     yield {

@@ -66,7 +66,7 @@ export class FleetView {
    * The rollouts that were held because devices went offline or kept crashing, newest first, including those of deleted
    * resources.
    */
-  deadly: readonly { readonly kind: StagedKind; readonly record: RolloutHistoryRecord }[] = [];
+  harmfulRollouts: readonly { readonly kind: StagedKind; readonly record: RolloutHistoryRecord }[] = [];
 
   /** What a sample of the silent and crashing devices installed shortly before, by device. */
   recentChanges: ReadonlyMap<string, readonly RecentChange[]> = new Map();
@@ -74,7 +74,7 @@ export class FleetView {
    * Like `recentChanges`, for each rollout that is held or may not work, keyed by its subject. An online device's
    * changes are dated from the start of that hold.
    */
-  changesBeforeHolds: ReadonlyMap<string, FleetView["recentChanges"]> = new Map();
+  changesBeforeRolloutHolds: ReadonlyMap<string, FleetView["recentChanges"]> = new Map();
 
   /** Findings about images and registries. They are cached, because finding them needs every status. */
   imageFindings: readonly Finding[] = [];

@@ -10,7 +10,7 @@ import type { RolloutHold } from "../../contracts/rollouts/rollout_record.ts";
 import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { conditionOf } from "../resources/conditions.ts";
-import { isHeld, isSilent } from "../devices/health.ts";
+import { hasDeviceHoldCondition, isSilent } from "../devices/health.ts";
 import { counted, someNames } from "../display/format.ts";
 import { workloadTitle } from "../display/images.ts";
 import { describeAction, devicesAction, type Hint, hint, rolloutAction } from "../display/suggestions.ts";
@@ -21,7 +21,7 @@ import type { StagedResource } from "../ports/resource_store.ts";
 import { dyingText, hasSucceeded, holdInForce } from "../rollout/conditions.ts";
 import { holdRule } from "../rollout/holds.ts";
 import { Tally, URGENT_DEVICES_MIN } from "../rollout/tally.ts";
-import { setSecretCommand, wayBackOf } from "../secrets/advice.ts";
+import { setSecretCommand, valueRollbackOf } from "../secrets/advice.ts";
 import { valueChangeText } from "../secrets/catalog.ts";
 import { namedBy } from "../secrets/device_values.ts";
 import { otherChangeLines } from "./change_lines.ts";
@@ -46,9 +46,9 @@ function valueChangeOf(resource: StagedResource): ValueChange | undefined {
   return resource.kind === "FleetDeployment" ? resource.status?.valueChange : undefined;
 }
 
-function valueWayBack(resource: StagedResource) {
+function valueRollbackFor(resource: StagedResource) {
   if (resource.kind !== "FleetDeployment" || resource.status?.valueChange === undefined) return undefined;
-  return wayBackOf(resource.status.valueChange, resource.status.secretProblems);
+  return valueRollbackOf(resource.status.valueChange, resource.status.secretProblems);
 }
 
 /** Names the change that is being rolled out, such as `Version 1.2.0` or `app:1.4 (workload 3fa9c2d1e07b)`. */
@@ -62,13 +62,13 @@ function succeededOn(resource: StagedResource): number {
   return (resource.kind === "AgentRelease" ? resource.status?.current : resource.status?.ready) ?? 0;
 }
 
-export function holdOn(resource: StagedResource): RolloutHold | undefined {
+export function rolloutHoldOf(resource: StagedResource): RolloutHold | undefined {
   return holdInForce(resource.status?.rollout, succeededOn(resource), resource.status?.targets ?? 0);
 }
 
 /** Whether a rollout is held for harm that goes on, or that has only just ended. */
-export function isHoldUrgent(resource: StagedResource, nowMs: number): boolean {
-  const hold = holdOn(resource);
+export function isRolloutHoldUrgent(resource: StagedResource, nowMs: number): boolean {
+  const hold = rolloutHoldOf(resource);
   if (!holdRule(hold)?.isUrgent || hasSucceeded(resource.status?.rollout)) return false;
   return hold?.urgentUntil === undefined || nowMs < Date.parse(hold.urgentUntil);
 }
@@ -118,8 +118,8 @@ function isUndoOffered({ metadata, status }: StagedResource, { undoable }: Fleet
 /** The clause that says how to roll the change back. It is empty if no undo is offered. */
 function undoHint(resource: StagedResource, view: FleetView, condition = ""): Hint {
   if (!isUndoOffered(resource, view)) return hint``;
-  const wayBack = valueWayBack(resource);
-  if (wayBack !== undefined) return hint`; ${condition}${wayBack.text}`;
+  const rollback = valueRollbackFor(resource);
+  if (rollback !== undefined) return hint`; ${condition}${rollback.text}`;
   return hint`; ${condition}${rolloutAction(WORDS[resource.kind].noun, "undo", resource.metadata.name)} rolls it back`;
 }
 
@@ -149,7 +149,7 @@ function silentTargetLines(resource: StagedResource, { devices }: FleetView): st
  *
  * @param failures What is known about the devices on which the change has failed
  */
-export function holdFinding(
+export function rolloutHoldFinding(
   resource: StagedResource,
   view: FleetView,
   failures: readonly string[],
@@ -157,7 +157,7 @@ export function holdFinding(
 ): Finding | undefined {
   const { metadata: { name }, status } = resource;
   const { dying, held, noun } = WORDS[resource.kind];
-  const [hold, title, subject] = [holdOn(resource), changeTitle(resource), `${noun}/${name}`];
+  const [hold, title, subject] = [rolloutHoldOf(resource), changeTitle(resource), `${noun}/${name}`];
   const [proceed, undo] = [rolloutAction(noun, "proceed", name), undoHint(resource, view)];
   const retry = rolloutAction(noun, "retry", name);
   const describe = describeAction(noun, name);
@@ -191,7 +191,7 @@ export function holdFinding(
   const changes = isHarmless || hasSucceeded(status?.rollout) ? [] : otherChangeLines(view, subject, hold.device);
   const why = [`${hold.reason}: ${hold.message}`, ...changes, ...failures.map((line) => withoutCause(line, hold))];
   const remedy = remedyHint(resource, view);
-  const next = (forWaiting: string) => {
+  const nextHint = (forWaiting: string) => {
     const ending = hint`, or someone runs ${proceed}${remedy}`;
     if (targetCounts(resource).waiting > 0) return hint`${forWaiting}${ending}`;
     if (!holdRule(hold)?.outlastsTargets) return hint`No device is waiting for it${remedy}`;
@@ -204,10 +204,10 @@ export function holdFinding(
       urgent: false,
       what: "The rollout has succeeded, but it is held for new devices because other devices have problems",
       why,
-      ...suggestWithNext(devicesAction(noun, name), next("New devices wait until those devices recover")),
+      ...suggestWithNext(devicesAction(noun, name), nextHint("New devices wait until those devices recover")),
     };
   }
-  const urgent = isHoldUrgent(resource, nowMs);
+  const urgent = isRolloutHoldUrgent(resource, nowMs);
   if (!urgent && hold.reason === "DevicesRestarting") {
     return {
       ...common,
@@ -230,7 +230,7 @@ export function holdFinding(
       urgent: false,
       what: `${title} is held at ${succeededOn(resource)} of ${counted(status?.targets ?? 0, "device")}`,
       why,
-      ...suggestWithNext(describe, next(`No more devices get it until ${cure}`)),
+      ...suggestWithNext(describe, nextHint(`No more devices get it until ${cure}`)),
     };
   }
   const areSilent = hold.reason === "DevicesSilent";
@@ -242,7 +242,7 @@ export function holdFinding(
     what: `${title} is held: devices ${areSilent ? "fall silent" : "keep restarting or failing"} after installing it`,
     why: why.toSpliced(1, 0, `One of them is ${hold.device}`, ...areSilent ? silentTargetLines(resource, view) : []),
     ...suggestWithNext(
-      valueWayBack(resource)?.suggested ?? undoOrDescribe,
+      valueRollbackFor(resource)?.suggested ?? undoOrDescribe,
       areSilent
         ? hint`No more devices get it until the silent devices are back and stay online; if they were only switched off, run ${proceed}`
         : hint`No more devices get it, but devices that have it keep it until you roll it back or apply a fix${staysHeld}`,
@@ -263,13 +263,13 @@ function withoutCause(line: string, { message }: RolloutHold): string {
  *
  * @param others Every other finding, so that no device is reported twice
  */
-export function leftForDead(view: FleetView, nowMs: number, others: readonly Finding[]): Finding[] {
+export function unrecoveredDeviceFindings(view: FleetView, nowMs: number, others: readonly Finding[]): Finding[] {
   const findings: Finding[] = [];
-  for (const { kind, record: { died, end, name, podmanV0, version } } of view.deadly) {
+  for (const { kind, record: { died, end, name, podmanV0, version } } of view.harmfulRollouts) {
     if (died === undefined || end === undefined || nowMs - Date.parse(died.at) > SILENCE_URGENT_FOR_MS) continue;
     const { dying: code, noun } = WORDS[kind];
     const subject = `${noun}/${name}`;
-    const dead = died.devices.filter((id) => isStillDead(view.devices.get(id), version, Date.parse(died.at)));
+    const dead = died.devices.filter((id) => isUnrecovered(view.devices.get(id), version, Date.parse(died.at)));
     // Intermittent devices may only be away, unless the change keeps crashing their agent.
     const missed = dead.flatMap((id) => view.devices.get(id) ?? [])
       .filter(({ metadata, status }) => !isIntermittent(metadata) || status?.restartingSince !== undefined);
@@ -294,8 +294,8 @@ export function leftForDead(view: FleetView, nowMs: number, others: readonly Fin
   return findings;
 }
 
-function isStillDead(device: Device | undefined, version: string, diedByMs: number): boolean {
-  if (device?.status === undefined || device.spec.retired !== undefined || isHeld(device)) return false;
+function isUnrecovered(device: Device | undefined, version: string, diedByMs: number): boolean {
+  if (device?.status === undefined || device.spec.retired !== undefined || hasDeviceHoldCondition(device)) return false;
   const { status, status: { agentVersion, livenessSince, restartingSince, upgrade } } = device;
   if (agentVersion === version && restartingSince !== undefined) return true;
   // A device that fell silent in the middle of an upgrade turns `Lost` later, which moves `livenessSince`.

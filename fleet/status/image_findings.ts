@@ -13,7 +13,7 @@ import { describeAction } from "../display/suggestions.ts";
 import type { ImageGroup } from "../ports/fleet_access.ts";
 import { type Finding, REASONS_SHOWN_MAX, suggest } from "./finding.ts";
 
-interface Use {
+interface ImageUse {
   readonly deviceIds: readonly string[];
   readonly deployment: string | undefined;
   readonly image: string;
@@ -94,7 +94,7 @@ function movedTagFindings(groups: readonly ImageGroup[], devices: ReadonlyMap<st
   });
 }
 
-function usesIn({ containers, deployment, deviceIds }: ImageGroup, devices: ReadonlyMap<string, Device>): Use[] {
+function usesIn({ containers, deployment, deviceIds }: ImageGroup, devices: ReadonlyMap<string, Device>): ImageUse[] {
   const inService = deviceIds.filter((id) => devices.get(id)?.spec.retired === undefined);
   return [...Map.groupBy(inService, (id) => devices.get(id)?.status?.arch)].flatMap(([arch, deviceIds]) =>
     containers.flatMap(({ digest, image, imageId }) =>
@@ -103,11 +103,11 @@ function usesIn({ containers, deployment, deviceIds }: ImageGroup, devices: Read
   );
 }
 
-function usersOf(uses: readonly Use[]): Set<string> {
+function usersOf(uses: readonly ImageUse[]): Set<string> {
   return new Set(uses.flatMap(({ deviceIds }) => deviceIds));
 }
 
-function variantText(uses: readonly Use[]): string {
+function variantText(uses: readonly ImageUse[]): string {
   const { arch, digest, imageId } = uses[0] ?? {};
   const names = [...usersOf(uses)].sort();
   const which = digest === undefined ? `Image ${imageId}` : shortDigest(digest);

@@ -12,9 +12,9 @@ import { REFUSED_KEYS_MAX } from "../logins/records.ts";
 import { REFUSAL_COUNTS_MS } from "../logins/refusals.ts";
 import type { Finding } from "./finding.ts";
 
-const named = ({ count, names }: Missing) => `${counted(count, "device")}: ${partialList(names, count)}`;
+const devicesText = ({ count, names }: Missing) => `${counted(count, "device")}: ${partialList(names, count)}`;
 
-function calloutDown({ lastSeenAt }: NonNullable<ControlPlane["callout"]>): Finding {
+function calloutDownFinding({ lastSeenAt }: NonNullable<ControlPlane["callout"]>): Finding {
   const hasStopped = lastSeenAt !== undefined;
   return {
     code: "CalloutDown",
@@ -33,7 +33,7 @@ function calloutDown({ lastSeenAt }: NonNullable<ControlPlane["callout"]>): Find
   };
 }
 
-function joinsRefused({ devices, expiredAt, id, uses }: RefusingToken): Finding {
+function joinsRefusedFinding({ devices, expiredAt, id, uses }: RefusingToken): Finding {
   const states = joined([expiredAt && "has expired", uses === undefined ? undefined : "is used up"], " and ");
   const longer = { option: "--expires", values: expiredAt === undefined ? [] : ["30d"] } as const;
   const total = uses === undefined ? [] : [String(Math.min(uses + devices, FLEET_SIZE_MAX))];
@@ -56,9 +56,9 @@ function joinsRefused({ devices, expiredAt, id, uses }: RefusingToken): Finding 
 
 export function* joinFindings({ callout, disk, joins }: ControlPlane): Iterable<Finding> {
   // On a full disk, a callout that works cannot write its heartbeats.
-  if (callout !== undefined && disk === undefined) yield calloutDown(callout);
+  if (callout !== undefined && disk === undefined) yield calloutDownFinding(callout);
   if (joins === undefined) return;
-  yield* (joins.refusing ?? []).map(joinsRefused);
+  yield* (joins.refusing ?? []).map(joinsRefusedFinding);
   const { notEvicted, returning, unconfirmedTokens, waiting } = joins;
   const common = { subject: "fleet", since: undefined, command: shell`fleetctl device approve` };
   if (notEvicted !== undefined && notEvicted.count > 0) {
@@ -66,7 +66,7 @@ export function* joinFindings({ callout, disk, joins }: ControlPlane): Iterable<
       ...common,
       code: "RevocationPending",
       urgent: true,
-      what: `A revocation has not taken effect for ${named(notEvicted)}`,
+      what: `A revocation has not taken effect for ${devicesText(notEvicted)}`,
       why: ["No callout of this release runs, a NATS server does not answer, or the device has a password"],
       next: "They may still be connected; revoke a device again to see what is left to do",
       command: shell`fleetctl device revoke`,
@@ -77,7 +77,7 @@ export function* joinFindings({ callout, disk, joins }: ControlPlane): Iterable<
       ...common,
       code: "DevicesForgotten",
       urgent: true,
-      what: `NATS has lost the keys of ${named(returning)}`,
+      what: `NATS has lost the keys of ${devicesText(returning)}`,
       why: [
         "They joined after the backup, or the bucket device-logins was lost",
         "Approve these devices again, except any that you had revoked",
@@ -90,7 +90,7 @@ export function* joinFindings({ callout, disk, joins }: ControlPlane): Iterable<
       ...common,
       code: "DevicesWaiting",
       urgent: false,
-      what: `Approval is needed for ${named(waiting)}`,
+      what: `Approval is needed for ${devicesText(waiting)}`,
       why: ["Their join token requires approval, or is unconfirmed since a restore"],
       next: "They keep asking, and get nothing meanwhile",
     };

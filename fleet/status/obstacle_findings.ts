@@ -27,7 +27,7 @@ export const RELEASE_STUCK_AFTER_MS = 3_600_000;
 export const DEPLOYMENT_STUCK_AFTER_MS = 3_600_000;
 
 /** What keeps a release from devices on which it has not failed. */
-export function* obstacles(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
+export function* releaseObstacles(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
   const { creationTimestamp, name } = release.metadata;
   const common = { subject: `release/${name}`, urgent: false };
   const { ineligible, pending } = view.releaseCounts.countsOf(name);

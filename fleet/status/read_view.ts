@@ -11,7 +11,7 @@ import type { TaskRun } from "../../contracts/tasks/task_run.ts";
 import { REBOOT_V1 } from "../../contracts/updater/reboot.ts";
 import { deviceFault, isUnhealthy } from "../deployments/health.ts";
 import { deploymentOutcome, foundReport } from "../deployments/reports.ts";
-import { deviceProblems, isHeld, isSymptom } from "../devices/health.ts";
+import { deviceProblems, hasDeviceHoldCondition, isSymptom } from "../devices/health.ts";
 import { overdueLiveness, staleAtMs } from "../liveness/liveness.ts";
 import { isReportOutdated } from "../devices/sections.ts";
 import { type FleetAccess } from "../ports/fleet_access.ts";
@@ -51,7 +51,7 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
     usage.problem,
     await readOverdueWork(view, fleet, listedAtMs),
     await readControlPlaneState(view, fleet),
-    await readDeadlyRollouts(view, fleet),
+    await readHarmfulRollouts(view, fleet),
     await readImages(view, fleet),
   ];
   await readUndoable(view, fleet);
@@ -118,10 +118,10 @@ export async function readPauses(view: FleetView, fleet: FleetAccess): Promise<u
   view.pausedAt = pausedAt;
 }
 
-export async function readDeadlyRollouts(view: FleetView, fleet: FleetAccess): Problem {
+export async function readHarmfulRollouts(view: FleetView, fleet: FleetAccess): Problem {
   if (view.counts.states.offline + view.counts.withProblem("AgentsRestarting") === 0) return undefined;
   const [releases, deployments] = [await fleet.rollouts(), await fleet.deploymentRollouts()];
-  view.deadly = [
+  view.harmfulRollouts = [
     ...releases.found.map((record) => ({ kind: "AgentRelease" as const, record })),
     ...deployments.found.map((record) => ({ kind: "FleetDeployment" as const, record })),
   ].filter(({ record }) => record.died !== undefined);
@@ -233,6 +233,7 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
 
 function isStuck(device: Device, activeAtMs: number, nowMs: number): boolean {
   const sinceMs = Math.max(activeAtMs, Date.parse(device.status?.livenessSince ?? ""));
-  return nowMs - sinceMs >= DEPLOYMENT_STUCK_AFTER_MS && device.spec.retired === undefined && !isHeld(device) &&
+  return nowMs - sinceMs >= DEPLOYMENT_STUCK_AFTER_MS && device.spec.retired === undefined &&
+    !hasDeviceHoldCondition(device) &&
     !deviceProblems(device).some(({ code }) => isSymptom(code));
 }

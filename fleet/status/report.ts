@@ -26,7 +26,7 @@ import { type Finding, FINDING_CODES, instantOf } from "./finding.ts";
 import type { SiteCounts } from "./fleet_counts.ts";
 import { fleetFindings } from "./fleet_findings.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { leftForDead } from "./hold_findings.ts";
+import { unrecoveredDeviceFindings } from "./hold_findings.ts";
 import { outageFindings } from "./outage_findings.ts";
 import { resourceFindings } from "./resource_health.ts";
 import { rolloutFindings } from "./rollout_findings.ts";
@@ -111,7 +111,7 @@ export function statusReport(view: FleetView, nowMs: number): StatusReport {
   ].filter(({ at }) => Date.parse(at) > nowMs);
   return {
     at: new Date(nowMs).toISOString(),
-    findings: inOrder(findings, view),
+    findings: sortFindings(findings, view),
     underWay,
     upcoming: upcoming.sort((a, b) => Date.parse(a.at) - Date.parse(b.at) || bySubject(a, b)),
     devices: view.counts.devices,
@@ -124,7 +124,7 @@ export function statusReport(view: FleetView, nowMs: number): StatusReport {
 
 function allFindings(view: FleetView, nowMs: number): Finding[] {
   const findings = [outageFindings, fleetFindings, rolloutFindings, taskFindings].flatMap((find) => find(view, nowMs));
-  findings.push(...leftForDead(view, nowMs, findings));
+  findings.push(...unrecoveredDeviceFindings(view, nowMs, findings));
   // These two report whatever is not known to be healthy and has no finding yet.
   for (const find of [resourceFindings, deviceFindings]) findings.push(...find(view, nowMs, findings));
   return [...findings, ...view.imageFindings];
@@ -134,7 +134,7 @@ function allFindings(view: FleetView, nowMs: number): Finding[] {
  * Sorts findings by urgency and code. Where several changes are held for the same devices, the latest comes first,
  * because its undo is the one to try first.
  */
-function inOrder(findings: readonly Finding[], view: FleetView): Finding[] {
+function sortFindings(findings: readonly Finding[], view: FleetView): Finding[] {
   const rank = ({ code, urgent }: Finding) => FINDING_CODES.indexOf(code) - (urgent ? FINDING_CODES.length : 0);
   const sorted = findings.toSorted((a, b) => rank(a) - rank(b) || bySubject(a, b));
   const isDying = ({ code }: Finding) => code === "ReleaseDying" || code === "DeploymentDying";
@@ -162,7 +162,7 @@ export function releaseActivity(view: FleetView, release: AgentRelease, nowMs: n
     state,
     ...counts,
     canariesDoneAt,
-    ...stagedCourse(release, tally, startedAt, upgrading + tally.count("due"), nowMs),
+    ...estimateStagedProgress(release, tally, startedAt, upgrading + tally.count("due"), nowMs),
   };
 }
 
@@ -178,7 +178,7 @@ export function deploymentActivity(view: FleetView, deployment: FleetDeployment,
     succeeded,
     failed,
     canariesDoneAt: rule === "CanariesFirst" ? openedAt : undefined,
-    ...stagedCourse(deployment, tally, startedAt, pending, nowMs),
+    ...estimateStagedProgress(deployment, tally, startedAt, pending, nowMs),
   };
 }
 
@@ -196,12 +196,18 @@ export function runActivity(view: FleetView, { metadata, status }: TaskRun, nowM
     failed,
     canariesDoneAt: instantOf(tally?.canariesDoneMs),
     deadline: status?.expiresAt,
-    ...course(tally ?? new Tally(), startedAt, remaining, nowMs),
+    ...estimateProgress(tally ?? new Tally(), startedAt, remaining, nowMs),
   };
 }
 
-function stagedCourse(resource: StagedResource, tally: Tally, startedAt: string, remaining: number, nowMs: number) {
-  const paced = course(tally, startedAt, remaining, nowMs);
+function estimateStagedProgress(
+  resource: StagedResource,
+  tally: Tally,
+  startedAt: string,
+  remaining: number,
+  nowMs: number,
+) {
+  const paced = estimateProgress(tally, startedAt, remaining, nowMs);
   const paceEndsMs = remaining === 0 ? nowMs : Date.parse(paced.estimatedEnd ?? "");
   const endsMs = paceEndsMs + (soakingAheadMs(resource, nowMs) ?? NaN);
   const awaited = awaitedBy(resource);
@@ -212,7 +218,7 @@ function stagedCourse(resource: StagedResource, tally: Tally, startedAt: string,
   };
 }
 
-function course(tally: Tally, startedAt: string, remaining: number, nowMs: number) {
+function estimateProgress(tally: Tally, startedAt: string, remaining: number, nowMs: number) {
   const fromMs = Math.max(Date.parse(startedAt), nowMs - PACE_WINDOW_MS);
   const finished = tally.succeeded.countFrom(fromMs) + tally.failed.countFrom(fromMs);
   const hasPace = remaining > 0 && finished >= URGENT_DEVICES_MIN;

@@ -117,8 +117,8 @@ function verdictOf(resource: JudgedResource): readonly [FindingCode | null, stat
   switch (resource.kind) {
     case "AgentRelease": {
       const state = releaseState(resource);
-      const holdsNothingBack = state === "Paused" && resource.status && pendingCount(resource.status) === 0;
-      return [holdsNothingBack ? null : RELEASE_VERDICTS[state], state];
+      const blocksNoDevice = state === "Paused" && resource.status && pendingCount(resource.status) === 0;
+      return [blocksNoDevice ? null : RELEASE_VERDICTS[state], state];
     }
     case "FleetDeployment": {
       const state = deploymentState(resource);
@@ -192,10 +192,10 @@ export function resourceFindings(view: FleetView, nowMs: number, others: readonl
         : "It may stay that way until someone looks into it",
     }];
   });
-  return [...findings, ...unreadable(view)];
+  return [...findings, ...unreadableFindings(view)];
 }
 
-function* unreadable({ unreadable }: FleetView): Iterable<Finding> {
+function* unreadableFindings({ unreadable }: FleetView): Iterable<Finding> {
   const first = unreadable.entries().take(NAMED_DEVICES_MAX).toArray();
   if (first[0] === undefined) return;
   const names = partialList(first.map(([name]) => name), unreadable.size);

@@ -27,8 +27,8 @@ import {
   suggestWithNext,
 } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { changeTitle, holdFinding, holdOn, remedyHint } from "./hold_findings.ts";
-import { deploymentObstacles, obstacles } from "./obstacle_findings.ts";
+import { changeTitle, remedyHint, rolloutHoldFinding, rolloutHoldOf } from "./hold_findings.ts";
+import { deploymentObstacles, releaseObstacles } from "./obstacle_findings.ts";
 import { DOWN_URGENT_AFTER_MS, isDeploymentOut } from "./outages.ts";
 
 /** How far back a release's failures count as happening now, in ms. */
@@ -47,7 +47,7 @@ export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
   return [
     ...view.releases.values().flatMap((
       release,
-    ) => [...failures(release, view, nowMs), ...obstacles(release, view, nowMs)]),
+    ) => [...releaseFailures(release, view, nowMs), ...releaseObstacles(release, view, nowMs)]),
     ...view.deployments.values().flatMap((deployment) => {
       const findings = [...deploymentFailures(deployment, view, nowMs), ...deploymentObstacles(deployment, view)];
       return findings.map((finding) => withValueChange(finding, deployment));
@@ -68,15 +68,15 @@ function withValueChange(finding: Finding, { status }: FleetDeployment): Finding
   };
 }
 
-function* failures(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
+function* releaseFailures(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
   const { metadata: { name }, spec } = release;
   const subject = `release/${name}`;
   const counts = view.releaseCounts.countsOf(name);
   const tally = view.releaseCounts.of(name);
   const why = failureLines(tally, undefined);
-  const hold = holdFinding(release, view, why, nowMs);
+  const hold = rolloutHoldFinding(release, view, why, nowMs);
   if (hold !== undefined) yield hold;
-  if (holdOn(release) !== undefined) return;
+  if (rolloutHoldOf(release) !== undefined) return;
   const { failed, succeeded } = tally;
   // Quarantined devices have a finding of their own.
   if (failed.size === counts.quarantined) return;
@@ -115,15 +115,15 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   if (["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return yield* outage ? [outage] : [];
   const why = status.failed === 0 ? [] : failureLines(tally, status.lastError);
   const logs = status.failed === 0 ? undefined : exampleLogs(name, tally);
-  const restored = restoredDevices(tally, view);
+  const restored = countRestoredDevices(tally, view);
   const areAllRestored = restored > 0 && restored >= status.failed;
-  const held = holdFinding(deployment, view, why, nowMs);
+  const held = rolloutHoldFinding(deployment, view, why, nowMs);
   const hold = held && withLogs(held, logs);
   // One alert is enough, so the finding for an urgent hold includes the outage.
   if (hold?.urgent && outage !== undefined) return yield { ...hold, why: hold.why.toSpliced(1, 0, outage.what) };
   const up = areAllRestored && outage === undefined ? upText(status) : undefined;
-  const afterUp = (what: string) => up === undefined ? what : `The application is ${up}. ${what}`;
-  if (hold !== undefined) yield hold.code === "DeploymentHeld" ? { ...hold, what: afterUp(hold.what) } : hold;
+  const prefixUpText = (what: string) => up === undefined ? what : `The application is ${up}. ${what}`;
+  if (hold !== undefined) yield hold.code === "DeploymentHeld" ? { ...hold, what: prefixUpText(hold.what) } : hold;
   if (outage !== undefined) yield outage;
   if (hold !== undefined || outage !== undefined || status.failed === 0) return;
   const common = { urgent: false, subject: `deployment/${name}`, why, since: failingSince };
@@ -145,7 +145,7 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   yield withLogs({
     ...common,
     code: "DeploymentRolledBack",
-    what: afterUp(
+    what: prefixUpText(
       hasSucceeded(status.rollout)
         ? `${devices} went back to an earlier workload`
         : `${changeTitle(deployment)} was rolled back on ${devices}`,
@@ -208,7 +208,7 @@ function withLogs(finding: Finding, logs: SuggestedAction | undefined): Finding 
 }
 
 /** How many of the failed devices are online, and have gone back to their previous containers. */
-function restoredDevices(tally: Tally | undefined, { devices }: FleetView): number {
+function countRestoredDevices(tally: Tally | undefined, { devices }: FleetView): number {
   return [...tally?.failedDevices() ?? []]
     .filter(([id, outcome]) => isRolledBack(outcome) && devices.get(id)?.status?.liveness === "Online").length;
 }

@@ -5,7 +5,7 @@
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import type { SystemUpgradeStatus } from "../../contracts/updater/system_upgrade.ts";
-import { isHeld } from "../devices/health.ts";
+import { hasDeviceHoldCondition } from "../devices/health.ts";
 import { extraSilenceMs } from "../liveness/liveness.ts";
 import type { LeftOutDevice, TaskPlan } from "../ports/fleet_access.ts";
 import { type CommonTrait, Tally } from "../rollout/tally.ts";
@@ -17,7 +17,7 @@ import type { TaskWorkload } from "../tasks/workload.ts";
 export const REBOOT_OVERDUE_MS = 20 * 60_000;
 
 /** Why a target gave no result in time. */
-export type Miss = "offline" | "revoked" | "unanswered" | "unfinished";
+export type MissReason = "offline" | "revoked" | "unanswered" | "unfinished";
 
 export class RunTally extends Tally {
   /**
@@ -37,7 +37,7 @@ export class RunTally extends Tally {
   readonly #accepted = new Set<string>();
   readonly #late: string[] = [];
   #lastCanaryMs: number | undefined;
-  #missed: Map<Miss, string[]> | undefined;
+  #missed: Map<MissReason, string[]> | undefined;
 
   constructor(
     plan: TaskPlan,
@@ -48,7 +48,7 @@ export class RunTally extends Tally {
     super();
     const unpatched = leftOut?.filter(({ id }) => {
       const device = devices.get(id);
-      return device !== undefined && device.spec.retired === undefined && !isHeld(device);
+      return device !== undefined && device.spec.retired === undefined && !hasDeviceHoldCondition(device);
     });
     this.leftOut = unpatched && Map.groupBy(unpatched, ({ reason }) => reason);
     this.#canaries = new Set(plan.canaries);
@@ -100,7 +100,7 @@ export class RunTally extends Tally {
   }
 
   /** After the deadline: the targets that were told to start and gave no result in time. */
-  get missed(): ReadonlyMap<Miss, readonly string[]> {
+  get missed(): ReadonlyMap<MissReason, readonly string[]> {
     if (this.#missed !== undefined) return this.#missed;
     const released = [...this.#unfinished.keys(), ...this.#late]
       .filter((id) => this.#openCanaries.size === 0 || this.#canaries.has(id));

@@ -20,7 +20,7 @@ import { failureLines, type Finding, instantOf, suggest, suggestWithNext } from 
 import type { FleetView } from "./fleet_view.ts";
 import { SILENCE_URGENT_FOR_MS } from "./outages.ts";
 import { patchFindings } from "./patch_findings.ts";
-import type { Miss, RunTally } from "./run_tally.ts";
+import type { MissReason, RunTally } from "./run_tally.ts";
 
 /** Devices of one run that must be overdue before the upgrade itself is suspect. */
 export const REBOOTS_OVERDUE_URGENT_MIN = 5;
@@ -193,7 +193,7 @@ function leftOutOf({ status }: TaskRun, tally: RunTally | undefined): { count: n
   };
 }
 
-const MISSES: Readonly<Record<Miss, string>> = {
+const MISSES: Readonly<Record<MissReason, string>> = {
   offline: "never started (offline)",
   revoked: "gave no result (revoked)",
   unanswered: "never started (online)",

@@ -39,8 +39,8 @@ import {
   malformedChange,
   malformedError,
   type MaybeReadable,
-  readable,
-  remainsOf,
+  readablePartsOf,
+  requireReadable,
 } from "./unreadable.ts";
 import { WatchedResources } from "./watched_resources.ts";
 import {
@@ -180,7 +180,7 @@ export class EmbeddedStore implements ResourceStore {
     const rewrite = change(current);
     const effect = rewriteEffect(kind, resource, rewrite);
     // As in Kubernetes: a write that changes nothing writes nothing.
-    if (effect === "none") return { ok: true, resource: readable(resource) };
+    if (effect === "none") return { ok: true, resource: requireReadable(resource) };
     const { document, labels } = rewrite;
     const annotations = rewrittenAnnotations(parts.metadata.annotations, resource, rewrite);
     const specChanged = effect === "spec";
@@ -250,7 +250,7 @@ export class EmbeddedStore implements ResourceStore {
     try {
       return decodeDocument(kind, key, entry.value, entry.revision);
     } catch (error) {
-      const resource = remainsOf<K>(error);
+      const resource = readablePartsOf<K>(error);
       const { metadata, spec, status } = JSON.parse(new TextDecoder().decode(entry.value));
       return { resource, parts: { kind, metadata, spec, status } };
     }

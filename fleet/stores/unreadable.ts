@@ -90,7 +90,7 @@ function salvage(
  *
  * @throws the error itself, unless it is about a resource of which something is left
  */
-export function remainsOf<K extends ResourceKind>(error: unknown): UnreadableResource<K> {
+export function readablePartsOf<K extends ResourceKind>(error: unknown): UnreadableResource<K> {
   if (error instanceof UnreadableError) return error.remains as UnreadableResource<K>;
   throw error;
 }
@@ -100,7 +100,7 @@ export function malformedChange<K extends ResourceKind>(
   name: string,
   error: FleetError,
 ): MalformedChange<K> {
-  const remains = error instanceof UnreadableError ? { remains: remainsOf<K>(error) } : {};
+  const remains = error instanceof UnreadableError ? { remains: readablePartsOf<K>(error) } : {};
   return { kind: "malformed", name, problem: bounded(error.message), ...remains };
 }
 
@@ -117,14 +117,14 @@ export function getOrSalvage<K extends ResourceKind>(
   kind: K,
   name: string,
 ): Promise<MaybeReadable<K> | null> {
-  return store.get(kind, name).catch(remainsOf<K>);
+  return store.get(kind, name).catch(readablePartsOf<K>);
 }
 
 /**
  * Returns the resource if it is readable, and otherwise throws `E_STORE_MALFORMED`. Writes that build on the stored
  * content call this function, because they cannot fix an unreadable resource.
  */
-export function readable<K extends ResourceKind>(resource: MaybeReadable<K>): ResourceOf[K] {
+export function requireReadable<K extends ResourceKind>(resource: MaybeReadable<K>): ResourceOf[K] {
   if (!isUnreadable(resource)) return resource;
   const message = `Cannot read ${qualifiedName(resource.kind, resource.metadata.name)}: ${resource.problem}`;
   throw new UnreadableError(message, { code: "E_STORE_MALFORMED" }, resource);

@@ -11,7 +11,7 @@ import { IDENTITY_ANNOTATION, type ResourceKind } from "../../contracts/resource
 import type { Labels } from "../resources/kind.ts";
 import { KINDS } from "../kinds/registry.ts";
 import type { ResourceInput, ResourceOf, SpecMembers } from "../ports/resource_store.ts";
-import { isUnreadable, type MaybeReadable, readable } from "./unreadable.ts";
+import { isUnreadable, type MaybeReadable, requireReadable } from "./unreadable.ts";
 
 /** The validated content of a write. */
 export interface Rewrite<K extends ResourceKind> {
@@ -39,7 +39,7 @@ export function specChange<K extends ResourceKind>(
   storedSpec: unknown,
   members: SpecMembers<K>,
 ): Rewrite<K> {
-  const { labels = {} } = readable(stored).metadata;
+  const { labels = {} } = requireReadable(stored).metadata;
   const document = { ...(storedSpec as object), ...members };
   return { labels, spec: KINDS[kind].spec(document, "spec"), document };
 }
@@ -50,7 +50,7 @@ export function labelChange<K extends ResourceKind>(
   storedSpec: unknown,
   labels: Labels,
 ): Rewrite<K> {
-  const { metadata: { name }, spec } = readable(stored);
+  const { metadata: { name }, spec } = requireReadable(stored);
   return { ...checkInput(kind, { name, labels, spec }), document: storedSpec };
 }
 

@@ -17,7 +17,7 @@ export function workloadOf(spec: TaskRunSpec): TaskWorkload {
   return workload;
 }
 
-const named = object({ operation: shortText });
+const intentOperation = object({ operation: shortText });
 
 /**
  * The workload that wrote an intent. An intent that cannot be read counts as a system upgrade, so that it is still
@@ -25,7 +25,7 @@ const named = object({ operation: shortText });
  */
 export function workloadOfIntent(intent: Uint8Array): TaskWorkload {
   try {
-    const { operation } = decodeBytes(named, intent, SYSTEM_ATTEMPT_MAX_BYTES);
+    const { operation } = decodeBytes(intentOperation, intent, SYSTEM_ATTEMPT_MAX_BYTES);
     return TASK_WORKLOADS.find(({ capability }) => capability === operation) ?? systemUpgrade;
   } catch (error) {
     if (!isFleetError(error, "E_DECODE")) throw error;

@@ -32,7 +32,7 @@ export interface WaveCounts {
 }
 
 /** Counts the canaries whose result allows the other devices to start. */
-function passed({ succeeded, partial }: WaveCounts): number {
+function countPassed({ succeeded, partial }: WaveCounts): number {
   return succeeded + partial;
 }
 
@@ -68,7 +68,7 @@ export function decideRun({ canaries, expiresAtMs, nowMs, others, recoverByMs }:
   if (ended === canaries.targets + others.targets) {
     return failed === 0 ? { kind: "complete" } : { kind: "fail", reason: "DevicesFailed" };
   }
-  const canariesDone = passed(canaries) === canaries.targets;
+  const canariesDone = countPassed(canaries) === canaries.targets;
   if (nowMs >= expiresAtMs) return { kind: "fail", reason: canariesDone ? "DeadlineExceeded" : "CanaryTimedOut" };
   if (canaries.released < canaries.targets) return { kind: "release", wave: "canaries" };
   if (!canariesDone) return { kind: "wait", untilMs: expiresAtMs };
@@ -190,7 +190,7 @@ function isReason(reason: TaskRunReason | RunStep): reason is TaskRunReason {
 
 export function runningReason(canaries: WaveCounts, others: WaveCounts): TaskRunReason | RunStep {
   if (canaries.released < canaries.targets) return "Releasing";
-  if (passed(canaries) < canaries.targets) return "CanariesReleased";
+  if (countPassed(canaries) < canaries.targets) return "CanariesReleased";
   if (others.released < others.targets) return "Releasing";
   return "AllReleased";
 }

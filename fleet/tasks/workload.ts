@@ -20,7 +20,7 @@ export interface AttemptKey {
   readonly runId: string;
 }
 
-interface Ended {
+interface EndedAttempt {
   readonly isLate: boolean;
   /** How long the attempt took, by the device's clock. */
   readonly durationMs?: number;
@@ -32,8 +32,8 @@ export type TaskResult =
   | { readonly kind: "ignored"; readonly problem: string }
   /** The device is working on the attempt, so its intent must stay. */
   | { readonly kind: "accepted"; readonly isRebooting?: boolean }
-  | Ended & { readonly kind: "succeeded" }
-  | Ended & {
+  | EndedAttempt & { readonly kind: "succeeded" }
+  | EndedAttempt & {
     readonly kind: "failed";
     readonly reason?: string | undefined;
     readonly error: string;

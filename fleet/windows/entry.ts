@@ -93,8 +93,8 @@ export function assignInWindow(
   const mayStart = window !== undefined && canStart(deployment, view, nowMs) && nowMs >= (startsMs ?? 0);
   const openUntil = mayStart ? new Date(window.closesMs).toISOString() : undefined;
   const situation = { deployment, view, standing, openUntil, missed: missedPart(deployment, view), nowMs };
-  const given = assignEntry(deployment, view, standing);
-  const { put, ...rest } = changed(given, situation) ?? kept(given, situation);
+  const proposed = assignEntry(deployment, view, standing);
+  const { put, ...rest } = assignNewContent(proposed, situation) ?? keepCurrentContent(proposed, situation);
 
   const isSettled = standing.wait === undefined && standing.outcome?.kind === "succeeded" && !standing.isWaiting;
   const edgeMs = [window?.opensMs, startsMs, window?.closesMs].find((atMs) => atMs !== undefined && atMs > nowMs);
@@ -109,16 +109,19 @@ function delayMs(deviceId: string, { closesMs, opensMs }: Opening): number {
 }
 
 /** Returns the assignment with its deadline, if it changes what the device runs and the window allows that now. */
-function changed(given: Assignment, { deployment, missed, openUntil, view }: Situation): Assignment | undefined {
+function assignNewContent(
+  proposed: Assignment,
+  { deployment, missed, openUntil, view }: Situation,
+): Assignment | undefined {
   const { entry } = view;
-  if (given.put === undefined) return given.withdraw && given;
-  const content = entryContent(given.put);
+  if (proposed.put === undefined) return proposed.withdraw && proposed;
+  const content = entryContent(proposed.put);
   const isSame = entry?.version === content.version && entry.values === content.values;
   // If the device missed its window for the workload, new values must not start that workload outside a wave.
   if (entry?.identity === content.identity && (isSame || missed === "version")) return undefined;
   // A retry does not change the deadline of a device that is still downloading.
   if (isSame && missed === undefined && view.report?.phase !== "failed") {
-    return { ...given, put: defined({ ...given.put, startBy: entry.document.startBy }) };
+    return { ...proposed, put: defined({ ...proposed.put, startBy: entry.document.startBy }) };
   }
   const mustWait = needsWindow(deployment, view, content);
   if (mustWait && openUntil === undefined) return undefined;
@@ -126,11 +129,11 @@ function changed(given: Assignment, { deployment, missed, openUntil, view }: Sit
   const { skipWindowFor, window } = deployment.resource.spec;
   const mayReplace = mayStillServe(view) && window !== undefined && skipWindowFor !== content.version;
   const startBy = mustWait || mayReplace ? openUntil ?? EXPIRED_START_BY : undefined;
-  return { ...given, put: defined({ ...given.put, startBy }) };
+  return { ...proposed, put: defined({ ...proposed.put, startBy }) };
 }
 
 /** The assignment for a device that keeps its workload and values. Only its settings and deadline may change. */
-function kept({ put: offered }: Assignment, situation: Situation): Assignment {
+function keepCurrentContent({ put: offered }: Assignment, situation: Situation): Assignment {
   const { missed, view: { device, entry, source, unknown } } = situation;
   if (entry === undefined || unknown !== undefined) return {};
   const { identity, values } = offered === undefined ? { identity: undefined } : entryContent(offered);
@@ -213,17 +216,17 @@ function withDownload(put: StagedEntry, situation: Situation, mayDownload: boole
  * changes no container, so it must neither be blamed for trouble on the device, nor make a rollout forget its crashes.
  */
 function withTimeOfChange(
-  given: WindowAssignment,
+  proposed: WindowAssignment,
   { records, resource }: StagedDeployment,
   { entry, report }: WorkloadView,
 ): WindowAssignment {
-  const { put } = given;
-  if (put === undefined || entry === undefined || !hasAnswered(entry, report)) return given;
+  const { put } = proposed;
+  if (put === undefined || entry === undefined || !hasAnswered(entry, report)) return proposed;
   // Once no rollout is being judged, `changedAtMs` would only keep the devices' entries from being identical.
   const isJudged = resource.spec.window !== undefined || !hasSucceeded(records.version) ||
     !hasSucceeded(records.values ?? records.version);
-  if (!isJudged || entryState(entry, report) === "pending" || sameJson(put, entry.stored)) return given;
+  if (!isJudged || entryState(entry, report) === "pending" || sameJson(put, entry.stored)) return proposed;
   const { identity, values } = entryContent(put);
-  if (identity !== entry.identity || values !== entry.values) return given;
-  return { ...given, put: defined({ ...put, changedAtMs: changedAtMs(entry, report) }) };
+  if (identity !== entry.identity || values !== entry.values) return proposed;
+  return { ...proposed, put: defined({ ...put, changedAtMs: changedAtMs(entry, report) }) };
 }

@@ -27,7 +27,7 @@ export function waitsOf(devices: ReadonlyMap<string, { readonly wait?: Wait | un
 /** Summarizes the devices that wait for their window, for the status. Undefined if no device waits. */
 export function windowStatusOf(waits: Waits): WindowStatus | undefined {
   if (waits.size === 0) return undefined;
-  const named = (matches: (wait: Wait) => boolean): NamedDevices | undefined => {
+  const devicesWhere = (matches: (wait: Wait) => boolean): NamedDevices | undefined => {
     const ids = [...waits].filter(([, wait]) => matches(wait)).map(([id]) => id).sort();
     return ids.length === 0 ? undefined : { devices: ids.length, names: ids.slice(0, WINDOW_LISTED_MAX) };
   };
@@ -41,14 +41,14 @@ export function windowStatusOf(waits: Waits): WindowStatus | undefined {
       closesAt: new Date(closesMs).toISOString(),
     }))
   );
-  const downloadFailed = named(({ download }) => download === "failed");
+  const downloadFailed = devicesWhere(({ download }) => download === "failed");
   return defined({
     waiting: waits.size,
     downloaded: [...waits.values()].filter(({ download }) => download === "done").length,
     openings: openings.take(WINDOW_LISTED_MAX).toArray(),
-    absent: named(({ wasAbsent }) => wasAbsent),
-    noTimeZone: named(({ window }) => window === undefined),
-    tooOld: named(({ isTooOld, window }) => isTooOld && window !== undefined),
+    absent: devicesWhere(({ wasAbsent }) => wasAbsent),
+    noTimeZone: devicesWhere(({ window }) => window === undefined),
+    tooOld: devicesWhere(({ isTooOld, window }) => isTooOld && window !== undefined),
     downloadFailed,
     downloadError: waits.get(downloadFailed?.names[0] ?? "")?.downloadError,
   });
@@ -78,7 +78,7 @@ export interface ForecastFacts {
 }
 
 /** The simulated progress of one architecture's devices through the waves. */
-interface Course {
+interface WaveSimulation {
   started: number;
   size: number;
   /** When the next devices of this architecture may start. */
@@ -102,38 +102,43 @@ export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: Forecast
   const slots = Math.max(1, Math.floor(maxInFlight / cohorts.size));
   const lastStartsMs = new Map<string, number>();
 
-  const play = (course: Course, members: readonly Wait[]) => {
+  const simulate = (simulation: WaveSimulation, members: readonly Wait[]) => {
     const zones = Map.groupBy(members, (wait) => wait.window?.timeZone ?? "");
     const left = new Map(zones.entries().map(([zone, same]) => [zone, same.length]));
     while (left.size > 0) {
       // A full wave widens after a soak: the first wave's own, or as long a pause after a later one.
-      if (course.started >= course.size) {
-        course.atMs += soakMs;
-        course.size = course.size < WAVE_SIZE_MAX ? course.size * WAVE_GROWTH : Infinity;
+      if (simulation.started >= simulation.size) {
+        simulation.atMs += soakMs;
+        simulation.size = simulation.size < WAVE_SIZE_MAX ? simulation.size * WAVE_GROWTH : Infinity;
       }
-      const opensMs = Math.min(...left.keys().map((zone) => opening(zone, course.atMs).opensMs));
-      const spreadMs = opensMs > course.atMs ? SPREAD_MAX_MS : 0;
-      const atMs = Math.max(course.atMs, opensMs);
-      let room = Math.max(0, Math.min(course.size - course.started, slots));
+      const opensMs = Math.min(...left.keys().map((zone) => opening(zone, simulation.atMs).opensMs));
+      const spreadMs = opensMs > simulation.atMs ? SPREAD_MAX_MS : 0;
+      const atMs = Math.max(simulation.atMs, opensMs);
+      let room = Math.max(0, Math.min(simulation.size - simulation.started, slots));
       for (const [zone, devices] of left) {
         const count = opening(zone, atMs).opensMs <= atMs ? Math.min(room, devices) : 0;
         if (count > 0) lastStartsMs.set(zone, Math.max(atMs, lastStartsMs.get(zone) ?? 0));
         if (count === devices) left.delete(zone);
         else left.set(zone, devices - count);
         room -= count;
-        course.started += count;
+        simulation.started += count;
       }
-      course.atMs = atMs + spreadMs + SWITCH_MS;
+      simulation.atMs = atMs + spreadMs + SWITCH_MS;
     }
   };
-  const courses = [...cohorts].map(([name, members]) => ({ course: courseOf(name, record, nowMs), members }));
-  for (const { course, members } of courses) play(course, members.filter(isFirst));
-  const openedMs = canaries.length === 0 ? nowMs : Math.max(...courses.map(({ course }) => course.atMs)) + soakMs;
-  for (const { course, members } of courses) {
+  const simulations = [...cohorts].map(([name, members]) => ({
+    simulation: simulationOf(name, record, nowMs),
+    members,
+  }));
+  for (const { simulation, members } of simulations) simulate(simulation, members.filter(isFirst));
+  const openedMs = canaries.length === 0
+    ? nowMs
+    : Math.max(...simulations.map(({ simulation }) => simulation.atMs)) + soakMs;
+  for (const { simulation, members } of simulations) {
     // If the canaries fill the first wave, their soak also counts as that wave's soak.
-    const isSoaked = canaries.length > 0 && course.started === FIRST_WAVE_SIZE;
-    course.atMs = isSoaked ? openedMs - soakMs : openedMs;
-    play(course, members.filter((wait) => !isFirst(wait)));
+    const isSoaked = canaries.length > 0 && simulation.started === FIRST_WAVE_SIZE;
+    simulation.atMs = isSoaked ? openedMs - soakMs : openedMs;
+    simulate(simulation, members.filter((wait) => !isFirst(wait)));
   }
 
   const windowsUntil = ([zone, untilMs]: [string, number]) => {
@@ -147,7 +152,7 @@ export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: Forecast
   };
 }
 
-function courseOf(name: string, record: ForecastFacts["record"], atMs: number): Course {
+function simulationOf(name: string, record: ForecastFacts["record"], atMs: number): WaveSimulation {
   const { size = Infinity, started, succeeded } = record?.cohorts?.find((one) => one.name === name) ?? newCohort(name);
   return { started: started.length + succeeded.length, size, atMs };
 }

@@ -37,8 +37,8 @@ export function skipsWindowForValues(
  */
 function setAtMs({ document }: DeviceEntry, { catalog }: ValueSource, name: string, version = ""): number | undefined {
   const record = catalog.ofVersion(version);
-  const held = catalog.ofVersion(memberOf(document.values?.secrets, name) ?? "");
-  const isOfOtherGroup = record?.group !== undefined && held !== undefined && held !== record;
+  const currentRecord = catalog.ofVersion(memberOf(document.values?.secrets, name) ?? "");
+  const isOfOtherGroup = record?.group !== undefined && currentRecord !== undefined && currentRecord !== record;
   const setAt = record?.versions[0]?.setAt;
   return setAt === undefined || isOfOtherGroup ? undefined : Date.parse(setAt);
 }

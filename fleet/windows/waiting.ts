@@ -125,7 +125,7 @@ export function needsWindow(
   if (isRunning && report.values === values) return false;
   const missed = missedPart(deployment, view);
   if (entry?.version !== version || missed === "version") {
-    return skipWindowFor !== version && !isReturn(deployment, view, version);
+    return skipWindowFor !== version && !isRollback(deployment, view, version);
   }
   if (missed === undefined && entry.values === values) return false;
   if (ranWell(deployment, view).includes(contentName(version, values))) return false;
@@ -136,7 +136,7 @@ export function needsWindow(
  * Whether a stable version is a rollback for this device. Being stable is not enough: a version that has become stable
  * in another time zone is still new to the devices that run an earlier one.
  */
-function isReturn(deployment: StagedDeployment, view: WorkloadView, version: string): boolean {
+function isRollback(deployment: StagedDeployment, view: WorkloadView, version: string): boolean {
   const { resource, stable, workloadGeneration } = deployment;
   const { entry } = view;
   const at = stable.findIndex(({ digest }) => digest === version);
@@ -176,11 +176,11 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
   // `isOutsideWindow` withdraws an entry that an offline device never got. An older agent would start it at any hour.
   const hasDeadline = (view.entry?.document.startBy ?? EXPIRED_START_BY) !== EXPIRED_START_BY;
 
-  const restated = (part: Part): Target | undefined => {
+  const targetInWindow = (part: Part): Target | undefined => {
     const sent = standing[part];
     if (sent === undefined) return undefined;
     const isMissed = missed !== undefined && sent.toldAtMs !== undefined;
-    const target = isMissed ? unsent(sent, part === missed && !spec.paused) : sent;
+    const target = isMissed ? markUnsent(sent, part === missed && !spec.paused) : sent;
     if (target.toldAtMs !== undefined) {
       return target.stage === "due" && hasDeadline && !isInside ? { ...target, isOutsideWindow: true } : target;
     }
@@ -196,8 +196,8 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
   return {
     ...standing,
     isWaiting: standing.isWaiting || missed !== undefined,
-    version: restated("version"),
-    values: restated("values"),
+    version: targetInWindow("version"),
+    values: targetInWindow("values"),
     wait,
   };
 }
@@ -212,15 +212,15 @@ function partsNeedingWindow(
   const missed = missedPart(deployment, view);
   const needs = (version: string, values: string | undefined) => needsWindow(deployment, view, { version, values });
   const isUnsent = standing.version?.toldAtMs === undefined || missed === "version";
-  const interim = valuesDigest(valuesWith(deployment, view, resource.spec.podmanV0));
+  const workloadValues = valuesDigest(valuesWith(deployment, view, resource.spec.podmanV0));
   const latest = entry && valuesFor(deployment, source, entry.document.podmanV0, entry.document).latest;
   return {
-    version: isUnsent && needs(deploymentChange(resource).content, interim),
+    version: isUnsent && needs(deploymentChange(resource).content, workloadValues),
     values: entry !== undefined && needs(entry.version, valuesDigest(latest)),
   };
 }
 
-function unsent(target: Target, isDue: boolean): Target {
+function markUnsent(target: Target, isDue: boolean): Target {
   const slot = isDue && target.slot !== undefined ? "wants" : undefined;
   return { ...target, stage: isDue ? "due" : "waiting", slot, toldAtMs: undefined, hasMissedWindow: true };
 }

@@ -13,7 +13,7 @@ import type { StagedKind } from "../../fleet/ports/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
 import { contentText, isSameVersion } from "../../fleet/history/content.ts";
 import { restartsSection } from "../../fleet/history/restarts.ts";
-import { readWayBack } from "../../fleet/history/way_back.ts";
+import { readRollbackTargets } from "../../fleet/history/way_back.ts";
 import { rolloutsSection } from "../../fleet/rollout/rollout_history.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { printableJson } from "../../lib/printable.ts";
@@ -95,7 +95,7 @@ async function noteUnrecorded(
     isFleetError(error) ? null : Promise.reject(error)
   );
   if (resource === null) return;
-  for (const { content, generation, isListed, version } of (await readWayBack(resource, fleet)).stable) {
+  for (const { content, generation, isListed, version } of (await readRollbackTargets(resource, fleet)).stable) {
     if (!isListed || content === undefined || isSameVersion(content, resource.spec)) continue;
     if (records.some((record) => record.version === version)) continue;
     await note(

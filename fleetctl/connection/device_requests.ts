@@ -9,7 +9,7 @@ import { decodeBytes } from "../../contracts/core/codec.ts";
 import { type DeviceInfo, deviceInfo } from "../../contracts/devices/device.ts";
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { answerPrefix, ANSWERS_PROBE_SUBJECT, USER_INFO_SUBJECT } from "../../contracts/subjects.ts";
-import { heardIn } from "../../fleet/access/read_buckets.ts";
+import { decodeHeartbeatTime } from "../../fleet/access/read_buckets.ts";
 import { CLOCK_STEP_KEY } from "../../fleet/liveness/clock_step.ts";
 import { hostNameHint } from "../../fleet/devices/search.ts";
 import { age } from "../../fleet/display/format.ts";
@@ -77,7 +77,7 @@ export class DeviceRequests {
     // After a restart of the server, even an online device may have no heartbeat on record.
     if (heartbeat === null) return;
     const nowMs = await this.brokerNowMs();
-    if (nowMs <= staleAtMs(heardIn(heartbeat, await getHeartbeat(heartbeats, CLOCK_STEP_KEY)))) return;
+    if (nowMs <= staleAtMs(decodeHeartbeatTime(heartbeat, await getHeartbeat(heartbeats, CLOCK_STEP_KEY)))) return;
     throw this.error(
       "E_DEVICE_OFFLINE",
       `it is offline; its last heartbeat came ${age(nowMs - heartbeat.receivedAtMs)} ago`,

@@ -15,7 +15,7 @@
  */
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
-import { copyKey, copyValue, isLasting, originalOf } from "../../fleet/access/heartbeat_copies.ts";
+import { copyKey, copyValue, mustOutlastCompaction, originalOf } from "../../fleet/access/heartbeat_copies.ts";
 import { forEachConcurrently, pause } from "../../lib/async.ts";
 import type { BucketExtent, BucketSpace, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import type { OperatorContext } from "../controller/context.ts";
@@ -72,7 +72,7 @@ function planMoves(entries: Iterable<BusEntry>, untilRevision: number): Move[] {
   const newest = new Map<string, Move & { readonly original: BusEntry }>();
   const outdated: BusEntry[] = [];
   for (const entry of entries) {
-    const original = isLasting(entry.key) ? originalOf(entry) : null;
+    const original = mustOutlastCompaction(entry.key) ? originalOf(entry) : null;
     const rival = original && newest.get(original.key);
     if (original === null || (rival && rival.original.revision > original.revision)) {
       outdated.push(entry);
@@ -180,7 +180,7 @@ export class HeartbeatCompactor {
     const bucket = await this.#context.bucket(BUCKET);
     const entries = new Map<string, BusEntry>();
     const keys = await this.#space.keys(BUCKET);
-    await forEachConcurrently(keys.filter(isLasting), CONCURRENCY, async (key) => {
+    await forEachConcurrently(keys.filter(mustOutlastCompaction), CONCURRENCY, async (key) => {
       // Unlike `get`, `last` returns a delete marker too, which outdates the key's copy.
       const entry = await (bucket.last?.(key) ?? bucket.get(key));
       if (entry !== null) entries.set(key, entry);

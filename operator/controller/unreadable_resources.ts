@@ -9,7 +9,7 @@ import { isTerminalRun, type TaskRunStatus } from "../../contracts/tasks/task_ru
 import { type ConditionInput, isRefusal, nextConditions } from "../../fleet/resources/conditions.ts";
 import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";
 import { INITIAL_STATUSES } from "../../fleet/stores/kubernetes/objects.ts";
-import { getOrSalvage, isUnreadable, remainsOf } from "../../fleet/stores/unreadable.ts";
+import { getOrSalvage, isUnreadable, readablePartsOf } from "../../fleet/stores/unreadable.ts";
 import type { Entry, Source } from "../../lib/informer.ts";
 import { wasObserved } from "../runtime/observe.ts";
 import type { OperatorContext, Queue } from "./context.ts";
@@ -62,7 +62,7 @@ export class UnreadableResources {
     const status = stored !== null && isUnreadable(stored) ? refusedStatus(stored, time.nowMs()) : undefined;
     if (stored === null || status === undefined) return null;
     const written = await store.replaceStatus(kind, name, status, stored.metadata.resourceVersion)
-      .catch((error) => ({ ok: true, resource: remainsOf(error) }));
+      .catch((error) => ({ ok: true, resource: readablePartsOf(error) }));
     return written.ok || wasObserved(written) ? null : foreignWriteSettleMs;
   }
 }

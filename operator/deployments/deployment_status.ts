@@ -6,7 +6,7 @@
 import { defined } from "../../contracts/core/defined.ts";
 import type { FleetDeploymentSpec, FleetDeploymentStatus } from "../../contracts/deployments/fleet_deployment.ts";
 import { workloadProblems } from "../../contracts/containers/workload_rules.ts";
-import { type ConditionInput, nextConditions, stalled } from "../../fleet/resources/conditions.ts";
+import { type ConditionInput, nextConditions, stalledCondition } from "../../fleet/resources/conditions.ts";
 import type { DeploymentFigures, DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import type { DeviceState } from "../../fleet/devices/device_state.ts";
 import { isDeploymentOut } from "../../fleet/status/outages.ts";
@@ -63,7 +63,7 @@ function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {
   // Devices try again, so a failure is final only if it holds the rollout, or if the workload breaks a rule that the
   // API server does not check.
   const [problem] = failed > 0 ? workloadProblems(spec.podmanV0, "spec.podmanV0") : [];
-  const invalid = problem === undefined ? [] : [stalled("InvalidWorkload", problem.message)];
+  const invalid = problem === undefined ? [] : [stalledCondition("InvalidWorkload", problem.message)];
   const counted = `${ready} of ${targets} targets are ready${placing ? ", and placement is still in progress" : ""}`;
   const removal = placing ? [] : removalConditions(facts.given?.retained, targets);
   return rolloutConditions({

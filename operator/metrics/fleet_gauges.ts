@@ -12,7 +12,7 @@ import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../../fleet/devices/health.ts";
 import { UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import type { Timeline } from "../../fleet/rollout/timeline.ts";
-import { holdOn, isHoldUrgent } from "../../fleet/status/hold_findings.ts";
+import { isRolloutHoldUrgent, rolloutHoldOf } from "../../fleet/status/hold_findings.ts";
 import { resourceProblem, subjectOf } from "../../fleet/status/resource_health.ts";
 import { isSoaking } from "../../fleet/status/obstacle_findings.ts";
 import { RELEASE_FAILING_WINDOW_MS } from "../../fleet/status/rollout_findings.ts";
@@ -118,8 +118,8 @@ function rollouts(
     ),
     gauge(`${noun}_soaking`, each(isSoaking)),
     gauge(`${noun}_dying_devices`, each(({ status }) => status?.rollout?.dying ?? 0)),
-    gauge(`${noun}_held`, resources.flatMap((resource) => withReason(resource.metadata.name, holdOn(resource)))),
-    gauge(`${noun}_hold_urgent`, each((resource) => isHoldUrgent(resource, nowMs))),
+    gauge(`${noun}_held`, resources.flatMap((resource) => withReason(resource.metadata.name, rolloutHoldOf(resource)))),
+    gauge(`${noun}_hold_urgent`, each((resource) => isRolloutHoldUrgent(resource, nowMs))),
   ];
 }
 
@@ -221,7 +221,7 @@ function health({ deployments, fleet, nowMs, schedules, tasks, unreadable }: Fle
     const finding = resourceProblem(resource)?.code;
     // A run's status does not say which devices it left out, so devices on hold are assumed to be among them.
     const isExcused = finding === "RunLeftOut" && resource.kind === "TaskRun" &&
-      (resource.status?.incapable ?? 0) <= counts.held;
+      (resource.status?.incapable ?? 0) <= counts.devicesOnHold;
     return finding === undefined || isExcused ? [] : [[[subjectOf(resource), finding], 1]];
   });
   const withProblem = (finding: DeviceProblemCode) =>

@@ -5,7 +5,7 @@
  */
 import type { AgentReleaseSpec, AgentReleaseStatus } from "../../contracts/releases/agent_release.ts";
 import type { RolloutStatus } from "../../contracts/rollouts/rollout_record.ts";
-import { type ConditionInput, nextConditions, stalled } from "../../fleet/resources/conditions.ts";
+import { type ConditionInput, nextConditions, stalledCondition } from "../../fleet/resources/conditions.ts";
 import type { TargetCounts, UpdaterCounts } from "../../fleet/releases/release_counts.ts";
 import { holdInForce, rolloutConditions } from "../../fleet/rollout/conditions.ts";
 
@@ -99,8 +99,8 @@ function obstacles(facts: ReleaseStatusFacts): ConditionInput[] {
     return [{ type: "Reconciling", status: "True", reason: "PriorityTie", message: conflict(facts).message }];
   }
   if (holdInForce(rollout, counts.current, counts.targets) !== undefined || awaited(facts) > 0) return [];
-  if (failedOf(counts) > 0) return [stalled("DevicesFailed", degraded(facts).message)];
-  return counts.ineligible > awaitingUpdater ? [stalled("DevicesIneligible", degraded(facts).message)] : [];
+  if (failedOf(counts) > 0) return [stalledCondition("DevicesFailed", degraded(facts).message)];
+  return counts.ineligible > awaitingUpdater ? [stalledCondition("DevicesIneligible", degraded(facts).message)] : [];
 }
 
 function degraded({ counts }: ReleaseStatusFacts): ConditionInput {

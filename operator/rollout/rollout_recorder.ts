@@ -16,11 +16,11 @@ import type { StagedKind, StagedResource } from "../../fleet/ports/resource_stor
 import { changeRecords, storedChange } from "../../fleet/history/changes.ts";
 import { withoutWorkload } from "../../fleet/history/workloads.ts";
 import {
-  isNews,
   nextRollouts,
   type RolloutCount,
   type RolloutOutcome,
   type RolloutSnapshot,
+  shouldReplaceCounts,
   type Versioned,
 } from "../../fleet/rollout/rollout_history.ts";
 import { sameJson } from "../../fleet/resources/same_json.ts";
@@ -131,7 +131,7 @@ export class RolloutHistory {
       const outcome = this.#outcomes.get(name) as RolloutOutcome;
       const snapshots = this.#unwritten.get(name) ?? new Map<string, RolloutSnapshot>();
       const known = snapshots.get(`${uid} ${generation}`);
-      const furthest = known === undefined || isNews(count, known) ? count : known;
+      const furthest = known === undefined || shouldReplaceCounts(count, known) ? count : known;
       snapshots.set(`${uid} ${generation}`, { ...furthest, ...outcome });
       this.#unwritten.set(name, snapshots);
     }

@@ -78,7 +78,7 @@ export class DeletionLedger {
   #position: Sighting | undefined;
   #collectionUid = "";
   #newestDevice: Sighting | undefined;
-  #witnessHolds: Promise<boolean> | undefined;
+  #isWitnessValid: Promise<boolean> | undefined;
 
   constructor(client: KubeClient, kind: ResourceKind, { bucket, readOnly }: LedgerOptions, signal: AbortSignal) {
     this.#client = client;
@@ -188,7 +188,7 @@ export class DeletionLedger {
       });
       return items[0]?.metadata.uid === uid;
     } catch (error) {
-      if (isFleetError(error, "E_STORE_EXPIRED")) return await (this.#witnessHolds ??= this.#checkWitness());
+      if (isFleetError(error, "E_STORE_EXPIRED")) return await (this.#isWitnessValid ??= this.#checkWitness());
       throw error;
     }
   }

@@ -58,7 +58,7 @@ export function claimOf(object: KubeObject, manager: string, added: Claim): Clai
  * The spec itself and the forced labels stay, because they never conflict. If no manager were left, the next server-side
  * apply would invent one that owns everything.
  */
-export function trimmedFields(
+export function trimManagedFields(
   kind: ResourceKind,
   object: KubeObject,
   manager: string,
@@ -68,8 +68,8 @@ export function trimmedFields(
   const own = entries.find(isOf(manager));
   if (own?.fieldsV1 === undefined) return undefined;
   const forced = Object.keys(KINDS[kind].forcedLabels?.(object.metadata.name) ?? {});
-  const labels = only(own.fieldsV1["f:metadata"]?.["f:labels"], [...forced, ...claim.labels]);
-  const spec = only(own.fieldsV1["f:spec"], overrides(kind, object).filter((name) => claim.spec.includes(name)));
+  const labels = pickFields(own.fieldsV1["f:metadata"]?.["f:labels"], [...forced, ...claim.labels]);
+  const spec = pickFields(own.fieldsV1["f:spec"], overrides(kind, object).filter((name) => claim.spec.includes(name)));
   const fieldsV1 = { ...labels && { "f:metadata": { "f:labels": labels } }, ...spec && { "f:spec": spec } };
   if (sameJson(fieldsV1, own.fieldsV1)) return undefined;
   return entries.map((entry) => entry === own ? { ...own, fieldsV1 } : entry);
@@ -89,7 +89,7 @@ function overrides<K extends ResourceKind>(kind: K, { spec = {} }: KubeObject): 
 /**
  * Keeps only the named members of a field set. Undefined if nothing is left. An empty set stands for the object itself.
  */
-function only(set: FieldSet | undefined, names: readonly string[]): FieldSet | undefined {
+function pickFields(set: FieldSet | undefined, names: readonly string[]): FieldSet | undefined {
   if (set === undefined) return undefined;
   const members = Object.entries(set).filter(([key]) => key !== "." && names.includes(key.slice("f:".length)));
   const hasItself = "." in set || Object.keys(set).length === 0;

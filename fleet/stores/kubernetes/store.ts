@@ -22,7 +22,7 @@ import {
   type StoreWrite,
 } from "../../ports/resource_store.ts";
 import { sameJson } from "../../resources/same_json.ts";
-import { type MaybeReadable, readable, remainsOf } from "../unreadable.ts";
+import { type MaybeReadable, readablePartsOf, requireReadable } from "../unreadable.ts";
 import {
   checkInput,
   labelChange,
@@ -33,7 +33,7 @@ import {
 } from "../write_rules.ts";
 import { type ClientOptions, KubeClient, type KubeObject, transientError } from "./client.ts";
 import type { ClusterAccess } from "./kubeconfig.ts";
-import { type Claim, claimOf, NO_CLAIM, trimmedFields } from "./managed_fields.ts";
+import { type Claim, claimOf, NO_CLAIM, trimManagedFields } from "./managed_fields.ts";
 import { collectionPath, IMPLIED_SPECS, pluralOf, resourceOf, storeChangeOf } from "./objects.ts";
 import { watchKind, type WatchOptions } from "./watch.ts";
 
@@ -42,7 +42,7 @@ export interface KubernetesStoreOptions extends ClientOptions, WatchOptions {
   readonly fieldManager: string;
   /**
    * Whether the store gives up ownership of the fields that it writes, so that GitOps tools can change them. See
-   * {@link trimmedFields}.
+   * {@link trimManagedFields}.
    */
   readonly yieldsFields?: boolean;
   readonly onMalformed?: OnMalformed | undefined;
@@ -183,11 +183,11 @@ export class KubernetesStore implements ResourceStore {
   ): Promise<StoreWrite<K>> {
     const object = await this.#read(kind, name);
     if (object === null) return { ok: false, why: "not-found" };
-    const resource = salvaged(kind, object);
+    const resource = decodeOrSalvage(kind, object);
     if (resource.metadata.resourceVersion !== resourceVersion) return { ok: false, why: "conflict" };
     const rewrite = change(resource, object.spec ?? resource.spec);
     const effect = rewriteEffect(kind, resource, rewrite);
-    if (effect === "none") return { ok: true, resource: readable(resource) };
+    if (effect === "none") return { ok: true, resource: requireReadable(resource) };
     const annotations = rewrittenAnnotations(object.metadata.annotations, resource, rewrite);
     return await this.#write(kind, "PUT", this.#path(kind, name), {
       metadata: { ...object.metadata, labels: rewrite.labels, annotations },
@@ -220,7 +220,7 @@ export class KubernetesStore implements ResourceStore {
       try {
         const object = attempt === 0 ? written : await this.#read(kind, name);
         if (object?.metadata.uid !== uid) break;
-        const managedFields = trimmedFields(kind, object, this.#options.fieldManager, claim);
+        const managedFields = trimManagedFields(kind, object, this.#options.fieldManager, claim);
         if (managedFields === undefined) break;
         const metadata = { ...object.metadata, managedFields };
         const trimmed = await this.#send(kind, "PUT", this.#path(kind, name), { metadata, spec: object.spec });
@@ -263,11 +263,11 @@ export class KubernetesStore implements ResourceStore {
   }
 }
 
-function salvaged<K extends ResourceKind>(kind: K, object: KubeObject): MaybeReadable<K> {
+function decodeOrSalvage<K extends ResourceKind>(kind: K, object: KubeObject): MaybeReadable<K> {
   try {
     return resourceOf(kind, object);
   } catch (error) {
-    return remainsOf<K>(error);
+    return readablePartsOf<K>(error);
   }
 }
 

@@ -95,7 +95,7 @@ async function* listAndWatch<K extends ResourceKind>(
   for (const name of await ledger?.judgeAbsent(version) ?? []) yield { kind: "delete", name };
   yield { kind: "current" };
   let bookmarkedMs = client.clock.monotonicMs();
-  const bookmark = async (at: string) => {
+  const recordBookmark = async (at: string) => {
     bookmarkedMs = client.clock.monotonicMs();
     // The next bookmark makes up for a failure, so an outage of NATS costs no new list.
     await ledger?.recordBookmark(at).catch(() => {});
@@ -105,13 +105,13 @@ async function* listAndWatch<K extends ResourceKind>(
     if (reached === undefined) return false;
     await ledger?.requireSameCollection();
     // If the watch were always cut before its first bookmark, the ledger's position and witness would go stale.
-    if (client.clock.monotonicMs() - bookmarkedMs >= BOOKMARK_INTERVAL_MS) await bookmark(reached);
+    if (client.clock.monotonicMs() - bookmarkedMs >= BOOKMARK_INTERVAL_MS) await recordBookmark(reached);
     return true;
   };
   for await (const { object, type } of client.watch(what, path, version, signal, mayResume)) {
     const { name, resourceVersion } = object.metadata;
     trail.note(type, object);
-    if (type === "BOOKMARK") await bookmark(resourceVersion);
+    if (type === "BOOKMARK") await recordBookmark(resourceVersion);
     else if (type === "DELETED") {
       await ledger?.recordDeleted(name);
       yield { kind: "delete", name };

@@ -17,7 +17,7 @@ const VALUE_BYTES = 8;
 const LEVELS_MAX = 128;
 
 /** A node whose aliases have been replaced. */
-interface Expanded {
+interface ExpandedNode {
   readonly node: unknown;
   readonly sizeBytes: number;
   readonly levels: number;
@@ -28,7 +28,7 @@ export class AliasExpander {
   readonly #maxBytes: number;
   #addedBytes = 0;
   /** The expanded node of each anchor, by name. Null while that node is still being expanded. */
-  readonly #anchors = new Map<string, Expanded | null>();
+  readonly #anchors = new Map<string, ExpandedNode | null>();
 
   /** Creates an expander whose aliases may add at most `maxBytes` to the file. */
   constructor(maxBytes: number) {
@@ -42,17 +42,17 @@ export class AliasExpander {
    */
   expand(document: Document): void {
     this.#anchors.clear();
-    document.contents = this.#expanded(document.contents).node as Node | null;
+    document.contents = this.#expandNode(document.contents).node as Node | null;
   }
 
-  #expanded(node: unknown): Expanded {
-    if (isAlias(node)) return this.#target(node.source);
+  #expandNode(node: unknown): ExpandedNode {
+    if (isAlias(node)) return this.#resolveAnchor(node.source);
     const anchor = isNode(node) ? node.anchor : undefined;
     if (anchor !== undefined) this.#anchors.set(anchor, null);
     let sizeBytes = VALUE_BYTES + (isScalar(node) ? node.source?.length ?? 0 : 0);
     let levels = 0;
-    const replaced = (child: unknown) => {
-      const inner = this.#expanded(child);
+    const expandChild = (child: unknown) => {
+      const inner = this.#expandNode(child);
       sizeBytes += inner.sizeBytes;
       levels = Math.max(levels, inner.levels + 1);
       return inner.node;
@@ -60,9 +60,9 @@ export class AliasExpander {
     const items: unknown[] = isCollection(node) ? node.items : [];
     for (const [index, item] of items.entries()) {
       if (isPair(item)) {
-        item.key = replaced(item.key);
-        item.value = replaced(item.value);
-      } else items[index] = replaced(item);
+        item.key = expandChild(item.key);
+        item.value = expandChild(item.value);
+      } else items[index] = expandChild(item);
     }
     const expanded = { node, sizeBytes, levels };
     // An anchor of the same name inside the node is the later one, and stays in force.
@@ -70,7 +70,7 @@ export class AliasExpander {
     return expanded;
   }
 
-  #target(anchor: string): Expanded {
+  #resolveAnchor(anchor: string): ExpandedNode {
     const target = this.#anchors.get(anchor);
     const alias = `the alias *${anchor.slice(0, 64)}`;
     if (target === undefined) throw new SyntaxError(`${alias} has no anchor before it`);

@@ -12,9 +12,9 @@ import { hostNameHint } from "../../../fleet/devices/search.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { overdueLiveness, staleAtMs } from "../../../fleet/liveness/liveness.ts";
 import {
+  type DeviceRecords,
   giveName,
   type Handover,
-  type Holder,
   invalidateKeys,
   planHandover,
   successorKeys,
@@ -85,7 +85,7 @@ export function keepNameCommand(options: Options, runner: CommandRunner): Promis
 async function handOver(options: Options, context: Context): Promise<ExitCode> {
   const { fleet, logins, passwordFolder, terminal } = context;
   const keys = await KEYS.list(logins);
-  const read = async (id: string): Promise<Holder> => ({
+  const read = async (id: string): Promise<DeviceRecords> => ({
     id,
     device: await fleet.store.get("Device", id),
     keys: keys.filter(({ record }) => record.deviceId === id),
@@ -128,7 +128,13 @@ async function handOver(options: Options, context: Context): Promise<ExitCode> {
   return evictions.every((eviction) => eviction === "done") ? EXIT.ok : EXIT.unfinished;
 }
 
-async function review(old: Device, fresh: Holder, plan: Handover, options: Options, context: Context): Promise<void> {
+async function review(
+  old: Device,
+  fresh: DeviceRecords,
+  plan: Handover,
+  options: Options,
+  context: Context,
+): Promise<void> {
   const { passwordFolder, terminal } = context;
   const { metadata: { labels, name }, spec } = old;
   const { replaced, revokedAt } = plan;

@@ -22,7 +22,7 @@ import {
   versionOf,
 } from "../../../fleet/history/content.ts";
 import { STAGED } from "../../../fleet/kinds/staged.ts";
-import { type Destination, destinationOf, readWayBack } from "../../../fleet/history/way_back.ts";
+import { readRollbackTargets, type RollbackTarget, rollbackTargetOf } from "../../../fleet/history/way_back.ts";
 import type { StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
 import { explainChanges } from "../../../fleet/history/changes.ts";
 import { isPlacedOn, isSamePlacement } from "../../../fleet/resources/placement.ts";
@@ -218,7 +218,7 @@ async function choose(
   }
   if (!hasNewerWorkload(resource)) return undefined;
   // A workload that came with the edit may have become stable on the targets that remain.
-  const { stable } = await readWayBack(resource, fleet);
+  const { stable } = await readRollbackTargets(resource, fleet);
   const newest = stable.find(({ generation }) => generation <= placement.generation);
   if (newest !== undefined) return { ...await withContent(newest, resource, fleet), isGood: true };
   // No workload has become stable yet, so the devices keep the workload that they were last given.
@@ -244,7 +244,7 @@ function historyCommand({ kind, metadata: { name } }: StagedResource): string {
 async function lastGood(resource: StagedResource, hasLostTargets: boolean, fleet: FleetAccess): Promise<Choice> {
   const { kind, metadata: { name }, spec } = resource;
   const { contentNoun, noun } = STAGED[kind];
-  const { lastGood, problem } = await readWayBack(resource, fleet);
+  const { lastGood, problem } = await readRollbackTargets(resource, fleet);
   if (lastGood !== undefined) return { ...await withContent(lastGood, resource, fleet), isGood: true };
   if (problem !== undefined) throw refusal(resource, `${problem}; apply the earlier manifest instead`);
   const { found } = await STAGED[kind].rollouts(fleet, name);
@@ -271,7 +271,7 @@ async function lastGood(resource: StagedResource, hasLostTargets: boolean, fleet
  */
 async function rolloutAt(generation: number, resource: StagedResource, fleet: FleetAccess): Promise<Choice> {
   const { kind, metadata } = resource;
-  const { stable } = await readWayBack(resource, fleet);
+  const { stable } = await readRollbackTargets(resource, fleet);
   const listed = stable.find((one) => one.generation === generation);
   if (listed !== undefined) return { ...await withContent(listed, resource, fleet), isGood: true };
   const { found, problem } = await STAGED[kind].rollouts(fleet, metadata.name);
@@ -281,7 +281,7 @@ async function rolloutAt(generation: number, resource: StagedResource, fleet: Fl
     const missing = `it has no rollout of generation ${generation}; ${historyCommand(resource)} lists them`;
     throw refusal(resource, problem ?? missing);
   }
-  return { ...await withContent(destinationOf(record), resource, fleet, stable), isGood: wentWell(record) };
+  return { ...await withContent(rollbackTargetOf(record), resource, fleet, stable), isGood: wentWell(record) };
 }
 
 /**
@@ -289,10 +289,10 @@ async function rolloutAt(generation: number, resource: StagedResource, fleet: Fl
  * release's URLs may have been renewed since its rollout.
  */
 async function withContent(
-  { content: own, generation, isListed, version }: Destination,
+  { content: own, generation, isListed, version }: RollbackTarget,
   resource: StagedResource,
   fleet: FleetAccess,
-  stable: readonly Destination[] = [],
+  stable: readonly RollbackTarget[] = [],
 ): Promise<Omit<Choice, "isGood">> {
   const { kind, metadata, metadata: { name } } = resource;
   const isWanted = (one: VersionContent | undefined) =>
