@@ -24,7 +24,7 @@ import { LOG_LEVELS, type Logger } from "../lib/log.ts";
 import { kubernetesSettings } from "./config.ts";
 import { LISTEN_HOST_DEFAULT, listenHost } from "./metrics/listener.ts";
 
-/** The default port of a team's dashboard. */
+/** The port on which `fleet-operator dashboard` listens by default. */
 const DASHBOARD_PORT_DEFAULT = 8_470;
 
 export const dashboardConfig = refined(

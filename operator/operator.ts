@@ -108,7 +108,8 @@ export class Operator {
       this.#tasks.onDevice(id);
     };
     const onPresence = (id: string) => this.#deployments.onPresence(id);
-    // The embedded store is lost together with the desired state. A cluster can lose its devices and nothing else.
+    // A missing Device counts as lost if it still has desired state in NATS and nobody deleted it. That applies only to
+    // Kubernetes: the embedded store is in NATS too, and is lost together with the desired state.
     const isLost = (id: string) =>
       shared.store.namespace !== undefined && deployments.desiredState(id).entries.size > 0 &&
       !context.fleet.isDeleted(id);
@@ -134,7 +135,8 @@ export class Operator {
       }),
       joins: options.joins,
     });
-    // A metered device must answer a new entry sooner than its next heartbeat, so its liveness is judged again.
+    // A device on a metered link rarely sends heartbeats, but must respond promptly to new desired state. Reconcile it,
+    // so that a missing response is noticed before its next heartbeat is due.
     const onEntry = (id: string) => {
       if (context.fleet.device(id)?.device?.status?.heartbeatIntervalMs !== undefined) this.#devices.enqueue(id);
     };

@@ -90,7 +90,7 @@ export async function runOperator(options: RunOptions, signal: AbortSignal): Pro
   }
 }
 
-/** What outlasts a connection. */
+/** The options and state of the operator process, which are kept when its NATS connection is replaced. */
 interface Process extends RunOptions {
   readonly monitor: Monitor;
   readonly claim: SettingsClaim;
@@ -111,7 +111,8 @@ async function serveInRole(bus: Bus & BusAdmin, process: Process, signal: AbortS
     const end = () => changed.abort();
     const unlessChanged = (error: unknown) => error === changed.signal.reason ? [] : Promise.reject(error);
     const duties = await startDuties(bus, process, end, AbortSignal.any([signal, changed.signal])).catch(unlessChanged);
-    // The first duty to end stops the others. Even after a failure, no duty may outlive its role.
+    // When one background job ends or fails, stop the others. Wait for all of them before throwing, so that none is
+    // still running when the operator changes its role, for example from active to standby.
     await Promise.allSettled(duties.map((duty) => duty.finally(end)));
     for (const duty of duties) await duty.catch(unlessChanged);
   }
@@ -240,7 +241,10 @@ async function followJoins(joins: Joins, alarms: AlarmContext, signal: AbortSign
   await Promise.all([joins.run(signal), keepAlarm(alarms, "joins", () => joins.alarm(), signal)]);
 }
 
-/** Tells `fleetctl` what is running. A mere restart writes nothing, so the entry's time is that of the upgrade. */
+/**
+ * Stores the operator's version and capabilities for `fleetctl`. Nothing is written if they are unchanged, so the
+ * entry's timestamp shows the last upgrade rather than the last restart.
+ */
 async function recordVersion(bus: Bus, groupSource: string): Promise<void> {
   const bucket = await bus.bucket(BUCKETS.resources);
   const capabilities = [REBOOT_V1, CHANGE_WINDOW_V1, EMPTY_GROUP_DELAY_V1];

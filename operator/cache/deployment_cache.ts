@@ -57,7 +57,7 @@ interface DeviceRecord extends HeldDesired {
  */
 export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   readonly deletions: Deletions;
-  /** The survey of each deployment's devices at the last step of its rollout, by the deployment's name. */
+  /** The counts and problems of each deployment's devices when its rollout last advanced, by the deployment's name. */
   readonly surveys = new Map<string, DeploymentSurvey>();
   /**
    * The verdict on removing each deployment from devices, by name. Unreadable deployments have a verdict too. `seen` is
@@ -126,7 +126,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     }
   }
 
-  /** The changes of workloads and values that a device has applied. */
+  /** Lists the deployment changes that a device reports having applied, such as a new container spec or secret. */
   changesOn(id: string): TakenChange[] {
     const { entries } = this.desiredState(id);
     return [...this.reports(id)].flatMap(([uid, report]) => takenChanges(uid, deviceEntry(entries.get(uid)), report));
@@ -135,7 +135,8 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   /** The health of all of a device's deployments. Undefined if the device has none. */
   healthOf(id: string): WorkloadHealth | undefined {
     const [{ entries }, reports] = [this.desiredState(id), this.reports(id)];
-    // After a restore, a device may have a report and no entry. A report without a generation is about a removal.
+    // After a restore, a device may report a deployment that its desired state lacks, and that deployment counts too. A
+    // report without a generation is skipped, because it is about a deployment's removal.
     const unlisted = reports.keys().filter((uid) => !entries.has(uid) && reports.get(uid)?.generation !== undefined);
     return workloadHealth([...entries.keys(), ...unlisted].map((uid) => [entries.get(uid)?.content, reports.get(uid)]));
   }

@@ -19,7 +19,10 @@ import { type Interner, tryDecode } from "../runtime/documents.ts";
 
 const DESIRED_MAX_BYTES = documentMaxBytes(BUCKETS.desiredState);
 
-/** Characters of a device's error that the operator keeps, so that a fleet-wide failure cannot exhaust its memory. */
+/**
+ * The maximum number of characters that are cached of a device's error, so that a fleet-wide failure cannot exhaust the
+ * operator's memory.
+ */
 export const DEPLOYMENT_ERROR_KEPT_MAX_CHARS = 256;
 
 /** A cached entry of a device's desired state. */

@@ -26,7 +26,10 @@ import { continuedInfo, DEVICE_BUCKETS, type DeviceBucket, type HeldDocument } f
 export interface DeviceRecord {
   readonly id: string;
   device: Device | null;
-  /** The resource as the watch delivered it last. The answer to a write may put an older one in `device`. */
+  /**
+   * The Device resource as the watch last delivered it. It may be newer than `device`, which the delayed response to
+   * one of this operator's writes can overwrite.
+   */
   watched: Device | null;
   /** Why the resource cannot be read; then `device` is null. */
   deviceProblem: string | null;

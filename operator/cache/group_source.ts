@@ -55,7 +55,7 @@ export interface GroupSource extends GroupAnswers {
 /** The default source: `Device.spec.groups`. */
 export const deviceSpecGroups: GroupSource = {
   groupsOf: (device) => Promise.resolve(grantedGroups(device)),
-  // The caller has just read the resource.
+  // There is nothing more to read: the groups are part of the Device resource, which the caller has just read.
   read() {
     return Promise.resolve(this);
   },
@@ -207,7 +207,7 @@ export class BucketGroupSource implements GroupSource {
   }
 
   #put(key: string, held: Held | undefined): void {
-    // A new listing reports only real changes.
+    // Listing the bucket again delivers every key again, so skip the devices whose groups have not changed.
     if (sameJson(this.#held.get(key), held)) return;
     if (held === undefined) this.#held.delete(key);
     else this.#held.set(key, held);

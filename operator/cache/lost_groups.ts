@@ -36,6 +36,6 @@ export function awaitsGroups(groups: GroupSource, fleet: Pick<FleetCache, "devic
   const { metadata, spec } = device;
   if (spec.groups.length > 0 || spec.retired !== undefined) return false;
   if (fleet.device(metadata.name)?.followsDeletion) return false;
-  // Another edit, such as a hold, does not end a loss that the operator has noticed.
+  // A device that is known to be lost still awaits its groups after an unrelated edit, such as a maintenance hold.
   return isAsRegistered(device) || fleet.lost.has(metadata.name);
 }

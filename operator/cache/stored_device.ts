@@ -15,8 +15,8 @@ interface DeviceStores {
 }
 
 /**
- * Returns the stored Device: from the watch if the watch proves to be current, or else by a read. Concurrent calls
- * share one check of the watch.
+ * Returns a Device as it is stored now. It comes from the cache if the cache has caught up with the store, and is read
+ * from the store otherwise. Concurrent calls share one check of whether the cache has caught up.
  */
 export async function readDevice({ fleet, store }: DeviceStores, id: string): Promise<Device | null> {
   const watched = await fleet.deviceWatch.catchUp() ? fleet.device(id)?.watched : null;

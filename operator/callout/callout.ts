@@ -268,7 +268,7 @@ export class Callout implements Monitored {
   }
 }
 
-/** Aborts once the work is done, or with the signal. */
+/** Returns a signal that aborts when `work` resolves or `signal` aborts. */
 function abortedBy(work: Promise<void>, signal: AbortSignal): AbortSignal {
   const done = new AbortController();
   void work.then(() => done.abort());

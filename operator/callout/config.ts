@@ -24,7 +24,10 @@ import { Receipts } from "./receipts.ts";
 const CALLOUT_REQUEST_AGE_MAX_MS = 7_500;
 /** Interval between fetches of the issuer's keys, in ms: how long a withdrawn key stays valid. */
 const ISSUER_KEYS_REFRESH_MS = 5 * 60_000;
-/** Shortest pause between those fetches, in ms: anyone can trigger one with an unknown key ID. */
+/**
+ * The minimum pause between fetches of the token issuer's keys, in ms. Anyone can trigger a fetch by sending a token
+ * with an unknown key ID.
+ */
 const ISSUER_KEYS_GAP_MS = 2_000;
 
 /** The compiled limits, which `bounds` may lower. */

@@ -7,9 +7,9 @@ import { natsAuth, type NatsSettings, type ServerCheck } from "../../lib/bus/nat
 import type { Logger } from "../../lib/log.ts";
 
 const BOUNDS = {
-  // No device can log in before the callout is back.
+  // Reconnect quickly, because no device can log in while the auth callout is disconnected.
   reconnectMaxMs: 250,
-  // A watch that has lost its consumer misses revocations until it notices.
+  // Frequent heartbeats let a watch notice soon that the server has dropped it. Until then it misses revocations.
   watchHeartbeatMs: 1_000,
 };
 
@@ -42,7 +42,8 @@ export async function connectCallout(
   bus.onStatus((status) => {
     if (status.kind === "connected") log.state(`nats ${user}`, "NATS is connected", { user });
     if (status.kind === "disconnected") log.state(`nats ${user}`, "disconnected from NATS", { user }, "warn");
-    // Keyed by the text, because the errors of a cluster's servers alternate.
+    // Repeats are suppressed per message. A cluster's servers may report different errors in turn, and under one shared
+    // key each would be logged as a change.
     if ("message" in status) log.state(status.message, "NATS reported an error", { error: status.message }, "warn");
   });
   return bus;

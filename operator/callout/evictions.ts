@@ -64,11 +64,14 @@ export class Evictions {
   readonly #registry: Pick<Registry, "bucket" | "isRevoked">;
   readonly #servers: Servers;
   readonly #log: Logger;
-  /** Revocations for which someone may be waiting. They do not queue behind the thousands that a callout starts with. */
+  /**
+   * The queue of newly revoked devices, which an administrator may be waiting to see disconnected. It is separate so
+   * that they do not wait behind the thousands of old revocations that are checked at startup.
+   */
   readonly #fresh: WorkQueue;
   readonly #known: WorkQueue;
   readonly #handedOver: WorkQueue;
-  /** The latest pause for each device, in ms. */
+  /** The current interval between checks for each revoked device's connections, in ms. */
   readonly #gaps = new Map<string, number>();
 
   constructor(registry: Pick<Registry, "bucket" | "isRevoked">, servers: Servers, clock: Clock, log: Logger) {
@@ -145,8 +148,8 @@ export class Evictions {
     }
     const seen: Eviction = found.length > 0 ? "password" : isComplete ? "done" : "partial";
     const record = await REVOCATIONS.change(this.#registry.bucket, deviceId, (stored) => {
-      // `done` is not replaced by `partial`: a server that stops answering later had no connection left, and asks a
-      // callout about each new login.
+      // `partial` (some servers did not answer) never replaces `done`. Those servers had no connection from the device
+      // when `done` was stored, and cannot accept a new one without asking a callout.
       const isNews = seen !== stored.eviction && !(seen === "partial" && stored.eviction === "done");
       return isNews ? { ...stored, eviction: seen } : stored;
     });

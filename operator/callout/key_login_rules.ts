@@ -52,7 +52,8 @@ export const STEP_ROWS: readonly Row<LoginEvidence, LoginStep>[] = [
   { when: (it) => isStranger(it), result: { action: "refuse", reason: "UnknownDevice" } },
   // Every later row relies on this one: the client holds the key that it names.
   { when: (it) => !it.isSigned, result: { action: "refuse", reason: "BadSignature" } },
-  // A receipt alone admits nobody, because the registry may have forgotten the device's revocation too.
+  // The client has a receipt for an earlier admission that the registry has lost. The registry may have lost a
+  // revocation too, so even a device that is not known to be revoked needs approval again.
   { when: (it) => hasForgottenReceipt(it) && hasRevokedReceipt(it), result: { action: "tellRevoked" } },
   { when: (it) => hasForgottenReceipt(it), result: { action: "takeBack" } },
   // A known key needs no valid token or receipt, and no token changes its record once it is approved or revoked.

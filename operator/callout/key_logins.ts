@@ -48,7 +48,10 @@ import { claimedMembership, type Membership, type Receipts } from "./receipts.ts
 import type { Registry } from "./registry.ts";
 import type { LoginVerdict, RefusalReason } from "./verify_token.ts";
 
-/** How long a login by key lasts, in s. The key itself never expires; this ends a revoked login that was not kicked. */
+/**
+ * How long a login by key lasts, in seconds. The key itself never expires, so this limit ends the session of a revoked
+ * device that could not be disconnected.
+ */
 const KEY_LOGIN_S = 12 * 3_600;
 /** How many devices may wait for approval with one token. A leaked token cannot block the devices of other tokens. */
 export const WAITING_PER_TOKEN_MAX = 1_000;
@@ -192,7 +195,10 @@ export class KeyLogins {
     return provenToken(token, stored?.record);
   }
 
-  /** Puts a device that the registry has forgotten on the waiting list: its revocation may be forgotten too. */
+  /**
+   * Makes a device whose admission the registry has lost wait for approval again. It is not admitted at once, because
+   * the registry may also have lost a revocation of the device.
+   */
   async #takeBack({ client, key }: KeyRequest, receipt: Membership): Promise<KeyRecord> {
     const { bucket } = this.#registry;
     const stored = await KEYS.get(bucket, key);
@@ -224,8 +230,9 @@ export class KeyLogins {
     const { bucket } = this.#registry;
     while (true) {
       const stored = await TOKENS.get(bucket, tokenId);
-      // These are read after the token, for two reasons. A use that was spent on this key then shows in the token's or
-      // the key's record. And a token that a restore has yet to mark as unconfirmed is not used.
+      // Both reads must follow the read of the token. If another callout has just let this key join, either the token's
+      // or the key's record then shows it. And if the token came from a restore that has not yet marked it as
+      // unconfirmed, `isRestoring` keeps it from being used.
       const [known, isRestoring] = await Promise.all([KEYS.get(bucket, key), this.#registry.isRestoring()]);
       if (isRestoring) throw new FleetError("a restore has not finished", { code: "E_STATE", retry: "transient" });
       if (known !== null && !mayStartOver(known.record, tokenId, this.#registry.isRevoked(known.record.deviceId))) {

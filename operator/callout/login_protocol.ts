@@ -116,7 +116,10 @@ function userClaims({ deviceId, expiresS }: Admission, nowS: number, random: num
   };
 }
 
-/** How long a device may stay to read an answer, in s. It allows for a server whose clock is ahead. */
+/**
+ * How long a device that asks to join may stay connected to read the answer, in seconds. It includes a margin for a
+ * server whose clock is ahead.
+ */
 const ANSWER_STAY_S = 30;
 
 function answerClaims({ answer, key }: KeyAnswer, nowS: number): object {

@@ -10,7 +10,10 @@ import type { Clock } from "../../lib/deadline.ts";
 
 /** Maximum size of all waiting requests, in bytes: about 11,000 usual ones, or what one core answers in time. */
 export const CALLOUT_QUEUE_MAX_BYTES = 32 * 1_024 * 1_024;
-/** Requests that a callout handles at once: enough to keep a core busy while signatures are checked on other threads. */
+/**
+ * The maximum number of login requests handled at once: enough to keep a core busy while signatures are checked on
+ * other threads.
+ */
 export const CALLOUT_CONCURRENCY = 4;
 
 export interface Waiting {

@@ -34,7 +34,10 @@ export class Registry {
   readonly #keys = new Map<string, KeyRecord>();
   readonly #revoked = new Set<string>();
   readonly #waiting = new Map<string, KeyRecord>();
-  /** Lists only the revocations, and ends. An issuer's tokens need nothing else, and so do not wait for all the keys. */
+  /**
+   * Reads only the revocations, once at startup. Logins with an access token need nothing else, so they need not wait
+   * until the keys of all devices have been read.
+   */
   readonly #firstLook: Informer<BusEntry>;
   readonly #informer: Informer<BusEntry>;
   readonly #source: RegistrySource;

@@ -8,7 +8,7 @@ import type { BucketSpace, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 
 /** Bytes that the server stores beside a key and its value, roughly: framing, subject prefix and headers. */
 const BUCKET_ENTRY_OVERHEAD_BYTES = 100;
-/** Purges in flight: enough to hide the round trips, too few to delay other requests. */
+/** The maximum number of concurrent purges: enough to hide network latency, but too few to delay other requests. */
 const SWEEP_CONCURRENCY = 8;
 
 /** An entry without its value, which would pin a network buffer. */

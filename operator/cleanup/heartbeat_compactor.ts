@@ -27,16 +27,22 @@ const BUCKET = BUCKETS.deviceHeartbeat;
 const CHECK_INTERVAL_MS = 60_000;
 /** The pause after a refusal, in ms. A login that may not purge would otherwise read the whole bucket at every check. */
 const REFUSED_PAUSE_MS = 3_600_000;
-/** Revisions that the bucket may span for each of its entries: about two hours of heartbeats. */
+/**
+ * How many revisions may lie between the bucket's oldest and newest entry, per stored entry, before the bucket is
+ * compacted. A device sends this many heartbeats in about two hours.
+ */
 const SPAN_PER_ENTRY = 250;
-/** Revisions that any bucket may span. They add about 5 ms to a listing. */
+/**
+ * The bucket is never compacted while its oldest and newest entry are at most this many revisions apart. That distance
+ * adds only about 5 ms to a listing.
+ */
 const SPAN_MIN = 250_000;
 /**
  * The bucket is rebuilt if it exceeds its span limit by more revisions than this. A compaction would then block the
  * bucket for seconds or minutes.
  */
 export const REBUILD_EXCESS = 50_000_000;
-/** Requests in flight: enough to hide the round trips, too few to delay other requests. */
+/** The maximum number of concurrent requests: enough to hide network latency, but too few to delay other work. */
 const CONCURRENCY = 16;
 /** The failures that end by themselves. */
 const OUTAGES: ReadonlySet<string> = new Set([
@@ -56,7 +62,7 @@ function excessOf({ entries, firstRevision, lastRevision }: BucketExtent): numbe
   return lastRevision - firstRevision - spanLimit(entries);
 }
 
-/** What becomes of an old entry: its original is copied if there is one, and then the entry is purged. */
+/** An old `entry` to purge from the bucket. If `original` is set, a copy of that value is written first. */
 interface Move {
   readonly entry: BusEntry;
   readonly original: BusEntry | undefined;
@@ -109,7 +115,7 @@ export class HeartbeatCompactor {
         return await this.#rebuildIfNeeded();
       } catch (error) {
         if (!isFleetError(error)) throw error;
-        // The first check tries again, and logs the failure.
+        // Only an outage is retried here. After any other error, the first periodic check retries and logs the failure.
         if (!OUTAGES.has(error.code)) return;
       }
       await pause(this.#context.clock, PACING.retry.minMs, signal);
@@ -185,9 +191,11 @@ export class HeartbeatCompactor {
       const entry = await (bucket.last?.(key) ?? bucket.get(key));
       if (entry !== null) entries.set(key, entry);
     });
-    // Devices have sent heartbeats meanwhile, and a metered one will not send another for a long time.
+    // Add the heartbeats that arrived during the reads above. Emptying the bucket would lose them, and a device on a
+    // metered link will not send another for a long time.
     await bucket.snapshot(">", (entry) => entries.set(entry.key, entry), lastRevision);
-    // If another operator has emptied the bucket meanwhile, some entries were missed here, and that operator has them.
+    // Stop if another operator has emptied the bucket meanwhile. The reads above then missed some entries, which that
+    // operator will write back.
     if (excessOf(await this.#space.extent(BUCKET)) <= REBUILD_EXCESS) return;
     this.#unwritten = new Set(planMoves(entries.values(), Infinity).flatMap(({ original }) => original ?? []));
     await this.#space.clear(BUCKET);

@@ -33,12 +33,16 @@ export interface Retention {
   readonly filter?: string;
   /** How long markers stay while the bucket has room; `Infinity` where they expire. Default the minimum. */
   readonly markerAgeMs?: number;
-  /** Set if readers would mistake the bucket for a lagging replica when it ends before a revision that they know. */
+  /**
+   * Never purges the bucket's newest entry. Without that entry, a reader that has seen its revision would conclude that
+   * it is reading from a lagging replica.
+   */
   readonly keepsNewest?: true;
-  /** The markers that still prove something. Default none. */
+  /** Tells which delete markers must be kept as evidence of a deletion. By default, none must. */
   readonly neededMarkers?: () => IsNeeded | Promise<IsNeeded>;
   /**
-   * Finds the entries that a device keeps even beyond its budget. Set for buckets in which a device can create keys.
+   * Tells which of a device's entries must be kept even if the device uses more than its share of the bucket. Set for
+   * buckets in which a device can create keys.
    */
   readonly neededOfDevice?: (deviceId: string) => Promise<IsNeeded>;
   /**
@@ -60,7 +64,8 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
       { bucket: statusBucket, markerAgeMs: Infinity, neededOfDevice: (id) => neededResults(context, intentBucket, id) },
       { bucket: intentBucket, markerAgeMs: Infinity, neededMarkers: () => neededIntentMarkers(context) },
     ]),
-    // Markers are not needed here, because the generation proves a removal to the device.
+    // No delete marker must be kept here: a device also learns of a removed deployment from its generation document,
+    // which says how many entries it should have.
     { bucket: BUCKETS.desiredState },
     {
       bucket: BUCKETS.resources,
@@ -83,7 +88,7 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     { bucket: BUCKETS.deviceHeartbeat },
     {
       bucket: BUCKETS.deviceGroups,
-      // This is also the group source's filter, so `keepsNewest` keeps the newest entry that the group source has seen.
+      // `BucketGroupSource` watches with the same filter, so `keepsNewest` keeps the newest entry that it has seen.
       filter: "*",
       keepsNewest: true,
       // Without its marker, a deleted key looks lost, and the device keeps its containers.
@@ -105,7 +110,8 @@ async function purgeOrphanedPackageLists({ bucket, fleet, space }: Context): Pro
   const lists = await bucket(BUCKETS.devicePackages);
   const keys = await space.keys(lists.name);
   let purged = 0;
-  // Sorting puts each digest before its list. An agent would take a leftover digest as proof that its list is stored.
+  // In sorted order, the digest of a package list is purged before the list. If an interruption left only the digest,
+  // the agent would believe that its list is still stored.
   for (const key of keys.sort()) {
     const [id = ""] = key.split(".");
     const record = fleet.device(id);
@@ -130,12 +136,12 @@ function neededDeletions(deployments: DeploymentCache): IsNeeded {
 }
 
 async function neededReports(context: Context, deployments: DeploymentCache, id: string): Promise<IsNeeded> {
-  // An entry and its report have the same key.
+  // A report is needed while its deployment is in the device's desired state, where it has the same key.
   const desired = await listKeys(context, BUCKETS.desiredState, `${id}.*`);
   return (key) => {
     const [, uid] = splitKey(key);
     if (desired.has(key)) return true;
-    // After a loss of data, only the reports show that the device runs something that it must not remove.
+    // If the device's desired state was lost, keep its reports: only they show which deployments it must go on running.
     return deployments.desiredState(id).generation === null && deployments.reports(id).get(uid)?.name !== undefined;
   };
 }

@@ -21,9 +21,15 @@ import { expireDeletions, MARKER_MIN_AGE_MS, type Retention, retentions } from "
 const BUCKET_CHECK_INTERVAL_MS = 60_000;
 /** Interval between sweeps of a bucket that has room, in ms. A sweep reads the whole bucket. */
 export const SWEEP_INTERVAL_MS = 6 * 3_600_000;
-/** Entries that one sweep holds in memory for purging: about 25 MiB. The next check continues with the rest. */
+/**
+ * The maximum number of entries that one sweep collects for purging, which take about 25 MiB of memory. The next sweep
+ * continues with the rest.
+ */
 export const SWEEP_ENTRIES_MAX = 100_000;
-/** Devices that one sweep trims to their budget, largest first. Each costs a few listings. */
+/**
+ * The maximum number of devices whose excess entries one sweep purges, starting with those that use the most space.
+ * Each device costs a few listings of its keys.
+ */
 const SWEEP_DEVICES_MAX = 1_000;
 /** Growth of a bucket that stayed crowded, in percent of its size, after which it is swept again without a pause. */
 const SWEEP_GROWTH_PERCENT = 5;
@@ -50,7 +56,10 @@ export class Sweeper {
   readonly #context: SweeperContext;
   /** Buckets whose routine sweep has not finished. */
   readonly #due = new Set<BucketName>();
-  /** Buckets that stayed crowded. Reading one of them at every check would cost much and free nothing. */
+  /**
+   * When to retry each bucket that a sweep left nearly full, or was not permitted to purge. Sweeping it at every check
+   * would cost much and free nothing.
+   */
   readonly #retries = new Map<BucketName, Retry>();
   #routineAtMs: number;
 
@@ -90,7 +99,7 @@ export class Sweeper {
         if (!isFleetError(error)) throw error;
         log.state(`sweep ${bucket}`, "cannot sweep a bucket", { bucket, error: errorText(error) }, "warn");
         if (error.code !== "E_BUS_AUTH") continue;
-        // A login that may not purge would otherwise read the whole bucket at every check.
+        // The operator's NATS user lacks a permission. Back off, or every check would read the whole bucket in vain.
         this.#due.delete(bucket);
         const pauseMs = MARKER_MIN_AGE_MS;
         this.#retries.set(bucket, { atMs: clock.monotonicMs() + pauseMs, pauseMs, percent: 100 });
@@ -102,7 +111,7 @@ export class Sweeper {
     const { isCurrent, space, specs } = this.#context;
     if (space === undefined || !isCurrent()) return;
     await Promise.all(specs.map(({ name }) =>
-      // The connection keeper makes the same request, and logs its failure.
+      // A failure is not logged here, because `ConnectionKeeper` makes the same request and logs it.
       space.usage(name).then((usage) => this.usage.set(name, usage), () => this.usage.delete(name))
     ));
   }
@@ -192,7 +201,7 @@ class Sweep {
     return purged;
   }
 
-  /** Purges a device's oldest entries until the rest fit its budget or are needed. */
+  /** Purges a device's oldest entries until the rest fit into `budgetBytes`. Entries that are still needed are kept. */
   async #trim(id: string, budgetBytes: number): Promise<number> {
     const { bucket, neededOfDevice } = this.#rule;
     const entries = new Map<string, Listed>();
@@ -200,7 +209,8 @@ class Sweep {
       entries.delete(entry.key);
       if (entries.size < SWEEP_ENTRIES_MAX) entries.set(entry.key, entry);
     });
-    // Read after the listing, so that it includes whatever caused a listed entry.
+    // Ask what is needed only after the listing. Otherwise the report on a deployment or task that was added in between
+    // would look unneeded.
     const isNeeded = await neededOfDevice?.(id) ?? (() => true);
     let sizeBytes = entries.values().reduce((sum, entry) => sum + entry.sizeBytes, 0);
     const excess: Listed[] = [];

@@ -64,7 +64,7 @@ export async function sendHeartbeats(
   signal: AbortSignal,
 ): Promise<void> {
   const wakeUp = new WakeUp(clock);
-  // After a step of the broker's clock, the last heartbeat looks old.
+  // A jump of the broker's clock can make the last heartbeat look old, so write a new one at once.
   time.onStep(() => wakeUp.wake());
   while (!signal.aborted) {
     await wakeUp.pause(OPERATOR_HEARTBEAT_MS, signal);

@@ -28,7 +28,10 @@ const DISK_PROBE_KEY = "operator.disk-probe";
  * last block of a file on a full disk.
  */
 const DISK_PROBE = documentBytes({ padding: " ".repeat(4_096) });
-/** Unanswered probes in a row that raise the alarm. An election or a reconnect loses fewer. */
+/**
+ * The number of consecutive unanswered test writes that raises the disk alarm. A NATS leader election or a reconnect
+ * leaves fewer than this unanswered.
+ */
 const UNANSWERED_PROBES_MIN = 3;
 
 const CERTIFICATE_INTERVAL_MS = 60_000;
@@ -73,7 +76,7 @@ export function diskCheck(bus: Pick<Bus, "bucket">, clock: Clock): Check<"disk">
           return "It answers reads but confirms no writes, as it does when its disk is full or broken";
         }
       }
-      // A full bucket has its own finding.
+      // A full bucket is not a disk problem, and `fleetctl status` reports it separately.
       if (!isFleetError(error, "E_BUS_FULL")) throw error;
     }
     return undefined;
@@ -199,7 +202,8 @@ export function lossCheck(store: ResourceStore, stateOf: () => OperatorState): C
     if (toSkip-- > 0 && state.fleet.lost.size === 0) return undefined;
     const { deployments, devices } = state.current ? await suspects(state, known) : { devices: [], deployments: [] };
     if (state.current) known = new Set(deployments);
-    // One cache may be ahead of another for a moment.
+    // A resource can look lost for a moment while one cache lags behind another, so the alarm is raised only if two
+    // checks in a row find something missing.
     const isRepeat = wasSuspect;
     wasSuspect = devices.length + deployments.length > 0;
     toSkip = wasSuspect || !state.current ? 0 : Math.floor(state.fleet.size / DEVICES_PER_SKIPPED_SCAN);
@@ -232,15 +236,18 @@ async function suspects(
     if (entries.size > 0 && !record?.device && !record?.deviceProblem && !fleet.isDeleted(id)) devices.add(id);
     for (const { name } of entries.values()) names.add(name);
     if (generation !== null) continue;
-    // If NATS was lost along with the store, only the devices' reports name the lost deployments. Once the store has a
-    // deployment again, only names that were already suspect count.
+    // The device's desired state is missing too, so only its reports name the lost deployments. New names are taken
+    // from reports only while the store has no deployment at all. After that, only names from the last check count.
     for (const { name = "" } of cache.reports(id).values()) if (hasNone || known.has(name)) names.add(name);
   }
   const deployments = [...names].flatMap((name) => name && !cache.named(name) && !cache.isDeleted(name) ? [name] : []);
   return { devices: [...devices], deployments };
 }
 
-/** Asks the store about the names that will be shown. The caches do not tell a lost deployment from an unreadable one. */
+/**
+ * Confirms with the store that the resources which the alarm will name are really missing. In the caches, an unreadable
+ * deployment looks the same as a lost one.
+ */
 async function confirmed(store: ResourceStore, kind: "Device" | "FleetDeployment", all: string[]): Promise<Missing> {
   const names: string[] = [];
   let count = all.length;

@@ -33,14 +33,15 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
   const prevails = isOwnStore && claim.prevails(recorded);
   const { fleetSize, replicas } = prevails ? claim.own : settings;
   const ensureBuckets = () => admin.ensureBuckets(BUCKET_SPECS, fleetSize, replicas);
-  // A restarted server has lost the heartbeat bucket, and no working operator may be left to create it.
+  // NATS loses the in-memory heartbeat bucket when it restarts. Even a standby operator must then create it, because
+  // there may be no active operator.
   const createIfMissing = (error: unknown) =>
     isFleetError(error, "E_BUS_NO_BUCKET") ? ensureBuckets() : Promise.reject(error);
-  // A standby operator touches the buckets only if the heartbeat bucket is missing, because the recorded settings may
-  // be as old as a backup.
+  // A standby operator configures the buckets only if the heartbeat bucket is missing. It sizes them by the settings
+  // recorded in NATS, which may be outdated after a restore.
   await (prevails ? ensureBuckets() : bus.bucket(BUCKETS.deviceHeartbeat).catch(createIfMissing));
   const active = await claimStore(bus, store);
-  // This also notices that NATS has lost a namespace's claim.
+  // The fleet also counts as moved if NATS has lost the record of which Kubernetes namespace holds it.
   const hasMoved = async () => (await readActiveStore(bus))?.namespace !== active.namespace;
   if (active.namespace !== store.namespace) {
     const remedy = "Stop it, or move the fleet to its store with 'fleetctl export' and 'import'";
@@ -52,7 +53,7 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
       async isOutdated() {
         const now = await readSettings(bus);
         if (await hasMoved() || claim.differences(now).length > 0) return true;
-        // NATS has lost the record, or had no room for it.
+        // Store the settings again if NATS has lost them, or had no room for them earlier.
         if (now.settings === undefined) await claim.record(bus, now);
         await claim.answer(bus);
         return false;

@@ -23,7 +23,10 @@ export const SETTINGS_KEY = "operator.settings";
  */
 const CALL_KEY = "_operator.call";
 const ANSWER_KEY = "_operator.answer";
-/** Calls in a row that must go unanswered before an operator takes over: 20 s at one per poll. */
+/**
+ * How many times in a row a standby operator must ask for an active operator, and get no answer, before it takes over.
+ * That takes about 20 s.
+ */
 export const UNANSWERED_CALLS_MIN = 10;
 
 /** Decodes the recorded settings, which are named as in `operator.json`. */
@@ -51,7 +54,10 @@ export async function readSettings(bus: Buckets): Promise<Recorded> {
   return { settings: reportedValue(decodeEntry(entry, sharedSettings, RESOURCE_MAX_BYTES)), revision: entry?.revision };
 }
 
-/** One process's claim to work with its settings. It outlasts connections, so a reconnect is not taken for a start. */
+/**
+ * Decides whether this process may put its own settings in force for the fleet. A newly started operator takes
+ * precedence, so one instance serves all connections: a reconnect must not count as a start.
+ */
 export class SettingsClaim {
   readonly own: SharedSettings;
   #isNew = true;
@@ -116,7 +122,7 @@ export class SettingsClaim {
         ? bucket.create(SETTINGS_KEY, value)
         : bucket.update(SETTINGS_KEY, value, revision);
       const { ok } = await writing.catch((error) => {
-        // A full bucket must not keep the first operator from sweeping it.
+        // With no settings stored yet, carry on although the bucket is full: only an active operator can free space.
         if (settings === undefined && isFleetError(error, "E_BUS_FULL")) return { ok: true };
         throw error;
       });
@@ -129,7 +135,8 @@ export class SettingsClaim {
   /** Asks whether any operator is active, and notes whether the previous call was answered. For standby operators. */
   async call(bus: Buckets, recorded: Recorded): Promise<void> {
     const unanswered = this.#unanswered;
-    // An outage silences the others too, so a failure below starts the count again.
+    // Reset the count first, so that it stays 0 if a request below throws. During a NATS outage, an active operator
+    // could not have answered.
     this.#unanswered = 0;
     const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
     const answer = (await bucket.get(ANSWER_KEY))?.revision ?? 0;

@@ -62,7 +62,7 @@ export class WriteThrottle {
     this.#clock = clock;
   }
 
-  /** Objects that may not be written now. */
+  /** The number of objects whose last write is still remembered. */
   get size(): number {
     return this.#writtenAtMs.size;
   }

@@ -68,14 +68,15 @@ export class UnreadableResources {
 }
 
 /**
- * The status that marks an unreadable resource as not accepted, or undefined if there is nothing to write. It keeps the
- * counts, and what the stored status remembers of failures and rollouts.
+ * Returns the status that marks an unreadable resource as not accepted, or undefined if there is nothing to write. It
+ * keeps the stored status's device counts, failures and rollout progress.
  */
 export function refusedStatus(
   { kind, metadata: { generation }, problem, status }: UnreadableResource,
   nowMs: number,
 ): UnreadableResource["status"] {
-  // A newer operator may have understood this spec. If both insisted, they would overwrite each other for ever.
+  // Leave a status that already covers this spec. A newer version of the operator may have understood the spec, and the
+  // two operators would overwrite each other's status for ever.
   if (status?.observedGeneration === generation && (problem.startsWith("spec") || isRefusal(status))) return undefined;
   if (kind === "TaskRun" && status !== undefined && isTerminalRun((status as TaskRunStatus).phase)) return undefined;
   const refused = { status: "False", reason: "NotAccepted", message: "the operator cannot read the spec" } as const;
@@ -84,7 +85,7 @@ export function refusedStatus(
     stated.push({ type: "Ready", ...refused }, { type: "Progressing", ...refused });
   }
   const conditions: Condition[] = nextConditions(status?.conditions, stated, nowMs, generation);
-  // As with any schedule that is not accepted, no tick is due, and none is made up for later.
+  // Drop a schedule's `cron` and `nextTick`, so that it starts no run now and does not catch up on missed runs later.
   const { cron: _cron, nextTick: _nextTick, ...kept }: Record<string, unknown> = status ??
     { ...INITIAL_STATUSES[kind], ...kind === "Device" && { livenessSince: new Date(nowMs).toISOString() } };
   return { ...kept, conditions, observedGeneration: generation };

@@ -34,7 +34,7 @@ export function nextDeploymentStatus(
 ): FleetDeploymentStatus {
   const { counts: { targets, ready, failed, pending, waiting }, generation, nowMs } = facts;
   const { bestState = "up", unhealthy = 0 } = facts;
-  // A version that is blamed during its observation is no longer stable, but the deployment has run all the same.
+  // `hasRun` stays true once set, because `lastGoodGeneration` can disappear if that version later proves faulty.
   const hasRun = previous?.hasRun === true || facts.given?.lastGoodGeneration !== undefined;
   const isOut = isDeploymentOut({ down: unhealthy, targets, hasRun, bestState });
   const last = facts.tally?.lastFailure;
@@ -44,7 +44,8 @@ export function nextDeploymentStatus(
     failed,
     pending,
     waiting: waiting || undefined,
-    // Zero tells a reader that the failed devices still serve. Without the field, it must assume an older operator.
+    // If any device has failed, write even a 0, which says that the failed devices still run healthy containers. A
+    // missing field would look like a status from an older version of the operator.
     unhealthy: unhealthy + failed > 0 ? unhealthy : undefined,
     outageSince: isOut ? previous?.outageSince ?? new Date(nowMs).toISOString() : undefined,
     hasRun: hasRun || undefined,
@@ -60,8 +61,8 @@ export function nextDeploymentStatus(
 
 function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {
   const { counts: { due, failed, pending, ready, targets, waiting }, isUnderWay = false, placing, spec } = facts;
-  // Devices try again, so a failure is final only if it holds the rollout, or if the workload breaks a rule that the
-  // API server does not check.
+  // Devices retry after a failure, so a failure alone does not mark the deployment as stalled unless it stops the
+  // rollout. But no retry can fix an invalid workload that the Kubernetes API server let through.
   const [problem] = failed > 0 ? workloadProblems(spec.podmanV0, "spec.podmanV0") : [];
   const invalid = problem === undefined ? [] : [stalledCondition("InvalidWorkload", problem.message)];
   const counted = `${ready} of ${targets} targets are ready${placing ? ", and placement is still in progress" : ""}`;

@@ -149,10 +149,12 @@ export class Deployments {
 
   async #writeStatus(name: string): Promise<number | null> {
     const [known, survey] = [this.#cache.named(name), this.#cache.surveys.get(name)];
-    // A status without a rollout would pass for that of an older operator, whose deployments have no waves.
+    // Write no status until this spec has a rollout. Clients would take a status without one for that of an older
+    // version of the operator, which deploys without waves.
     if (known === undefined || survey === undefined || !this.#staging.isCurrent(known.resource)) return null;
     const { identity, resource, workloadGeneration } = known;
-    // Devices whose groups are yet to be looked up may be targets. Once placed, a spec does not go back to `Placing`.
+    // The status says `Placing` while the set of targets may still change, for example because some devices' groups
+    // have not been looked up yet. It never returns to `Placing` for the same spec.
     const { placement, reason, retained } = this.#cache.removals.get(name) ?? {};
     const placing = !wasPlaced(resource) &&
       (survey.isRemoving || reason === "undecided" || !this.#context.hasSeenAll());
@@ -160,8 +162,8 @@ export class Deployments {
     const { shown = "version" } = survey;
     const record = deployment.records[shown];
     if (record === undefined) return null;
-    // `secret set --wait` learns from a new `startedAt` that the operator has seen the edit, whichever rollout is
-    // shown.
+    // Use the latest start of any of the deployment's rollouts, even one that the status does not show.
+    // `fleetctl secret set --wait` takes a new `startedAt` as the sign that the operator has seen the new secret.
     const startedAt = Object.values(deployment.records).map((one) => one?.startedAt ?? "").sort().at(-1) ?? "";
     const given = defined({
       rollout: { ...this.#staging.rollouts[shown].summaryOf(resource, record), identity, startedAt },
@@ -276,7 +278,7 @@ export class Deployments {
       this.#cache.putEntry(id, interner.text(token), read?.held ?? null);
       this.#touch(id, this.#cache.nameOf(token));
     }
-    // A key that the bucket lost is no other operator's write, so there is nothing to wait for.
+    // A change by another operator is handled after a delay, to let the caches catch up. A lost key needs no delay.
     if (how === "vanished") this.enqueueDevice(id);
     else this.#enqueueDeviceLater(id);
   }
@@ -298,7 +300,8 @@ export class Deployments {
     }
     malformed.report(BUCKETS.deploymentStatus, rawKey, read?.problem);
     this.#touch(id, this.#cache.nameOf(uid));
-    // A device's reports decide whether it may get its first generation, and what it runs until its wave begins.
+    // Plan the device again if its desired state may depend on this report. Reports decide whether a device without a
+    // generation document may get one, and which version it keeps running until its wave begins.
     const { entries, generation } = this.#cache.desiredState(id);
     const { identity, values } = entries.get(uid)?.content ?? {};
     const isOfEarlier = identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;

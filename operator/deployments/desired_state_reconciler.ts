@@ -237,9 +237,11 @@ export class DesiredStateReconciler {
     const { bucket, fleet, secrets } = this.#context;
     const [device, recipient] = [fleet.device(id)?.device ?? null, { id, groups: subject?.groups ?? [] }];
     const [{ entries, generation }, documents] = [this.#cache.desiredState(id), this.#documentsOf(id)];
-    // Taken now, because the cache may catch up with the bucket before the two are compared.
+    // Note the cached revisions before any `await`. They are compared with the bucket below, and by then the cache may
+    // be newer than `documents`.
     const planned = new Set([...entries.values(), generation].map((one) => one?.revision));
-    // Another operator may have deleted a value as unneeded in the moment before its entry was written.
+    // After writing entries, write their secrets again: another operator may have deleted one as unneeded just before
+    // the entry that uses it was stored.
     await secrets.deliver(recipient, documents, hasChanged ? [] : documents);
     const unneeded = secrets.unneeded(recipient, documents, this.#cache.workloadsFor(subject));
     // An entry that is lost or unreadable may name any of the values that seem unneeded.
@@ -271,11 +273,11 @@ export class DesiredStateReconciler {
   }
 
   /**
-   * Writes the device's next generation if one is due. A device removes whatever its generation does not count, so a
-   * generation can remove containers by itself.
+   * Writes the device's next generation document, if one is due. That document tells the device that its list of
+   * deployments is complete, so writing it makes the device remove the containers of all other deployments.
    *
-   * @param hasChanged Whether this reconcile has written entries, for which it has checked the plan
-   * @param unfit The deployments whose entries found no space
+   * @param hasChanged Whether this reconcile has written entries, and so has already checked the plan against the store
+   * @param unfit The deployments whose entries did not fit into the bucket
    */
   async #writeGeneration(
     basis: PlanBasis,
@@ -308,7 +310,8 @@ export class DesiredStateReconciler {
       log.state(`uncounted ${id}`, "a device runs unknown deployments, so it will remove nothing", fields, "warn");
     }
     if (first !== "due") return false;
-    // The device runs deployments, so it had groups before its resource and its desired state were lost.
+    // A device that runs deployments once had groups. If it now has neither groups nor desired state, both were lost,
+    // and writing a generation would make it remove its containers.
     const isLost = device !== null && held.entries.size === 0 && awaitsGroups(groups, fleet, device);
     if (isLost) fleet.lost.set(id, true);
     return !isLost;
@@ -334,11 +337,13 @@ export class DesiredStateReconciler {
     const bucket = await this.#context.bucket(name);
     const result = await bucket.delete(key, revision).catch(async (error) => {
       if (space === undefined || !isFleetError(error, "E_BUS_FULL")) throw error;
-      // A full replicated bucket refuses even a marker. The device learns of the removal from its generation.
+      // A full replicated bucket has no room even for a delete marker, so purge the key. No watch reports a purge, but
+      // the device learns of the removal from its next generation document.
       return { ok: await space.purge(name, { key, revision }) };
     });
     if (wasObserved(result)) return false;
-    // No watch reports a key that another operator has purged.
+    // After a conflict, check whether the key still exists. No watch reports a purge by another operator, so the key
+    // would otherwise stay in the cache.
     if (result.ok || await bucket.get(key) === null) uncache();
     if (!result.ok) throw LOST_RACE;
     return true;
@@ -362,7 +367,11 @@ export class DesiredStateReconciler {
   }
 }
 
-/** Whether a write was stored, as opposed to observed. @throws {@link LOST_RACE} on a conflict */
+/**
+ * Returns true if a write was stored, and false if observe mode only printed it.
+ *
+ * @throws {@link LOST_RACE} on a conflict
+ */
 function stored(result: WriteResult): result is Extract<WriteResult, { ok: true }> {
   if (!result.ok && !wasObserved(result)) throw LOST_RACE;
   return result.ok;

@@ -58,13 +58,15 @@ async function migrateRound(
   const { value: known } = await rollouts.values.records.load(name);
   const isOnlyValues = over === workload.identity && !isGood;
   const hasValues = isOnlyValues && shared !== undefined && shared.phase === undefined && isRolloutOf(workload, shared);
-  // Devices that got their values together with a workload carry the round's number too, but belong to the workload.
+  // A round is one rollout of edited secrets or labels. Devices that got the edit together with a new workload carry
+  // the round's number too. Skip that number then, so that they count only towards the workload's rollout.
   const numbers = isOnlyValues ? { id, since } : { id: id + 1, since: id + 1 };
   const round = { ...numbers, revision: resource.spec.revision ?? 1, change, versions, earlier };
   const values = valuesChange({ resource, workloadGeneration: 0, stable: [], records: {} }, round);
   const fresh = newRollout(undefined, { change: values, targets: new Map(), nowMs });
 
-  // The shared record may still be that of the rollout before the round.
+  // Continue the old rollout record only if it started with this round of edited values, whose `id` is a timestamp. An
+  // older record belongs to the previous rollout.
   const isBegun = hasValues && Date.parse(shared.startedAt) >= id;
   const content = defined({ name: values.content, since: shared?.content?.since });
   const continued = isBegun

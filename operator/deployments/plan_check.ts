@@ -98,10 +98,10 @@ export class PlanCheck {
   }
 
   /**
-   * Whether a generation that counts the cached entries would remove only what the plan removes. Since the plan was made,
-   * entries may have been lost, and the device may have reported more deployments.
+   * Whether telling the device that its cached desired state is complete would remove only the deployments that the
+   * plan removes. Since planning, entries may have been lost, and the device may have reported more deployments.
    *
-   * @param unwrittenUids The new entries that found no space
+   * @param unwrittenUids The deployments whose new entries did not fit into the bucket
    */
   removesOnlyPlanned({ id, keptUids, removedUids }: PlanBasis, unwrittenUids: readonly string[]): boolean {
     const { entries } = this.#cache.desiredState(id);

@@ -136,7 +136,7 @@ export class Staging {
     const { values, version } = this.rollouts;
     if (!this.#loaded.has(name) && !await migrate(this.#context, resource, this.rollouts)) return LOST_RACE_PAUSE_MS;
     await values.records.load(name);
-    // One read is enough, because the operator starts its controllers anew when a restore hold ends.
+    // The time of the last `fleetctl nats resume` is read only once, because that command restarts the controllers.
     if (this.#loaded.size === 0) {
       this.#resumedAtMs = await readResumeTimeMs(await this.#context.bucket(BUCKETS.taskHistory));
     }
@@ -197,7 +197,7 @@ export class Staging {
     const isRetried = before !== undefined && !isStable(before) &&
       before.round?.revision !== (resource.spec.revision ?? 1);
     if (id === undefined && !isRetried) return true;
-    // Another operator may have begun a round for that edit already, so the device is read again.
+    // Read the device again without the cache: another operator may already be rolling out its edited secret or label.
     const edit = id === undefined ? before?.round?.change : (await this.#readStanding(resource, id))?.edit;
     if (edit === undefined) return id === undefined;
     if (id !== undefined) {
@@ -279,7 +279,7 @@ export class Staging {
     const groups = await (await this.#context.groups.read([id])).groupsOf(device);
     if (!isPlacedOn(resource, device, groups)) return undefined;
     const { uid } = deploymentChange(resource);
-    // Heartbeat first: if a container had crashed by then, the report shows that.
+    // Read the heartbeat before the report, so that a container crash before that heartbeat cannot be missed.
     const heartbeat = await getHeartbeat(await bucket(BUCKETS.deviceHeartbeat), deviceKey(id));
     const report = await (await bucket(BUCKETS.deploymentStatus)).get(deploymentStatusKey(id, uid));
     const info = await (await bucket(BUCKETS.deviceInfo)).get(deviceKey(id));

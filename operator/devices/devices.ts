@@ -86,7 +86,9 @@ export class Devices implements DeviceAccess {
   readonly #stepMarker: StepMarker;
   /** Devices whose spec has changed since their last reconcile. */
   readonly #unseen = new Set<string>();
-  /** When the broker last lost its heartbeats. Silence starts over at that time, as after an outage. */
+  /**
+   * When the broker last lost the stored heartbeats. A device counts as silent only from then on, as after an outage.
+   */
   #heartbeatsLostAtMs = 0;
 
   constructor(context: DevicesContext) {
@@ -197,13 +199,15 @@ export class Devices implements DeviceAccess {
     }
     malformed.report(bucket, id, document.problem);
     const sharedIdChanged = document.beat !== undefined && fleet.putBeat(id, document.beat);
-    // The release is told at once, so that its brake does not wait for this device's place in the queue.
+    // Notify the release controller at once, so that a failed upgrade can stop the rollout without waiting for this
+    // device to be reconciled.
     if (bucket === BUCKETS.upgradeStatus) this.#context.releases.onDevice(id);
     // Most events are heartbeats, and most heartbeats change nothing but a timestamp.
     const isRoutine = bucket === BUCKETS.deviceHeartbeat && !affectsStatus(record?.device ?? null, before, document);
     if (bucket === BUCKETS.deviceHeartbeat && before === null) this.#context.onPresence?.(id);
     if (isRoutine && !sharedIdChanged) return;
-    // An upgrade brings several documents in a row, and the status can show none of them before its throttle ends.
+    // Wait until the device's status may be written again. An upgrading device sends several documents in quick
+    // succession, and one reconcile then handles them all.
     const waitMs = this.#throttle.waitMs(id);
     if (waitMs > 0) this.#queue.addAfter(id, waitMs);
     else this.enqueue(id);
@@ -216,7 +220,7 @@ export class Devices implements DeviceAccess {
     if (id === undefined) return;
     fleet.putDocument(bucket, id, null);
     this.enqueue(id);
-    // A deleted device counts as gone only once its info is gone too.
+    // A deleted device keeps its deployments until its `device-info` document is gone too, so review them now.
     if (bucket === BUCKETS.deviceInfo) onPlacement(id);
   }
 
@@ -241,7 +245,8 @@ export class Devices implements DeviceAccess {
       if (!await this.#changeIntent(record, device, groups, first.observed === true)) return LOST_RACE_PAUSE_MS;
       plan = this.#plan(record.documents, device, groups);
       this.#context.releases.onDevice(id);
-      // A device that is online answers within a moment, and one write then shows both the attempt and the answer.
+      // Delay a status write that would only announce the upgrade attempt. An online device responds within a moment,
+      // and one write then covers both the attempt and the response.
       if (onlyAnnouncesAttempt(device.status, plan)) this.#throttle.mark(id);
     }
     const isChanged = !sameJson(device.status, plan.status);
@@ -252,22 +257,25 @@ export class Devices implements DeviceAccess {
     return soonest(retryMs, plan.recheckAtMs === null ? null : Math.max(0, plan.recheckAtMs - time.nowMs()));
   }
 
-  /** Creates the resource of a device that has published its info, even if somebody deleted that resource before. */
+  /**
+   * Creates the Device resource for a device that has published a `device-info` document, even if somebody deleted that
+   * resource before.
+   */
   async #create({ id, documents }: DeviceRecord): Promise<Device | null> {
     if (documents[BUCKETS.deviceInfo] === null) return null;
     const { fleet, groups, isLost, joins, log, store } = this.#context;
     if (isLost?.(id)) {
-      // A new resource would have no groups, which would remove the device's containers.
+      // Do not recreate a lost Device: it would have no groups, so the device would remove its containers.
       log.state(`lost ${id}`, "a device's resource is missing; apply or import it", { device: id }, "warn");
       return null;
     }
-    // The device's info may have been deleted or lost together with its resource, and the two watches keep no order
-    // between them.
+    // Before recreating a Device, check that its `device-info` document still exists. Both may have been deleted or
+    // lost together, and the cache may not show that yet.
     const wasKnown = fleet.isDeleted(id) || fleet.lost.has(id);
     if (wasKnown && !await this.#documents.hasInfo(id)) return null;
     if (await joins?.isJoining(id)) return null;
-    // Only a device with groups gets an intent. So an intent without a resource tells an operator that started after
-    // the loss that the device is lost.
+    // Only a device with groups is told to upgrade. So if it has an upgrade intent but no Device, and nobody deleted
+    // it, its Device was lost, perhaps before this operator started.
     if (documents[BUCKETS.upgradeIntent] && groups === deviceSpecGroups && !fleet.isDeleted(id)) {
       fleet.lost.set(id, true);
     }
@@ -331,10 +339,11 @@ export class Devices implements DeviceAccess {
   }
 
   /**
-   * Plans again from fresh reads, then writes or withdraws the attempt if that is still right. Watches of different
-   * buckets are not in step, and a decision must not combine a new status with an old info.
+   * Plans the device again from up-to-date documents, then writes or withdraws its upgrade attempt if that is still
+   * right. Each bucket is cached separately, so the first plan may have combined a new upgrade status with an old
+   * `device-info` document.
    *
-   * @param statusObserved Observe mode printed the status that must come first; it will never be stored
+   * @param statusObserved Whether observe mode has printed, instead of stored, the status that must precede the attempt
    * @returns false if the device must be reconciled again first
    */
   async #changeIntent(record: DeviceRecord, device: Device, groups: Groups, statusObserved: boolean): Promise<boolean> {
@@ -352,7 +361,8 @@ export class Devices implements DeviceAccess {
       return await this.#intents.withdraw(record.id, revision);
     }
     if (attempt === null || release === undefined) return true;
-    // The device has just reported a failure, which must be stored before it is overwritten.
+    // The device has just reported a failure. Save it in the Device's status first, because the report on a new attempt
+    // would overwrite it.
     if (statusFirst && !statusObserved) return false;
     if (!isAuthorized || !await releases.matchesStore(release, false)) return false;
     const attemptId = attemptIdOf(release, attempt, status.upgrade?.attemptId);

@@ -54,7 +54,7 @@ export class DocumentReader {
 
   async all(id: string): Promise<Documents> {
     return await this.#confirmed(id, [BUCKETS.deviceHeartbeat, ...UPGRADE_BUCKETS]) ??
-      // Heartbeat first: if a new process sent it, the info shows that.
+      // Read the heartbeat first. If a restarted agent sent it, the `device-info` read afterwards shows the restart.
       { [BUCKETS.deviceHeartbeat]: await this.#read(BUCKETS.deviceHeartbeat, id), ...await this.#readUpgrade(id) };
   }
 
@@ -94,7 +94,8 @@ export class DocumentReader {
   }
 
   async #readUpgrade(id: string): Promise<Omit<Documents, typeof BUCKETS.deviceHeartbeat>> {
-    // Status first: a device writes its info before any status that depends on it.
+    // A device writes `device-info` before any upgrade status that depends on it. Reading them in the opposite order
+    // never pairs a new status with an outdated `device-info`.
     const status = await this.#read(BUCKETS.upgradeStatus, id);
     const [info, intent] = await Promise.all([
       this.#read(BUCKETS.deviceInfo, id),

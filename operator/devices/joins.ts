@@ -83,7 +83,8 @@ export class Joins {
       onDelete: (key) => this.#waiting.delete(key),
     }, informing);
     const collect = <T>(name: string, records: Records<T>, into: Map<string, T>, onGone = (_name: string) => {}) =>
-      // This filter differs from the callouts' filter, by which `fleetctl token create` recognizes a callout's watch.
+      // This key filter must differ from the auth callout's. `fleetctl token create` detects a running callout by the
+      // filter of its watch, and would mistake the operator for one.
       new Informer(bucketSource(name, bucket, records.key(">")), {
         cachedKeys: () => new Set(into.keys()),
         onPut: (entry) => {

@@ -1,8 +1,9 @@
 /**
- * Tells an agent whether its link is metered (docs/design/connections.md#metered-links).
+ * Tells an agent whether its link is metered, with a document called a metering order
+ * (docs/design/connections.md#metered-links).
  *
- * An order is stored only while the device info contradicts the spec. So it costs nothing at rest, an agent that cannot
- * follow it gets none, and one that was lost is written again.
+ * An order is stored only while the setting that the agent reports differs from `spec.metered`. So nothing is stored
+ * once they agree, an agent without support for metering gets no order, and a lost order is written again.
  *
  * The order is a key in `system-upgrade-intent`. That is the one bucket that devices already watch, and in which older
  * agents and operators skip a key that they do not know. In `desired-state`, an older agent would count the order as a
@@ -20,9 +21,9 @@ import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 
 /**
- * Writes or removes a device's order.
+ * Writes the document that tells an agent to switch metered mode on or off, and removes it once the agent has done so.
  *
- * @param next The device's newly planned status. A change of `metered` is the cue to look for an order to remove
+ * @param next The device's newly planned status, whose `metered` is what the agent reports
  * @returns false if another writer was faster
  */
 export async function deliverMetering(

@@ -79,7 +79,7 @@ export class StepMarker {
     const revision = await (await bucket(BUCKETS.deviceHeartbeat)).put(CLOCK_STEP_KEY, documentBytes({}));
     // An operator that only observes has written nothing, and gets revision 0.
     if (revision === 0) return null;
-    // The server may have restarted, and its new bucket counts from 1 again.
+    // Cache this revision even if it is lower than the cached one: after a NATS restart, revisions start from 1 again.
     fleet.clockStep &&= { ...fleet.clockStep, revision };
     return null;
   }

@@ -29,7 +29,7 @@ export async function writeRecord<T>(
   record: T,
   stored?: StoredRecord<T>,
 ): Promise<boolean> {
-  // An unreadable record may be a newer operator's.
+  // Never overwrite an unreadable record, because a newer version of the operator may have written it.
   if (stored !== undefined && (stored.problem !== undefined || sameJson(stored.value, record))) return true;
   const history = await bucket(BUCKETS.taskHistory);
   const written = await compareAndSet(history, key, documentBytes(record), stored?.revision ?? null);

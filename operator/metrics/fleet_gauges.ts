@@ -66,8 +66,8 @@ function devices({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[
 
 function releases({ fleet, nowMs }: FleetState): string[] {
   const { counts, counts: { quarantines } } = fleet;
-  // The times come from the devices' statuses, so these counts survive a restart and include failures from before the
-  // first scrape, which `delta()` would miss.
+  // Recent failures are counted from the timestamps in the devices' statuses. Unlike Prometheus's `delta()`, that
+  // survives a restart of the operator and includes failures from before the first scrape.
   const recent = (events: Timeline) => events.countFrom(nowMs - RELEASE_FAILING_WINDOW_MS);
   const active = [...fleet.releases].filter(({ metadata }) => counts.countsOf(metadata.name).targets > 0);
   const each = (samples: (name: string) => TwoLabels[]) => active.flatMap(({ metadata }) => samples(metadata.name));
@@ -219,7 +219,8 @@ function health({ deployments, fleet, nowMs, schedules, tasks, unreadable }: Fle
   ];
   const unhealthy = resources.flatMap((resource): TwoLabels[] => {
     const finding = resourceProblem(resource)?.code;
-    // A run's status does not say which devices it left out, so devices on hold are assumed to be among them.
+    // A run that skipped only devices on maintenance hold is not unhealthy. Its status does not name the skipped
+    // devices, so their number is compared with the number of devices on hold.
     const isExcused = finding === "RunLeftOut" && resource.kind === "TaskRun" &&
       (resource.status?.incapable ?? 0) <= counts.devicesOnHold;
     return finding === undefined || isExcused ? [] : [[[subjectOf(resource), finding], 1]];

@@ -23,7 +23,10 @@ export interface OperatorState extends FleetState {
 }
 
 export class Monitor implements Monitored {
-  /** Stands in for the operator while the store is being opened, so that NATS is not blamed for a Kubernetes outage. */
+  /**
+   * The NATS connection, whose state is reported while the store is still being opened. Without it, a Kubernetes outage
+   * at startup would be reported as "waiting for NATS".
+   */
   bus: { readonly connected: boolean } | undefined;
   /** The alarms that this operator has raised. */
   readonly alarms: Alarms = {};

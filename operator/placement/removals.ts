@@ -1,5 +1,6 @@
 /**
- * Keeps each deployment's verdict of `fleet/deployments/removal.ts` in the cache, where the plans of devices find it.
+ * Decides whether each deployment may be removed from the devices that it no longer targets, and caches the verdict for
+ * planning their desired state. The rules are in `fleet/deployments/removal.ts`.
  *
  * @module
  */
@@ -38,12 +39,13 @@ export class Removals {
     const { metadata, metadata: { name }, status } = resource;
     const { uid } = resourceIdentity(metadata);
     const before = this.#cache.removals.get(name);
-    // Each report of a device causes a reconcile, and each count scans the whole fleet.
+    // Limit how often the devices that retain the deployment are counted. Counting scans the whole fleet, and this
+    // method runs after every report from a device.
     const pauseMs = (this.#recountAtMs.get(name) ?? 0) - clock.monotonicMs();
     const isUnchanged = before?.seen?.resourceVersion === metadata.resourceVersion;
     if (pauseMs > 0 && isUnchanged && before.reason !== undefined) return pauseMs;
     this.#recountAtMs.set(name, clock.monotonicMs() + statusWriteIntervalMs);
-    // Two edits may come faster than the status is written.
+    // After two quick edits, the status may not reflect the first one yet. The cached verdict is then more recent.
     const isAhead = before?.seen?.uid === metadata.uid && before.seen.generation > (status?.observedGeneration ?? 0);
     const nowMs = time.nowMs();
     const passes = (id: string, test: (subject: PlacementSubject) => boolean) => {
@@ -60,7 +62,8 @@ export class Removals {
       countRunning: (isCounted) => this.#running(uid).filter((id) => passes(id, isCounted)).length,
     });
     this.#cache.removals.set(name, { ...verdict, seen: metadata });
-    // A spec that is not accepted is also retained by devices whose labels have changed.
+    // Devices may have to drop the deployment when nothing blocks its removal any more, or when an invalid spec is
+    // corrected. While the spec was invalid, even devices whose labels had stopped matching kept the deployment.
     const mayRetainFewer = verdict.reason === undefined || before?.reason === "notAccepted";
     if (before?.reason !== undefined && before.reason !== verdict.reason && mayRetainFewer) {
       for (const id of this.#running(uid)) enqueueDevice(id);

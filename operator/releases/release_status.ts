@@ -24,7 +24,7 @@ export interface ReleaseStatusFacts {
   readonly ties: number;
   readonly lastError?: string | undefined;
   readonly rollout?: RolloutStatus;
-  /** The counts are still those of an earlier spec. */
+  /** Whether the device counts still describe an earlier spec, because some targets have not been reconciled yet. */
   readonly isPlacing?: boolean;
   readonly downloadedBytes?: number;
 }
@@ -63,7 +63,8 @@ function releaseConditions(facts: ReleaseStatusFacts): ConditionInput[] {
     isPlacing,
     counts: { targets, succeeded: current, failed: failedOf(counts), changing: upgrading, waiting: pending },
     isUnderWay: upgrading > 0,
-    // A lost target is offline too: it stays lost through every later release, and would make each of them time out.
+    // Lost devices count as offline. They stay lost through later releases, so waiting for them would make every
+    // release time out.
     areOthersAway: ties === 0 && awaited(facts) === 0 && current + pending + lost === targets,
     texts: textsOf(facts),
   }, [degraded(facts), conflict(facts), ...obstacles(facts)]);

@@ -141,7 +141,8 @@ export class Releases {
   async reconcile(name: string): Promise<number | null> {
     const { fleet } = this.#context;
     const release = fleet.release(name);
-    // Counts that are ahead of the rollout would call a version complete before it is listed as stable.
+    // Write the status only after the rollout has advanced. Otherwise it could report a version as complete before that
+    // version is recorded as stable.
     if (release !== undefined) return await this.rollouts.step(release, () => this.#writeStatus(name));
     if (fleet.unreadableReleases.has(name)) return null;
     this.#standings.forget(name);
@@ -167,7 +168,8 @@ export class Releases {
   #targets(release: AgentRelease, polled: Iterable<string>): Promise<Targets> {
     const { generation, name, uid } = release.metadata;
     const digests = this.rollouts.stableOf(release)?.map(({ digest }) => digest) ?? [];
-    // The release's own version becoming stable changes no device's standing.
+    // Any change of `basis` recomputes the state of every device. Leave out the release's current version, because no
+    // device's state changes when that version becomes stable.
     const earlier = digests.filter((digest) => digest !== releaseVersion(release.spec, generation).digest);
     return this.#standings.refresh(name, {
       basis: [uid, generation, earlier].join(),
@@ -187,7 +189,8 @@ export class Releases {
     const { fleet, statusWriteIntervalMs, time } = this.#context;
     const release = fleet.release(name);
     const rollout = release && this.rollouts.of(release);
-    // A status without a rollout would pass for that of an older operator, whose releases have no canaries.
+    // Write no status until this spec has a rollout. Clients would take a status without one for that of an older
+    // version of the operator, which releases without canaries.
     if (release === undefined || rollout === undefined || !this.rollouts.isCurrent(release)) return null;
     const waitMs = this.#status.throttle.waitMs(release.metadata.uid);
     if (waitMs > 0) return waitMs;
@@ -209,14 +212,14 @@ export class Releases {
     });
     const retryMs = await this.#status.write(release, status);
     if (!isPlacing) return retryMs;
-    // Spaces out the scans even if the status stays the same.
+    // Start the throttle even if nothing was written, because each call of `#isPlacing` may scan all targets.
     this.#status.throttle.mark(release.metadata.uid);
     return statusWriteIntervalMs;
   }
 
   /**
-   * Whether the counts say that nothing is left to do only because devices have not been reconciled for this spec. A
-   * pipeline would take the result of the previous version for that of the new one.
+   * Whether the release only looks finished, because its devices have not been reconciled for the current spec yet.
+   * Without this check, a CI pipeline would take the previous version's result for that of the new one.
    */
   #isPlacing(release: AgentRelease): boolean {
     const { fleet } = this.#context;
@@ -227,10 +230,11 @@ export class Releases {
     const hadEnded = status?.conditions?.some(({ type, status }) =>
       type === "Stalled" || (status === "False" && (type === "Progressing" || type === "Reconciling"))
     );
-    // Losing targets to another release needs no search, which would walk the fleet at every write until all have gone.
+    // Skip the scan below if the status has settled for this spec and the number of targets has not grown. Otherwise,
+    // while devices move to another release, every status write would scan the fleet.
     const isRecounted = status?.observedGeneration === generation && status.targets >= targets;
     if (isRecounted && (hadEnded || conditionOf(release, "Progressing")?.reason === "Soaking")) return false;
-    // Just after a start, devices have not been looked at yet.
+    // Just after the operator starts, it does not know all of the release's targets yet.
     if (!this.#devices().hasSeenAll) return true;
     return fleet.targetsOf(release).some(({ metadata, status: stored }) => {
       if (stored?.desiredRelease !== name) return true;

@@ -12,11 +12,11 @@ import type { Target } from "../../fleet/rollout/target.ts";
 import type { FleetCache } from "../cache/fleet_cache.ts";
 
 /**
- * Corrects the times in a rollout's record. Soaks move with the clock, so they last as long as they should. Any other
- * time that decides what counts from now on must merely not lie ahead, or failures would be ignored until the clock had
- * caught up.
+ * Corrects the times in a rollout's record after the broker's clock has jumped. Trial periods (soaks) are shifted by
+ * the jump, so that they keep their length. Other times are reset to now if they lie in the future, because failures
+ * would otherwise be ignored until the clock had caught up.
  *
- * @param byMs The steps that this operator has seen since the record was written
+ * @param byMs The sum of the jumps that this operator has seen since the record was written
  */
 export function recordAfterStep(record: RolloutRecord, byMs: number, nowMs: number): RolloutRecord {
   const restated = (instant: string, shiftMs = 0) => {
@@ -45,13 +45,14 @@ export function recordAfterStep(record: RolloutRecord, byMs: number, nowMs: numb
 }
 
 /**
- * Corrects the times of a target. A heartbeat from before the last clock step proves nothing, and whatever the device
- * had begun is timed from that step.
+ * Corrects a target device's times after the broker's clock has jumped. A heartbeat from before the jump is ignored,
+ * and whatever the device had begun is timed from the jump.
  */
 export function targetAfterStep(target: Target, id: string, fleet: FleetCache, nowMs: number): Target {
   const mark = fleet.clockStep;
   const { comeback, deferral, process, toldAtMs, tookAtMs } = target;
-  // An operator that has just started may not have marked a backward clock step yet.
+  // Treat a heartbeat from the future as received now. The clock was set back, which an operator that has just started
+  // may not have recorded yet.
   const heartbeatAtMs = isAhead(target.heartbeatAtMs ?? 0, nowMs) ? nowMs : target.heartbeatAtMs;
   if (mark === null) return heartbeatAtMs === target.heartbeatAtMs ? target : { ...target, heartbeatAtMs };
   const heartbeat = fleet.device(id)?.documents[BUCKETS.deviceHeartbeat];
@@ -64,7 +65,7 @@ export function targetAfterStep(target: Target, id: string, fleet: FleetCache, n
     tookAtMs: tookAtMs !== undefined && isAhead(tookAtMs, nowMs) ? stepMs : tookAtMs,
     comeback: isAhead(comeback?.backAtMs ?? 0, nowMs) ? undefined : comeback,
     deferral: deferral && { ...deferral, sinceMs: since(deferral.sinceMs) },
-    // This is where a soak would begin, so in doubt the later time is the safe one.
+    // The device's trial period starts at `sinceMs`. Use the later time, so that a clock jump cannot shorten the trial.
     process: process && { ...process, sinceMs: Math.min(nowMs, Math.max(process.sinceMs, stepMs)) },
   };
 }

@@ -31,7 +31,10 @@ import { type Recorder, recorder, storedRecord, writeRecord } from "../history/r
 import { type WorkloadWriter, workloadWriter } from "../history/workloads.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 
-/** Status write intervals between two updates of a rollout's record, 30 s by default. Each update walks the fleet. */
+/**
+ * The time between updates of a rollout's history record, as a multiple of `statusWriteIntervalMs` (30 s by default).
+ * Each update scans the whole fleet.
+ */
 const ROLLOUT_RECORD_INTERVALS = 30;
 /** Interval between checks that an unchanged rollout's record has not expired, in ms: a day. */
 const ROLLOUT_RECHECK_MS = 24 * 60 * 60_000;
@@ -114,7 +117,7 @@ export class RolloutHistory {
     this.#takeSnapshots();
     this.#outcomes.delete(name);
     this.#queue.add(name);
-    // A starting operator sees every resource for the first time, but only an unhandled spec is a change.
+    // At startup every resource looks new. Record no change if its status shows that this spec was already handled.
     if (before === null && after?.status?.observedGeneration === after?.metadata.generation) return;
     for (const change of changeRecords(before, after, this.#context.time.nowMs())) {
       const { key, record, workloads } = storedChange(this.#source.kind, change);
@@ -139,7 +142,10 @@ export class RolloutHistory {
     this.#stale.clear();
   }
 
-  /** Finds resources that were deleted while no operator ran, and rollouts that have outlived their records. */
+  /**
+   * Enqueues the history records that no event would update: those of resources that were deleted while no operator
+   * ran, and those that have expired although their resource still exists.
+   */
   async #checkAll(): Promise<number> {
     for (const name of this.#source.names()) this.#stale.add(name);
     this.#takeSnapshots();

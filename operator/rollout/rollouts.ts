@@ -44,14 +44,17 @@ import { LOST_RACE_PAUSE_MS, type Priority, RECONCILE_CONCURRENCY } from "../run
 import { recordAfterStep } from "./after_step.ts";
 import { SharedDocuments } from "./shared_documents.ts";
 
-/** Shortest time between two steps of a rollout, in ms. It bounds the brake's delay, and the cost of a busy fleet. */
+/**
+ * The minimum time between two evaluations of a rollout, in ms. A shorter time stops a failing rollout sooner, but
+ * costs more CPU in a busy fleet.
+ */
 const ROLLOUT_STEP_MS = 100;
 /**
  * The pause between steps grows by 1 ms for this many targets, because a step looks at every target. That makes one
  * step a second for 100,000 targets.
  */
 const TARGETS_PER_PAUSE_MS = 100;
-/** How many times as long the pause is once every wave is open, and no device waits for a step. */
+/** The factor by which the pause between evaluations of a rollout grows once no device is waiting for its wave. */
 const OPEN_PAUSE_FACTOR = 5;
 /** How long a new rollout on Kubernetes waits before it chooses its canaries, in ms. */
 const KUBECTL_SETTLE_MS = 2_000;
@@ -107,7 +110,7 @@ interface Step {
   /** The generation of the spec that the step saw, or 0 if the step must be repeated. */
   readonly generation: number;
   readonly nextMs: number;
-  /** The record that the devices have been enqueued for. */
+  /** The rollout's record after this step. The next step compares with it to find the devices to enqueue. */
   readonly record: RolloutRecord;
   readonly gateState: string;
   readonly waitingFor: RolloutStatus["waitingFor"];
@@ -177,7 +180,8 @@ export class Rollouts<R extends StagedResource> {
     const { steppedMs, value: stored } = await this.records.load(name);
     const wanted = this.#kind.change(resource);
     if (wanted === undefined) return null;
-    // The analysis would judge by the few devices that a starting operator has looked at.
+    // After startup, wait until every device has been seen. Otherwise the rollout would be judged by only a few
+    // devices.
     this.#hasSeenFleet ||= this.#context.hasSeenAll();
     if (!this.#hasSeenFleet) return ROLLOUT_STEP_MS;
     const waitMs = (this.#steps.get(name)?.nextMs ?? 0) - clock.monotonicMs();
@@ -205,7 +209,8 @@ export class Rollouts<R extends StagedResource> {
     // out.
     const pollMs = Math.max(statusWriteIntervalMs, ROLLOUT_STEP_MS);
     const shortestMs = record.inFlight.length > 0 ? pollMs : ROLLOUT_STEP_MS;
-    // Rollouts that have succeeded share one pace, so that many of them cost no more than one.
+    // The pause of a rollout that has succeeded is multiplied by the number of rollouts, so that many finished rollouts
+    // together cost no more CPU than one.
     const sharers = record.phase === "Succeeded" ? this.#steps.size : 1;
     const isAwaited = record.cohorts?.some(({ size }) => size !== undefined);
     const factor = this.#kind.hasOtherWork?.(resource) ? 1 : Math.max(sharers, isAwaited ? 1 : OPEN_PAUSE_FACTOR);
@@ -253,14 +258,15 @@ export class Rollouts<R extends StagedResource> {
       changesOn: (id) => [...takenUpgrade(fleet.device(id)?.device?.status), ...this.#kind.workloadsOn(id)],
       overdueMs: defaultSoakMs(this.#context.heartbeatIntervalMs),
       retirement: (id) => retirementText(fleet.device(id)?.device?.spec.retired),
-      // `kubectl apply` writes one resource after another. The start lies ahead if the broker's clock has been set back.
+      // `kubectl apply` writes one resource after another, so canary labels may arrive just after the rollout starts.
+      // `Math.abs` keeps the wait short if the broker's clock has been set back since `startedAt`.
       awaitsLabels: store.namespace !== undefined && Math.abs(nowMs - Date.parse(record.startedAt)) < KUBECTL_SETTLE_MS,
     };
   }
 
   /**
-   * Computes the step again, with fresh reads of the devices that it depends on. Returns undefined if those reads show
-   * that the caches are too far behind to judge a hold.
+   * Recomputes `guess`, the rollout record that was computed from the caches, with fresh reads of the devices that it
+   * depends on. Returns undefined if the caches lag too much to decide whether the rollout must be on hold.
    */
   async #confirmed(resource: R, before: RolloutRecord, guess: RolloutRecord, facts: RolloutFacts) {
     const witnesses = [before, guess].flatMap(({ hold }) => hold?.device ?? []);
@@ -283,7 +289,8 @@ export class Rollouts<R extends StagedResource> {
     const { targets, unreadable } = await this.#withFreshReads(resource, facts.targets, ids);
     const differs = (id: string, ...members: (keyof Target)[]) =>
       members.some((member) => targets.get(id)?.[member] !== facts.targets.get(id)?.[member]);
-    // Reports reach every operator in the same order. An operator that has this device's report has the earlier ones too.
+    // A hold from the post-rollout analysis rests on many devices, but only the device that it names is compared.
+    // Reports arrive in order, so a cache that has this device's report has all earlier reports too.
     const isAnalyzed = [before, guess].some(({ hold }) => holdRule(hold)?.source === "analysis");
     if (isAnalyzed && witnesses.some((id) => differs(id, "stage", "fault", "isOnline"))) return undefined;
     for (const id of freedSlots.filter((id) => differs(id, "reportRevision"))) {
@@ -323,7 +330,10 @@ export class Rollouts<R extends StagedResource> {
     return { targets, unreadable };
   }
 
-  /** Enqueues the devices whose gate may have changed, whichever operator has written the record. */
+  /**
+   * Enqueues the devices that may have gained or lost permission to start the change, even if another operator advanced
+   * the rollout.
+   */
   #announce(name: string, { noun }: Change, step: Pick<Step, "record" | "gateState">, targets: Targets): void {
     const [last, after] = [this.#steps.get(name), step.record];
     const before = last?.record;
@@ -337,7 +347,8 @@ export class Rollouts<R extends StagedResource> {
     }
 
     const { admitted, inFlight, members } = listedIn(after);
-    // The first wave must not wait for its turn in the pass over the whole fleet.
+    // Without a previous record, compare with an empty one. The first wave's devices are then enqueued at normal
+    // priority, and do not wait behind the whole fleet, which was enqueued at low priority above.
     const was = listedIn(before ?? { ...after, cohorts: [], inFlight: [], members: [] });
     const affected = [
       inFlight.symmetricDifference(was.inFlight),
@@ -367,7 +378,8 @@ function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, tar
   const { cohorts = [], doubtedAt, hold, soaking, stableAt } = record;
   const isSoaking = soaking !== undefined || record.phase === "Canaries" || cohorts.some(({ passedAt }) => passedAt);
   if (awaitsLabels || doubtedAt !== undefined || (isSoaking && hold === undefined)) return pollMs;
-  // A device may become overdue, or send the heartbeat that ends its soak and thereby lifts a hold.
+  // Poll for two things that trigger no event: a device becoming overdue, and a routine heartbeat that completes a
+  // device's trial period and so lets a held rollout continue.
   const isAwaited = targets.values().some((target) =>
     isPresent(target) && (target.stage === "due" || target.deferral !== undefined)
   );

@@ -64,7 +64,8 @@ export class SharedDocuments<T> {
       onPut: ({ key, revision }) => onRevision(key, revision),
       onDelete: (key) => onRevision(key, null),
     });
-    // Another operator that writes after a clock step has seen that step too, so only earlier documents are corrected.
+    // When the broker's clock jumps, correct only the documents written before the jump. A later document already has
+    // the new time, because the operator that wrote it has seen the jump too.
     time.onStep(({ byMs, cameAfter }) => {
       for (const [name, stored] of this.#stored) {
         if (!cameAfter(stored.writtenAtMs)) continue;
@@ -80,7 +81,7 @@ export class SharedDocuments<T> {
     return this.#stored.get(name)?.value;
   }
 
-  /** Checks the cache against the bucket. Unless `isStrict`, a read of the last second will do. */
+  /** Whether the cached document is still the stored one. Unless `isStrict`, a read up to one second old is reused. */
   async matchesBucket(name: string, isStrict: boolean): Promise<boolean> {
     const entry = await (isStrict ? this.#get(name) : this.#recent.get(name));
     return this.#isAt(name, entry?.revision ?? null);
@@ -107,7 +108,7 @@ export class SharedDocuments<T> {
     const { store, time } = this.#context;
     const { name } = resource.metadata;
     const writtenAtMs = time.nowMs();
-    // An operator with an old spec would replace the document of the new one.
+    // Do not write if the spec has changed in the store, or this could overwrite the document for the newer spec.
     if (!isSameSpec(resource, await store.get(resource.kind, name))) return false;
     const revision = this.#stored.get(name)?.revision ?? null;
     // Whatever the outcome, the next load reads the document again.
@@ -127,7 +128,7 @@ export class SharedDocuments<T> {
     this.#stored.delete(name);
     this.#outdated.delete(name);
     const entry = await this.#get(name);
-    // The resource may be too new for our cache.
+    // Ask the store before deleting: the resource may have just been created, and not be in the cache yet.
     if (entry === null || await this.#context.store.get(kind, name) !== null) return;
     await this.#room.wrap(await this.#context.bucket(BUCKET)).delete(this.#prefix + name, entry.revision);
   }

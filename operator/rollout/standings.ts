@@ -38,7 +38,7 @@ export class Standings<S> {
     return this.#known.get(name)?.standings ?? new Map();
   }
 
-  /** The resources with which the device had a standing. */
+  /** The names of the resources whose rollouts included this device at their last refresh. */
   namesOf(id: string): string[] {
     return [...this.#known.keys()].filter((name) => this.#known.get(name)?.standings.has(id));
   }

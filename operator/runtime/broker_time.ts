@@ -20,7 +20,10 @@ export const BROKER_CLOCK_POLL_MS = 5_000;
  * if `staleAfterMs` is short.
  */
 const POLLS_PER_GAP = 4;
-/** A step is small if this many such steps fit into `staleAfterMs`. Liveness tolerates an error of that size. */
+/**
+ * A clock jump counts as small if it is at most `staleAfterMs` divided by this number. An error of that size does not
+ * make a healthy device look offline.
+ */
 const SMALL_STEPS_PER_SILENCE = 8;
 
 /** A jump of the broker's clock. */
@@ -32,7 +35,10 @@ export interface ClockStep {
    * would hide every dead device.
    */
   readonly isSmall: boolean;
-  /** Whether a receive time, which was known when the step was noticed, is from before the step. */
+  /**
+   * Whether the clock jumped after the broker received a message at `receivedAtMs`. Valid only for messages that were
+   * already known when the jump was noticed.
+   */
   cameAfter(receivedAtMs: number): boolean;
 }
 
@@ -43,10 +49,10 @@ export interface WatchedTime {
   /** The broker's time since which the operator has watched the fleet without a break; null during an outage. */
   readonly watchedSinceMs: number | null;
   /**
-   * Asks the broker for its time. A verdict that rests on elapsed time needs this before it is written, because a step
-   * may not have been noticed yet.
+   * Measures the broker's clock again, in case it has jumped unnoticed. Call it before storing a decision that depends
+   * on elapsed time, such as that a device is offline.
    *
-   * @returns false if the watch that began at `watchedSinceMs` was broken, or the clock has stepped
+   * @returns false if the clock has jumped, or contact with the broker was interrupted since `watchedSinceMs`
    */
   confirm(watchedSinceMs: number | null): Promise<boolean>;
   /** Registers a listener for steps of the clock. The listener is called once `nowMs` shows the new time. */
@@ -64,7 +70,7 @@ interface Measurement {
 export class BrokerTime implements WatchedTime {
   readonly #bus: Pick<Bus, "clockSkewMs">;
   readonly #clock: Clock;
-  /** The longest time without a measurement that does not break the watch. */
+  /** The maximum time between measurements of the broker's clock. A longer gap resets `watchedSinceMs`. */
   readonly #gapMaxMs: number;
   readonly #smallStepMaxMs: number;
   readonly #listeners: ((step: ClockStep) => void)[] = [];
@@ -72,7 +78,7 @@ export class BrokerTime implements WatchedTime {
   #measuring: Promise<boolean> | undefined;
   /** When the last measurement was made, by the monotonic clock. */
   #measuredMs = 0;
-  /** Whether the broker reports its time on this connection. While it does not, no gap is seen. */
+  /** Whether the broker reports its time on this connection. If not, missing measurements do not count as an outage. */
   #reportsTime = false;
   #watchedSinceMs: number | null = null;
 
@@ -91,7 +97,8 @@ export class BrokerTime implements WatchedTime {
   }
 
   get watchedSinceMs(): number | null {
-    // After a suspension the overdue timers fire first, before any measurement and any waiting heartbeat.
+    // Check for a gap in the measurements here too. When a suspended process resumes, its timers fire before it
+    // measures the clock or reads the waiting heartbeats, so every device would look silent.
     return this.#watchedSinceMs !== null && this.#isInGap() ? this.nowMs() : this.#watchedSinceMs;
   }
 
@@ -151,7 +158,8 @@ export class BrokerTime implements WatchedTime {
   }
 
   async #measure(): Promise<boolean> {
-    // The bus compares the broker's time with the local one at the start, and the local clock may step meanwhile.
+    // Read the local clock before the request, as `clockSkewMs` does, because it may jump while the request is under
+    // way.
     const [askedAtMs, askedMs] = [this.#clock.nowMs(), this.#clock.monotonicMs()];
     const skewMs = await this.#bus.clockSkewMs();
     if (skewMs === null) return false;
@@ -174,7 +182,8 @@ export class BrokerTime implements WatchedTime {
     if (known === null) return undefined;
     const byMs = Math.round(offsetMs - known.offsetMs);
     if (Math.abs(byMs) <= CLOCK_STEP_MIN_MS + errorMs + known.errorMs) return undefined;
-    // The step happened after the last measurement, so receive times on the new clock can only fall into a short span.
+    // The clock jumped between the last measurement and this one, so timestamps from after the jump lie between these
+    // two bounds. Any other timestamp is from before the jump.
     const newFromMs = Math.min(offsetMs + this.#measuredMs, known.offsetMs + answeredMs);
     const newUntilMs = offsetMs + answeredMs + errorMs + 1;
     const isSmall = Math.abs(byMs) <= this.#smallStepMaxMs;

@@ -85,7 +85,8 @@ export class ConnectionKeeper {
     const { bus, ensureBuckets, log, onAway, onReady, time } = this.#options;
     if (!bus.connected) return false;
     try {
-      // Only a read shows a lost quorum: servers report a bucket's configuration even without a leader.
+      // Detect a NATS cluster without a leader by reading from it. `ensureBuckets` would not notice, because servers
+      // report a bucket's configuration even without a leader.
       await bus.bucket(BUCKETS.resources).catch((error) => {
         if (isFleetError(error, "E_BUS_NO_LEADER")) throw error;
       });

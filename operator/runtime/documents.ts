@@ -13,13 +13,16 @@ import type { KvBucket, WriteResult } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { LOG_STATES_MAX, type Logger } from "../../lib/log.ts";
 
-/** Maximum number of interned strings, before each device adds its own: far more than a fleet's versions. */
+/**
+ * The maximum number of interned strings, not counting the allowance per device. It is far more than the number of
+ * versions in a fleet.
+ */
 export const INTERNED_TEXTS_MAX = 10_000;
-/** Log states, and lines about malformed documents per window, that each device adds: one for each of its documents. */
+/** How many more distinct problems the log keeps track of for each device: one for each of the device's documents. */
 const LOG_STATES_PER_DEVICE = 4;
 /** Time after which a document that is still written malformed is logged again, in ms. */
 export const MALFORMED_LOG_WINDOW_MS = 24 * 3_600_000;
-/** Interned values that each device adds: it may have a deployment of its own, with a name and a UID. */
+/** How many more values may be interned for each device, which may have its own deployment with a name and a UID. */
 export const INTERNED_TEXTS_PER_DEVICE = 2;
 
 /** A decoded value, or why it is malformed. */
@@ -43,8 +46,9 @@ export function logStatesMax(fleetSize: number): number {
 }
 
 /**
- * Counts malformed documents, and logs each once per problem and window. Past its limit it only counts: if it forgot
- * old problems instead, it would log every heartbeat.
+ * Counts malformed documents, and logs each problem of a document once per {@link MALFORMED_LOG_WINDOW_MS}. When it can
+ * remember no more problems, it stops logging new ones. If it forgot old ones instead, it would log every malformed
+ * heartbeat again.
  */
 export class MalformedLog {
   readonly #log: Logger;

@@ -14,9 +14,12 @@ import { aborted } from "../../lib/async.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { redactedJson, withControlsEscaped } from "../../lib/printable.ts";
 
-/** Printed writes that observe mode remembers per device: its status, its attempts and a dozen deployments. */
+/**
+ * How many writes observe mode remembers per device, so as not to print them twice. That is enough for the device's
+ * status, its upgrade attempts and a dozen deployments.
+ */
 export const OBSERVED_WRITES_PER_DEVICE = 16;
-/** Printed writes that observe mode remembers whatever the fleet size, for releases, deployments and runs. */
+/** How many more printed writes observe mode remembers for releases, deployments and runs, whatever the fleet size. */
 export const OBSERVED_WRITES_BASE = 10_000;
 
 const OBSERVED = { ok: false, why: "conflict" } as const;
@@ -164,7 +167,7 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
       return { write: "writeAttempt", name, overRevision, attempt };
     }
     case BUCKETS.releaseRollout:
-      // The release's status shows the same.
+      // A rollout's record is not printed, because the resource's status shows the same progress.
       return null;
     case BUCKETS.deviceHeartbeat:
       // The mark of a clock step changes nothing in the fleet.
@@ -179,7 +182,7 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
       const { canaries, documents, expiresAt, incapable, targets } = document;
       const runId = String(document.runId);
       if (name === runId) return { write: "writePlan", name, targets, canaries, incapable, expiresAt };
-      // Chunks are covered by the line of the document that points to them.
+      // A list of devices is stored in several chunks. Print only the document that points to them.
       return name === leftOutKey(runId, null, 0) ? { write: "writeLeftOut", name: runId, documents } : null;
     }
     case BUCKETS.systemUpgradeIntent:
@@ -187,7 +190,7 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
         ? { write: "orderMetering", name, metered: document.metered }
         : { write: "createIntent", name, attempt: document };
     case BUCKETS.taskHistory:
-      // The other records repeat what the statuses say.
+      // Print only the records of task runs. Other history records repeat what the printed statuses say.
       return name === document.runId ? { write: "writeHistory", name, record: document } : null;
     default:
       return { write: `put ${bucket}`, name, document };

@@ -12,7 +12,10 @@ import { backoffMs, type Clock, systemClock } from "../../lib/deadline.ts";
 
 /** Delay after a lost compare-and-set, in ms: enough for the watch to deliver the winner's write. */
 export const LOST_RACE_PAUSE_MS = 200;
-/** Reconciliations of one kind at a time: enough to hide the round trips of writes, few enough to stay fair. */
+/**
+ * The maximum number of concurrent reconciles per queue: enough to hide network latency, but too few to starve other
+ * queues.
+ */
 export const RECONCILE_CONCURRENCY = 32;
 /** How long reconciliation may hold the event loop before yielding, in ms. */
 export const RECONCILE_SLICE_MS = 10;
@@ -84,7 +87,10 @@ export class WorkQueue {
   readonly #failures = new Map<string, number>();
   #paused = false;
   #wake: (() => void) | undefined;
-  /** Wakes the loop for the next delayed key. It outlasts a wait, since most waits end with an event. */
+  /**
+   * The timer that wakes the loop when the next delayed key is due. It keeps running if an event wakes the loop first,
+   * as usually happens, so that it need not be set again for each wait.
+   */
   #alarm: { readonly dueMs: number; readonly stop: AbortController } | undefined;
 
   constructor(options: WorkQueueOptions) {
@@ -92,12 +98,12 @@ export class WorkQueue {
     this.#clock = options.clock ?? systemClock;
   }
 
-  /** Keys that wait or are being handled; delayed ones do not count. */
+  /** The number of keys that are waiting or being handled, not counting delayed keys. */
   get size(): number {
     return this.#waitingCount + this.#running.size + this.#again.size;
   }
 
-  /** Keys that failed and have not succeeded since. */
+  /** The number of keys whose last reconcile failed. */
   get failing(): number {
     return this.#failures.size;
   }
@@ -212,7 +218,7 @@ interface Entry<K> {
   readonly key: K;
 }
 
-/** Stale entries tolerated before the heap is rebuilt. */
+/** The heap is rebuilt when its stale entries outnumber its live ones by more than this. */
 const SLACK = 1_024;
 
 /** Keys by due time, each at most once. A binary heap keeps every call logarithmic. */

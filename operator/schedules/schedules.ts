@@ -19,7 +19,10 @@ import { wasObserved } from "../runtime/observe.ts";
 
 /** Longest wait between two checks of a schedule, in ms: timers do not notice when the wall clock is stepped. */
 const SCHEDULE_LOOK_MS = 60 * 1_000;
-/** Ended runs kept per schedule, so that the store does not fill up. Older ones remain in the task history. */
+/**
+ * The maximum number of ended runs kept per schedule, so that the store does not fill up. Older runs remain in the task
+ * history.
+ */
 export const SCHEDULE_RUNS_KEPT = 30;
 
 export interface SchedulesOptions extends Pick<OperatorContext, "foreignWriteSettleMs" | "inform" | "log" | "queue"> {
@@ -117,8 +120,8 @@ export class Schedules {
         });
       }
     }
-    // The status claims the tick for `RUN_CLAIM_MS`. The run is created only in the first half of that time, which
-    // leaves the second half for the write to arrive.
+    // The schedule's status reserves the name of the due run for `RUN_CLAIM_MS`. Create the run only in the first half
+    // of that time, so that the write reaches the store before the reservation expires.
     if (create !== undefined && time.nowMs() - nowMs < RUN_CLAIM_MS / 2) {
       const labels = { [SCHEDULE_UID_LABEL]: schedule.metadata.uid };
       const created = await store.create("TaskRun", { name: create, labels, spec: schedule.spec.template });

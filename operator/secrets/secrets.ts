@@ -1,8 +1,9 @@
 /**
- * Follows `fleet-secrets`, and copies each value to the devices whose entries name it.
+ * Watches the `fleet-secrets` bucket, and copies each secret to `device-secrets` for the devices whose deployments use
+ * it.
  *
- * A value is read when a device needs it, and reused for a second. A fleet whose server denies these buckets has no
- * secrets.
+ * A secret is read when a device needs it, and then cached for one second. If the NATS server denies access to these
+ * two buckets, the fleet has no secrets.
  *
  * @module
  */
@@ -76,10 +77,11 @@ export class Secrets {
   }
 
   /**
-   * Writes the values that these entries name. A value that was deleted or lost is left out: the device may still have
-   * it. A revoked device gets no values.
+   * Copies the secrets that these desired-state entries use to the device. A secret that was deleted or lost is
+   * skipped, because the device may still have it. A revoked device gets no secrets.
    *
-   * @param stored The device's current entries. Any other value may just have been withdrawn, whatever the cache says
+   * @param stored The entries that the device already has. Secrets that these do not use are written even if the cache
+   *   lists them as delivered, because another operator may have just deleted them
    */
   async deliver(device: Recipient, entries: readonly DesiredDeployment[], stored = entries): Promise<void> {
     const { id } = device;
@@ -99,8 +101,9 @@ export class Secrets {
   }
 
   /**
-   * The device's values that these entries give it no right to. A value that the device may get next is never among them,
-   * because another operator may have delivered it for an entry that it is about to write.
+   * Returns the versions of secrets that were delivered to the device, and that its desired-state entries no longer
+   * entitle it to. A version that the device may need next is not returned, because another operator may have delivered
+   * it for an entry that it is about to write.
    *
    * @param coming The workloads of the deployments that are placed on the device, which its entries may not have yet
    */

@@ -150,7 +150,8 @@ export class CanaryChecks {
 
   *#awaitedOn(device: string, canary: Canary, nowMs: number): Generator<AwaitedDeployment> {
     const finished = this.#factsOf(device, canary);
-    // A canary that has recovered may restart a container hours later, while the run waits for a slower canary.
+    // The time to recover counts from when the canary was last healthy, if that is after its result. Otherwise a
+    // container that restarts hours later, while the run waits for a slower canary, would fail the run at once.
     const sinceMs = Math.max(canary.resultAtMs, canary.healthyAtMs);
     for (const { deploymentId, name } of canary.baseline) {
       const found = deploymentOn(this.#context, device, deploymentId);

@@ -17,7 +17,7 @@ import { RunHistory } from "./run_recorder.ts";
 import { removeIntent } from "./intents.ts";
 import { RunResults } from "./progress.ts";
 
-/** Intents removed before yielding to other work. */
+/** The maximum number of intents (requests that a device run a task) that are removed before yielding to other work. */
 export const WITHDRAW_BATCH = 64;
 /** Interval between checks of an ended run's remaining intents, in ms; a result triggers one sooner. */
 const ENDED_RUN_LOOK_MS = 60 * 60_000;
@@ -70,7 +70,8 @@ export class EndedRuns {
     const { intents, runs } = this.#context;
     if (!this.#gone.has(runId)) {
       if (intents.of(runId).size === 0 && runs.goneRun(runId) === undefined) {
-        // Most runs known only by their plan were deleted and recorded long ago.
+        // At most the run's plan is left. There is nothing to do if the history already has the run, as it usually
+        // does.
         if (!this.#planned.has(runId) || await this.#history.has(runId)) return this.#forget(runId);
       }
       const waitMs = runs.isDeleted(runId) ? null : await this.#orphanWaitMs(runId);
@@ -78,7 +79,7 @@ export class EndedRuns {
       this.#gone.set(runId, await this.#history.reconstructRecord(runId));
     }
     const againMs = await this.#drain(runId, this.#gone.get(runId) ?? null);
-    // In observe mode the intents remain, and so must the record.
+    // Remember the run for as long as it has intents. In observe mode they are never removed.
     return againMs === null && intents.of(runId).size === 0 ? this.#forget(runId) : againMs;
   }
 
@@ -131,10 +132,11 @@ export class EndedRuns {
 
   async #drain(runId: string, record: TaskHistoryRecord | null): Promise<RequeueMs> {
     try {
-      // Record first, so that the counts survive whatever happens next.
+      // Write the history record first: its device counts may come from the intents that are removed below.
       await this.#record(record);
     } catch (error) {
-      // Retried below. A full history must not leave unwanted intents for devices to start.
+      // Carry on, and retry the write below. Even if the history bucket is full, the intents must be withdrawn, or
+      // devices would still start the task.
       if (!isFleetError(error)) throw error;
     }
     const againMs = await this.#withdraw(runId, record === null ? 0 : lateFromMs(record));
@@ -173,10 +175,11 @@ export class EndedRuns {
   async #withdrawOne(run: DrainingRun, attempt: AttemptKey): Promise<"done" | "observed"> {
     const { intents, log } = this.#context;
     const { deviceId, runId } = attempt;
-    // Read directly: a device that has just accepted its intent needs it to the end.
+    // Read the device's status without the cache. If it has just accepted the task, its intent must stay until it
+    // finishes.
     const result = intents.of(runId).has(deviceId) ? await run.results.get(deviceId) : null;
     if (result?.kind === "accepted") {
-      // If the informer has reported its final result since that read, the device stays due.
+      // If the device has finished since the read above, keep it in `due`, so that the next pass removes its intent.
       if (!run.finished.has(deviceId)) run.due.delete(deviceId);
       return "done";
     }

@@ -107,8 +107,8 @@ async function releaseOne(
   // The device was put on hold after this batch was chosen. The next batch skips the device.
   if (isOnHold(context.fleet.device(deviceId)?.device, time.nowMs())) return { kind: "released" };
   const attempt = documentBytes(workload.attempt(manifest, deviceId, bootId));
-  // Revision 0 conflicts with any earlier intent, even a removed one. So after a conflict too, the device counts as
-  // having been sent the task.
+  // Expecting revision 0 makes the write fail if this intent was ever written, even if it has been removed since. A
+  // conflict therefore means that the device has already been sent the task.
   const written = await (await bucket(workload.intentBucket)).update(attemptKey(deviceId, runId), attempt, 0);
   if (wasObserved(written)) return { kind: "observed" };
   if (written.ok) {

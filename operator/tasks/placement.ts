@@ -38,7 +38,7 @@ import type { TaskContext } from "./context.ts";
  */
 export const RELEASE_BATCH = 64;
 
-/** The error code for "authorization cannot be determined". Planning and release are retried. */
+/** The error code for a device whose groups cannot be determined. Planning the run, or sending its task, is retried. */
 export const GROUPS_UNKNOWN = "E_TASK_GROUPS_UNKNOWN";
 
 type PlacementContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket" | "time">;
@@ -129,7 +129,7 @@ async function selectedDevices(
     id: string,
     { device, deviceProblem }: Pick<DeviceRecord, "device" | "deviceProblem">,
   ): void => {
-    // A malformed device's labels are unknown, and it may be a canary.
+    // Fail rather than skip a malformed Device: its labels are unknown, so it may be one of the run's canaries.
     if (deviceProblem !== null && (onlyId ?? id) === id) throw groupsUnknownError(id, new Error(deviceProblem));
     // Filter by labels first, so that a group lookup that fails for an unrelated device cannot block the run.
     if (device !== null && labelsMatch(targetSelector, device.metadata.labels ?? {})) selected.set(id, device);

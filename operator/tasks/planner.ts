@@ -95,7 +95,8 @@ export class Planner {
     const { clock, settleMs } = this.#context;
     const nowMs = clock.monotonicMs();
     const { devices = [], sinceMs = nowMs } = this.#waiting.get(run.metadata.uid) ?? {};
-    // A short run waits for at most a quarter of its time: the devices need the rest.
+    // Wait for updaters to report their capabilities for at most a quarter of the run's time limit, so that the devices
+    // have the rest for the task.
     const mayWait = nowMs - sinceMs < Math.min(settleMs, run.spec.deadlineSeconds * 1_000 / 4);
     if (mayWait && !devices.every((id) => hasReportedCapabilities(this.#context, id))) {
       return { kind: "later", afterMs: UPDATER_LOOK_MS };
@@ -155,7 +156,8 @@ async function freeze(
     nonce,
     targets: { canaries, others, incapable: leftOut.length },
     baseline,
-    // Never before the run's creation, even if clocks disagree: an attempt may not span more than a week.
+    // Never date the plan before the run's creation, even if clocks disagree. The time until `expiresAtMs` could
+    // otherwise exceed one week, the maximum for a task.
     createdAtMs: Math.max(time.nowMs(), Date.parse(creationTimestamp)),
     expiresAtMs: runDeadlineMs(run),
   });
@@ -186,7 +188,8 @@ async function fail(
   leftOut: readonly LeftOutDevice[],
 ): Promise<PlanOutcome> {
   if (leftOut.length > 0) {
-    // The list is stored before the status that counts it, and its entry point last.
+    // Store the list of skipped devices before the run's status reports their number. The document that readers open
+    // first is written last, so that they never find an incomplete list.
     const list = leftOutDocuments({ runId: run.metadata.uid, nonce: crypto.randomUUID(), isPlanned: false }, leftOut);
     const plans = await bucket(BUCKETS.taskPlan);
     await putAll(plans, list.slice(0, -1));
@@ -233,7 +236,7 @@ function failureText({ spec, status }: TaskRun, reason: TaskRunReason, leftOut: 
 /** What a history record and a plan's manifest have in common. Only the manifest has `runCreatedAt`. */
 const trace = object({ runId: uuid, name: resourceName, createdAt: instant, runCreatedAt: optional(instant) });
 
-/** Reads where a run comes from, before it gets a plan. */
+/** Provides the lookups that tell whether a run is a restored copy of an earlier run, and so must not start. */
 function runOrigins(
   { bucket, fleet, store }: Pick<TaskContext, "bucket" | "fleet" | "store">,
   { metadata }: TaskRun,
@@ -241,7 +244,7 @@ function runOrigins(
   return {
     async openRunOf(uid) {
       const listed = (await store.list("TaskSchedule")).find((schedule) => schedule.metadata.uid === uid);
-      // A list may come from a replica that has not seen the claim yet.
+      // Read the schedule again: the list may come from a lagging replica, where its status does not name this run yet.
       const schedule = listed && await store.get("TaskSchedule", listed.metadata.name);
       return schedule ? openRunName(schedule) : undefined;
     },
@@ -256,7 +259,7 @@ function runOrigins(
     },
     async namesakeCreatedAt() {
       const times: string[] = [];
-      // A run that was active when its cluster was lost has a plan, but no record yet.
+      // Search the plans too: a run that was active when its Kubernetes cluster was lost has no history record yet.
       for (const name of [BUCKETS.taskHistory, BUCKETS.taskPlan]) {
         await (await bucket(name)).snapshot("*", (entry) => {
           const run = reportedValue(decodeEntry(entry, trace, documentMaxBytes(name)));

@@ -89,7 +89,7 @@ export class RunResults {
     const attempt = splitAttemptKey(entry.key);
     if (entry.deleted || attempt === null) return;
     const { effects, result } = readAttempt(workload, entry, attempt, lateFromMs);
-    // A device publishes its result again if a restore has lost it, perhaps weeks later.
+    // Cap the result's time, because a device publishes its result again after a restore, perhaps weeks after the task.
     const atMs = Math.min(entry.receivedAtMs, lateFromMs);
     this.#context.upgradeTimes?.recordAttempt(workload, attempt.deviceId, { effects, result }, atMs);
     if (result.kind !== "ignored") return onResult(attempt.deviceId, result, entry.receivedAtMs, effects);

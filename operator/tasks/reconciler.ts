@@ -79,7 +79,7 @@ export class RunReconciler {
     active.progress.release(deviceId);
     if (active.progress.hasEnded(deviceId)) active.finished.add(deviceId);
     else if (this.#isBarred(deviceId)) active.barred.add(deviceId);
-    // Coalesces the echoes of this operator's own writes.
+    // The watch reports each intent that this operator writes. A short delay lets one reconcile handle many of them.
     return LOST_RACE_PAUSE_MS;
   }
 
@@ -147,7 +147,7 @@ export class RunReconciler {
         return UPDATER_LOOK_MS;
       }
       case "copy":
-        // Earlier releases cannot read a new reason, so a copy fails with `PlanLost`.
+        // A restored copy of a run fails with `PlanLost`, because older versions could not decode a new reason code.
         return await this.#end(run, {
           phase: "Failed",
           reason: "PlanLost",
@@ -338,7 +338,7 @@ export class RunReconciler {
     await this.#writeNow(run, { phase: "Planning", ...why }).catch(() => null);
   }
 
-  /** Writes the counts if they changed, subject to the throttle. */
+  /** Writes a running task's progress to its status, unless nothing has changed or the last write was too recent. */
   async #reportRunning(
     run: TaskRun,
     { checks, progress }: ActiveRun,
@@ -351,7 +351,8 @@ export class RunReconciler {
       reason: awaited === undefined ? runningReason(canaries, others) : "CanariesReleased",
       lastError,
       awaitedDeployment: awaited && { name: awaited.deployment, device: awaited.device },
-      // Someone who sees the canary break may delete the run before it fails, and its schedule must stop then too.
+      // Name a canary that has not yet proved healthy even while the run is active. Someone who sees it break may
+      // delete the run before the run fails, and the run's schedule must still stop.
       unprovenCanary: checks.unprovenCanary(Infinity),
     });
     return await this.#writer.write(run, next);
@@ -378,7 +379,8 @@ export class RunReconciler {
   #nextStatus(run: TaskRun, change: StatusChange): TaskRunStatus {
     const { plan, progress } = this.#active.get(run.metadata.uid) ?? {};
     return nextRunStatus(run.status, {
-      // The broker's clock is only an estimate here, and the result that ends a run must not appear to be late.
+      // `nowMs()` only estimates the broker's clock. Keep the run's end after its last result, which would otherwise
+      // count as having arrived too late.
       nowMs: Math.max(this.#context.time.nowMs(), (progress?.lastResultMs ?? 0) + 1),
       generation: run.metadata.generation,
       spec: run.spec,

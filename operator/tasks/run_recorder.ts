@@ -25,7 +25,7 @@ export class RunHistory {
   readonly #context: TaskContext;
   /** Spaces out the writes of each record, because late results can arrive in bursts. */
   readonly #throttle: WriteThrottle;
-  /** The late counts last written for each run. */
+  /** For each run, the numbers of late successes and late failures that were last written to its history record. */
   readonly #written = new Map<string, string>();
 
   constructor(context: TaskContext) {

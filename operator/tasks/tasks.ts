@@ -48,7 +48,7 @@ export class Tasks {
     for (const name of new Set(TASK_WORKLOADS.map(({ intentBucket }) => intentBucket))) {
       inform(bucketSource(name, () => bucket(name), "*.*"), intents.handlers(name, onIntent, log));
     }
-    // Matches manifests only: the keys of chunks have more tokens.
+    // `*` matches only each plan's main document (its manifest), because the keys of its other parts contain dots.
     const manifests = bucketSource(BUCKETS.taskPlan, () => bucket(BUCKETS.taskPlan), "*");
     inform(manifests, { onPut: ({ key }) => this.#reconciler.onPlan(key) });
   }

@@ -68,7 +68,10 @@ export class UpgradeTimes {
     this.#onChange(deviceId);
   }
 
-  /** Reads the results that are still stored, if no status has a time yet: earlier operators wrote none. */
+  /**
+   * Reads the times of past system upgrades from the stored results, if no Device has `status.systemUpgradedAt` yet.
+   * Older versions of the operator did not write that field.
+   */
   async catchUp(): Promise<void> {
     const { bucket, fleet, log } = this.#context;
     for (const id of fleet.deviceIds) if (fleet.device(id)?.device?.status?.systemUpgradedAt !== undefined) return;
