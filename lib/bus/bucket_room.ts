@@ -35,7 +35,7 @@ export class BucketRoom {
    *
    * @throws {BucketFullError} if the login may not enlarge the bucket, or the server has no room for that
    */
-  async essential<T>(write: () => Promise<T>): Promise<T> {
+  async writeEssential<T>(write: () => Promise<T>): Promise<T> {
     for (let enlargements = 0;; enlargements++) {
       try {
         return await write();
@@ -57,7 +57,7 @@ export class BucketRoom {
       return await write();
     } catch (error) {
       if (!(error instanceof BucketFullError) || !isEssential()) throw error;
-      return await this.essential(write);
+      return await this.writeEssential(write);
     }
   }
 
@@ -70,9 +70,9 @@ export class BucketRoom {
       watch: (...args) => bucket.watch(...args),
       ...bucket.last && { last: bucket.last.bind(bucket) },
       create: (...args) => this.write(bucket.name, () => bucket.create(...args), () => false),
-      put: (...args) => this.essential(() => bucket.put(...args)),
-      update: (...args) => this.essential(() => bucket.update(...args)),
-      delete: (...args) => this.essential(() => bucket.delete(...args)),
+      put: (...args) => this.writeEssential(() => bucket.put(...args)),
+      update: (...args) => this.writeEssential(() => bucket.update(...args)),
+      delete: (...args) => this.writeEssential(() => bucket.delete(...args)),
     };
   }
 

@@ -32,13 +32,13 @@ Deno.test("a write fails as on a full bucket if the login or the server refuses 
   for (const refusal of [busError("E_BUS_AUTH", "denied"), new ServerStorageError("enlarge", "insufficient storage")]) {
     const { bucket, room, space } = await fullBucket();
     space.enlarge = () => Promise.reject(refusal);
-    await assertRejects(() => room.essential(() => bucket.put("a", VALUE)), BucketFullError);
+    await assertRejects(() => room.writeEssential(() => bucket.put("a", VALUE)), BucketFullError);
   }
 });
 
 Deno.test("a full disk enlarges no bucket", async () => {
   const { room, space } = await fullBucket();
   const write = () => Promise.reject(new ServerStorageError("write", "no space left on device"));
-  await assertRejects(() => room.essential(write), ServerStorageError);
+  await assertRejects(() => room.writeEssential(write), ServerStorageError);
   assertEquals((await space.usage(NAME)).maxBytes, 1_500);
 });

@@ -125,7 +125,7 @@ export class DesiredStateReconciler {
       if (isStored) await this.#writeGeneration(basis, plan, hasChanged, [...unfit.keys()]);
       if (subject === null) await this.#deleteReports(id);
       if (isStored && this.#context.secrets.concerns(id) && (hasChanged || unfit.size === 0)) {
-        await this.#room.essential(() => this.#syncSecrets(id, subject, hasChanged));
+        await this.#room.writeEssential(() => this.#syncSecrets(id, subject, hasChanged));
       }
       const [full] = unfit.values();
       if (full !== undefined) throw full;
@@ -298,7 +298,7 @@ export class DesiredStateReconciler {
     const updatedAt = new Date(clock.nowMs()).toISOString();
     const bytes = documentBytes({ schema: GENERATION_SCHEMA, ...next, updatedAt } satisfies DesiredGeneration);
     const desired = await bucket(BUCKETS.desiredState);
-    const written = await this.#room.essential(() => compareAndSet(desired, generationKey(id), bytes, revision));
+    const written = await this.#room.writeEssential(() => compareAndSet(desired, generationKey(id), bytes, revision));
     if (stored(written)) this.#cache.putGeneration(id, { revision: written.revision, value: next });
   }
 

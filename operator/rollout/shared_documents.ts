@@ -114,7 +114,7 @@ export class SharedDocuments<T> {
     // Whatever the outcome, the next load reads the document again.
     this.#outdated.add(name);
     const bucket = await this.#context.bucket(BUCKET);
-    const result = await this.#room.essential(() =>
+    const result = await this.#room.writeEssential(() =>
       compareAndSet(bucket, this.#prefix + name, documentBytes(value), revision)
     );
     if (!result.ok && !wasObserved(result)) return false;
