@@ -16,7 +16,7 @@ import { memoize } from "../../lib/memoize.ts";
 import type { Change } from "../rollout/change.ts";
 import { listedIn } from "../rollout/gate.ts";
 import { type SecretCatalog, valueChangeText } from "../secrets/catalog.ts";
-import { changesBetween, interimValues, latestValues, namedBy, type ValueSource } from "../secrets/device_values.ts";
+import { changesBetween, latestValues, namedBy, valuesBeforeWave, type ValueSource } from "../secrets/device_values.ts";
 import {
   deploymentChange,
   isStableVersion,
@@ -33,13 +33,13 @@ export function valuesFor(
   { records }: StagedDeployment,
   source: ValueSource | undefined,
   workload: PodmanV0,
-  held: DesiredDeployment | undefined,
+  current: DesiredDeployment | undefined,
 ): Readonly<Record<"latest" | "stable", DeviceValues | undefined>> {
   const { labels, secrets } = namedBy(workload);
   if (labels.length + secrets.length === 0) return { latest: undefined, stable: undefined };
-  if (source === undefined) return { latest: held?.values, stable: held?.values };
-  const stable = interimValues(workload, source, setOf(stableSecrets(records.values)), held);
-  return { latest: latestValues(workload, source, held), stable };
+  if (source === undefined) return { latest: current?.values, stable: current?.values };
+  const stable = valuesBeforeWave(workload, source, setOf(stableSecrets(records.values)), current);
+  return { latest: latestValues(workload, source, current), stable };
 }
 
 /**
@@ -59,7 +59,7 @@ export function valuesWith(
   const { labels, secrets } = namedBy(workload);
   if (labels.length + secrets.length === 0) return undefined;
   if (source === undefined) return entry?.document.values;
-  return interimValues(workload, source, setOf(stableSecrets(records.values)), entry?.document, isSecretInUse);
+  return valuesBeforeWave(workload, source, setOf(stableSecrets(records.values)), entry?.document, isSecretInUse);
 }
 
 /** Whether the values include a secret's version that is not stable, and whose round is held. */

@@ -97,10 +97,10 @@ export function rolloutTargetOf(
   if (view?.status.desiredRelease !== release.metadata.name) return undefined;
   const { heartbeatAtMs, metadata, process, reportRevision, status } = view;
   const candidate = candidateOf(release, status);
-  const prior = candidate.prior === "ranWell" ? candidate.prior : priorOf(release, stable, view);
+  const prior = candidate.prior === "ranWell" ? candidate.prior : priorStateOf(release, stable, view);
   const deferred = conditionOf({ status }, "UpgradeDeferred");
   const { problem, stage } = stageOf(release, status);
-  const tookAtMs = tookAt(release, status, stage);
+  const tookAtMs = installTimeOf(release, status, stage);
   const restartingSinceMs = status.restartingSince === undefined ? undefined : Date.parse(status.restartingSince);
   const fault = faultOf(view, stage, tookAtMs);
   return {
@@ -113,7 +113,7 @@ export function rolloutTargetOf(
     isOnline: status.liveness === "Online",
     // `desiredReason` does not show that an up-to-date device is on hold, but the condition does.
     isOnHold: conditionOf({ status }, "OnHold") !== undefined,
-    toldAtMs: toldAt(release, view, stage),
+    toldAtMs: lastProgressTimeOf(release, view, stage),
     tookAtMs,
     comeback: comebackAfter(tookAtMs, view),
     failingSinceMs: prior === "failing" ? restartingSinceMs : undefined,
@@ -163,7 +163,11 @@ function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
  * When the device's attempt at this release last made progress, if it has been sent one. Without a matching intent, the
  * status decides: a restore loses the intent, and a renewed URL changes the release's identity.
  */
-function toldAt(release: AgentRelease, { intent, status }: DeviceView, stage: Target["stage"]): number | undefined {
+function lastProgressTimeOf(
+  release: AgentRelease,
+  { intent, status }: DeviceView,
+  stage: Target["stage"],
+): number | undefined {
   const { arch = "", form = "", livenessSince, upgrade } = status;
   const identity = releaseTarget(release, arch, form)?.identity;
   if (identity === undefined) return undefined;
@@ -174,7 +178,7 @@ function toldAt(release: AgentRelease, { intent, status }: DeviceView, stage: Ta
   return hasTried && upgrade ? Math.max(Date.parse(upgrade.updatedAt), Date.parse(livenessSince) || 0) : undefined;
 }
 
-function tookAt({ spec }: AgentRelease, status: DeviceStatus, stage: Target["stage"]): number | undefined {
+function installTimeOf({ spec }: AgentRelease, status: DeviceStatus, stage: Target["stage"]): number | undefined {
   const { agentVersion, desiredReason, sharedIdSince, upgrade } = status;
   // Two machines that share an id look like one that keeps restarting, which must not count against the release.
   if (sharedIdSince !== undefined) return undefined;
@@ -203,7 +207,7 @@ function restartsSince(view: DeviceView, atMs: number): boolean {
   return sinceMs >= atMs && isSoonAfter(atMs, sinceMs, view);
 }
 
-function priorOf({ spec }: AgentRelease, stable: readonly StableVersion[], view: DeviceView): Target["prior"] {
+function priorStateOf({ spec }: AgentRelease, stable: readonly StableVersion[], view: DeviceView): Target["prior"] {
   const { status } = view;
   const { agentVersion, binarySha256, earlierFailures = [], restartingSince, upgrade } = status;
   // A device compares only version numbers. If it runs this version from another binary, it proves nothing about the

@@ -27,16 +27,16 @@ export function sourceOf({ metadata, status }: Device, groups: readonly string[]
   return { id: metadata.name, groups, labels: metadata.labels ?? {}, status, catalog };
 }
 
-type Named = Readonly<Record<"secrets" | "labels" | "registries", readonly string[]>>;
+type UsedNames = Readonly<Record<"secrets" | "labels" | "registries", readonly string[]>>;
 
 /** The names of the secrets, labels and registries that a workload uses. */
-export const namedBy = memoize((workload: PodmanV0): Named => {
-  const all = (names: (container: PodmanV0["containers"][number]) => string[]) =>
+export const namedBy = memoize((workload: PodmanV0): UsedNames => {
+  const collectNames = (names: (container: PodmanV0["containers"][number]) => string[]) =>
     [...new Set(workload.containers.flatMap(names))].sort();
   return {
-    secrets: all(({ secrets = [] }) => secrets.map(({ name }) => name)),
-    labels: all(({ deviceEnv = {} }) => Object.values(deviceEnv).flatMap(({ label }) => label ?? [])),
-    registries: all(({ image }) => [registryOf(image)]),
+    secrets: collectNames(({ secrets = [] }) => secrets.map(({ name }) => name)),
+    labels: collectNames(({ deviceEnv = {} }) => Object.values(deviceEnv).flatMap(({ label }) => label ?? [])),
+    registries: collectNames(({ image }) => [registryOf(image)]),
   };
 });
 
@@ -75,28 +75,32 @@ function valuesOf(
 }
 
 /** The desired-state entry that a device currently has. */
-interface Held {
+interface CurrentEntry {
   readonly podmanV0: PodmanV0;
   readonly values?: DeviceValues;
   readonly logins?: Record<string, string>;
 }
 
 /** The versions of the secrets and logins that an entry names. */
-export function versionsOf({ logins = {}, values }: Held): string[] {
+export function versionsOf({ logins = {}, values }: CurrentEntry): string[] {
   return [...Object.values(values?.secrets ?? {}), ...Object.values(logins)];
 }
 
 /** The latest labels and secret versions for a device, which it gets when its wave starts. */
-export function latestValues(workload: PodmanV0, source: ValueSource, held?: Held): DeviceValues | undefined {
+export function latestValues(
+  workload: PodmanV0,
+  source: ValueSource,
+  current?: CurrentEntry,
+): DeviceValues | undefined {
   return valuesOf(
     workload,
     (key) => memberOf(source.labels, key),
-    (name) => recordFor("secret", name, source)?.versions[0]?.version ?? keptVersion(name, source, held),
+    (name) => recordFor("secret", name, source)?.versions[0]?.version ?? keptVersion(name, source, current),
   );
 }
 
-function keptVersion(name: string, source: ValueSource, held: Held | undefined): string | undefined {
-  const version = memberOf(held?.values?.secrets, name);
+function keptVersion(name: string, source: ValueSource, current: CurrentEntry | undefined): string | undefined {
+  const version = memberOf(current?.values?.secrets, name);
   if (version === undefined || source.catalog.isForeign(version, source)) return undefined;
   return source.catalog.ofVersion(version)?.undone === version ? undefined : version;
 }
@@ -108,17 +112,17 @@ function keptVersion(name: string, source: ValueSource, held: Held | undefined):
  *
  * @param good The stable versions of groups' secrets
  */
-export function interimValues(
+export function valuesBeforeWave(
   workload: PodmanV0,
   source: ValueSource,
   good: ReadonlySet<string>,
-  held?: Held,
+  current?: CurrentEntry,
   isInUse: (version: string) => boolean = () => true,
 ): DeviceValues | undefined {
-  const before = held && namedBy(held.podmanV0);
-  const label = (key: string) => memberOf(before?.labels.includes(key) ? held?.values?.labels : source.labels, key);
+  const before = current && namedBy(current.podmanV0);
+  const label = (key: string) => memberOf(before?.labels.includes(key) ? current?.values?.labels : source.labels, key);
   return valuesOf(workload, label, (name) => {
-    const kept = memberOf(held?.values?.secrets, name);
+    const kept = memberOf(current?.values?.secrets, name);
     const record = recordFor("secret", name, source);
     const versions = record?.versions.map(({ version }) => version) ?? [];
     if (record?.group === undefined) return before?.secrets.includes(name) ? kept : versions[0];
@@ -132,13 +136,13 @@ export function interimValues(
  * The versions of the registry logins that a device needs for a workload. Logins do not wait for a wave. A deleted
  * login is removed from the device, but a login whose records are lost is kept.
  */
-export function latestLogins(workload: PodmanV0, source: ValueSource, held?: Held): Held["logins"] {
+export function latestLogins(workload: PodmanV0, source: ValueSource, current?: CurrentEntry): CurrentEntry["logins"] {
   return recordOf(
     namedBy(workload).registries,
     (registry) =>
       source.catalog.knows("login", registry)
         ? recordFor("login", registry, source)?.versions[0]?.version
-        : memberOf(held?.logins, registry),
+        : memberOf(current?.logins, registry),
   );
 }
 
@@ -150,13 +154,13 @@ export function changesBetween(
   to: DeviceValues | undefined,
   source: ValueSource,
 ): VersionChange[] {
-  const differing = (part: keyof DeviceValues) =>
+  const differingNames = (part: keyof DeviceValues) =>
     Object.keys({ ...from?.[part], ...to?.[part] })
       .filter((name) => memberOf(from?.[part], name) !== memberOf(to?.[part], name));
   return [
-    ...differing("secrets")
+    ...differingNames("secrets")
       .map((name) => secretChange(name, memberOf(from?.secrets, name), memberOf(to?.secrets, name), source)),
-    ...differing("labels").map((name) => ({ type: "label", name, device: source.id } as const)),
+    ...differingNames("labels").map((name) => ({ type: "label", name, device: source.id } as const)),
   ];
 }
 
@@ -166,26 +170,26 @@ export function changesBetween(
  */
 function secretChange(
   name: string,
-  held: string | undefined,
+  current: string | undefined,
   version: string | undefined,
   source: ValueSource,
 ): VersionChange {
   const { catalog, id } = source;
-  const about = ({ group }: Partial<KnownSecret> = {}) =>
+  const subjectOf = ({ group }: Partial<KnownSecret> = {}) =>
     defined({ type: "secret", name, group, device: group === undefined ? id : undefined } as const);
-  const removed = catalog.removedWith(held ?? "", name, source);
-  if (removed !== undefined || version === undefined || catalog.isForeign(held ?? "", source)) {
-    return { ...about(removed), action: "removed" };
+  const removed = catalog.removedWith(current ?? "", name, source);
+  if (removed !== undefined || version === undefined || catalog.isForeign(current ?? "", source)) {
+    return { ...subjectOf(removed), action: "removed" };
   }
   const record = catalog.ofVersion(version);
-  return defined({ ...about(record), version, action: record?.versions[0]?.isRestored ? "restored" : undefined });
+  return defined({ ...subjectOf(record), version, action: record?.versions[0]?.isRestored ? "restored" : undefined });
 }
 
 /** Lists a device's problems with secrets, each as a reason and a secret's name, such as `NotSet db-password`. */
-export function secretProblemsOf(workload: PodmanV0, source: ValueSource, held?: Held): string[] {
+export function secretProblemsOf(workload: PodmanV0, source: ValueSource, current?: CurrentEntry): string[] {
   return namedBy(workload).secrets.flatMap((name) => {
     const [first, second] = source.catalog.candidates("secret", name, source);
-    if (first === undefined) return keptVersion(name, source, held) === undefined ? [] : `NotSet ${name}`;
+    if (first === undefined) return keptVersion(name, source, current) === undefined ? [] : `NotSet ${name}`;
     if (!takesSecrets(source)) return source.status?.agentVersion === undefined ? [] : `AgentTooOld ${name}`;
     return first.group !== undefined && second !== undefined ? `GroupsOverlap ${name}` : [];
   });

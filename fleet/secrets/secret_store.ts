@@ -44,8 +44,8 @@ export class SecretStore {
    */
   async list(): Promise<KnownSecret[]> {
     const found = new Map<string, KnownSecret>();
-    await (await this.#bucket()).snapshot(">", ({ key, value }) => {
-      const secret = decoded(storedSecret, value, BUCKETS.secrets);
+    await (await this.#openBucket()).snapshot(">", ({ key, value }) => {
+      const secret = tryDecode(storedSecret, value, BUCKETS.secrets);
       if (secret === undefined) found.delete(key);
       else found.set(key, withoutValues(secret));
     });
@@ -57,9 +57,9 @@ export class SecretStore {
    * else has written since.
    */
   async open(ref: SecretRef): Promise<{ secret: StoredSecret; replace(next: StoredSecret): Promise<void> }> {
-    const [bucket, key] = [await this.#bucket(), secretKey(ref)];
+    const [bucket, key] = [await this.#openBucket(), secretKey(ref)];
     const entry = await bucket.get(key);
-    const stored = entry === null ? undefined : decoded(storedSecret, entry.value, BUCKETS.secrets);
+    const stored = entry === null ? undefined : tryDecode(storedSecret, entry.value, BUCKETS.secrets);
     const replace = async (next: StoredSecret) => {
       const bytes = new TextEncoder().encode(JSON.stringify(next));
       if ((await (entry === null ? bucket.create(key, bytes) : bucket.update(key, bytes, entry.revision))).ok) return;
@@ -75,17 +75,17 @@ export class SecretStore {
     const lists: string[][] = [];
     const bucket = await this.#bus.bucket(BUCKETS.releaseRollout);
     await bucket.snapshot(`${VALUES_ROLLOUT_PREFIX}>`, ({ value }) => {
-      lists.push(stableSecrets(decoded(rolloutRecord, value, BUCKETS.releaseRollout)));
+      lists.push(stableSecrets(tryDecode(rolloutRecord, value, BUCKETS.releaseRollout)));
     });
     // An earlier operator stores these versions with its list of stable workloads.
     await bucket.snapshot(`${GOOD_WORKLOADS_PREFIX}>`, ({ value }) => {
-      const { round } = decoded(goodWorkloads, value, BUCKETS.releaseRollout) ?? {};
+      const { round } = tryDecode(goodWorkloads, value, BUCKETS.releaseRollout) ?? {};
       if (round !== undefined) lists.push(round.isGood ? round.versions : round.earlier);
     });
     return new Set(lists.flat());
   }
 
-  async #bucket(): Promise<KvBucket> {
+  async #openBucket(): Promise<KvBucket> {
     try {
       return this.#room.wrap(await this.#bus.bucket(BUCKETS.secrets));
     } catch (cause) {
@@ -99,7 +99,7 @@ export class SecretStore {
   }
 }
 
-function decoded<T>(decoder: Decoder<T>, bytes: Uint8Array, bucket: BucketName): T | undefined {
+function tryDecode<T>(decoder: Decoder<T>, bytes: Uint8Array, bucket: BucketName): T | undefined {
   try {
     return decodeBytes(decoder, bytes, documentMaxBytes(bucket));
   } catch (error) {

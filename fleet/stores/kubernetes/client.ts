@@ -110,7 +110,7 @@ export class KubeClient {
   async request<T = KubeObject>(request: Request): Promise<T> {
     // The login happens outside the request's deadline, because an exec plugin may wait for a person.
     await this.#login.session();
-    return await this.#within(this.#timeoutMs, request, async (signal) => {
+    return await this.#runWithDeadline(this.#timeoutMs, request, async (signal) => {
       const response = await this.#send(request, signal);
       return await readJsonBody<T>(response, signal);
     });
@@ -149,7 +149,7 @@ export class KubeClient {
       const timeoutSeconds = String(Math.round(KUBE_WATCH_MIN_S * (1 + Math.random())));
       const query = { watch: "true", allowWatchBookmarks: "true", resourceVersion, timeoutSeconds };
       let isCut = false;
-      for await (const event of this.#events({ what, path, query, signal })) {
+      for await (const event of this.#streamEvents({ what, path, query, signal })) {
         if (event.type === "ERROR") throw statusError({ what, path }, event.object);
         if (event.type === "CUT") isCut = true;
         else {
@@ -172,13 +172,17 @@ export class KubeClient {
     this.#closing.abort();
   }
 
-  async *#events(
+  async *#streamEvents(
     request: Request,
   ): AsyncGenerator<KubeEvent | { type: "ERROR"; object: KubeStatus } | { type: "CUT" }> {
     const streaming = new AbortController();
     using _ = onAbort(request.signal, () => streaming.abort());
     try {
-      const response = await this.#within(this.#timeoutMs, request, () => this.#send(request, streaming.signal));
+      const response = await this.#runWithDeadline(
+        this.#timeoutMs,
+        request,
+        () => this.#send(request, streaming.signal),
+      );
       const chunks = bodyChunks(response, streaming.signal);
       const decoder = new TextDecoder();
       let rest = "";
@@ -192,7 +196,7 @@ export class KubeClient {
         rest = lines.pop() ?? "";
         return lines.map((line) => JSON.parse(line));
       };
-      for (let events; (events = await this.#within(this.#stallMs, request, read)) !== null;) yield* events;
+      for (let events; (events = await this.#runWithDeadline(this.#stallMs, request, read)) !== null;) yield* events;
       if (isCut && !streaming.signal.aborted) yield { type: "CUT" };
     } finally {
       streaming.abort();
@@ -239,7 +243,11 @@ export class KubeClient {
     }
   }
 
-  async #within<T>(timeoutMs: number, request: Request, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  async #runWithDeadline<T>(
+    timeoutMs: number,
+    request: Request,
+    work: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
     const { signal = this.#closing.signal, what } = request;
     try {
       return await withDeadline(timeoutMs, what, work, { clock: this.clock, signal });

@@ -146,9 +146,9 @@ export function readKubeconfig(files: readonly string[], choice: ContextChoice =
     const configs = await Promise.all(files.map(parseKubeconfig));
     const current = choice.context ?? configs.map((config) => config["current-context"]).find(Boolean);
     if (current === undefined) throw decodeError("current-context", "is not set, so name a context");
-    const [context] = section(configs, "context", current);
-    const [cluster, clusterFolder] = section(configs, "cluster", context.cluster);
-    const [user, folder] = context.user ? section(configs, "user", context.user) : [SECTIONS.user({}, ""), ""];
+    const [context] = findEntry(configs, "context", current);
+    const [cluster, clusterFolder] = findEntry(configs, "cluster", context.cluster);
+    const [user, folder] = context.user ? findEntry(configs, "user", context.user) : [SECTIONS.user({}, ""), ""];
     if (!/^https?:\/\/[^@]+$/.test(cluster.server) || !URL.canParse(cluster.server)) {
       throw decodeError("cluster.server", "must be a URL such as https://cluster.example:6443");
     }
@@ -168,10 +168,10 @@ export function readKubeconfig(files: readonly string[], choice: ContextChoice =
       server,
       namespace,
       proxyUrl,
-      authority: material(cluster["certificate-authority-data"], clusterFolder, cluster["certificate-authority"]),
-      token: material(user.tokenFile ? undefined : user.token, folder, user.tokenFile),
-      certificate: material(user["client-certificate-data"], folder, user["client-certificate"]),
-      key: material(user["client-key-data"], folder, user["client-key"]),
+      authority: materialOf(cluster["certificate-authority-data"], clusterFolder, cluster["certificate-authority"]),
+      token: materialOf(user.tokenFile ? undefined : user.token, folder, user.tokenFile),
+      certificate: materialOf(user["client-certificate-data"], folder, user["client-certificate"]),
+      key: materialOf(user["client-key-data"], folder, user["client-key"]),
       exec: exec?.command.includes("/") ? { ...exec, command: resolve(folder, exec.command) } : exec,
       execConfig: cluster.extensions?.find(({ name }) => name === EXEC_EXTENSION)?.extension,
     };
@@ -234,7 +234,7 @@ async function parseKubeconfig(file: string): Promise<Kubeconfig> {
 }
 
 /** A named entry, and the folder that its paths are relative to. */
-function section<S extends keyof typeof SECTIONS>(configs: readonly Kubeconfig[], kind: S, name: string) {
+function findEntry<S extends keyof typeof SECTIONS>(configs: readonly Kubeconfig[], kind: S, name: string) {
   for (const config of configs) {
     const entry = config[`${kind}s` as const]?.find((entry) => entry.name === name);
     if (entry === undefined) continue;
@@ -243,7 +243,7 @@ function section<S extends keyof typeof SECTIONS>(configs: readonly Kubeconfig[]
   throw decodeError(`${kind}s`, `has no ${kind} named ${JSON.stringify(name)}`);
 }
 
-function material(value: string | undefined, folder: string, file: string | undefined): Material | undefined {
+function materialOf(value: string | undefined, folder: string, file: string | undefined): Material | undefined {
   return value ? { value } : file ? { file: resolve(folder, file) } : undefined;
 }
 

@@ -70,7 +70,7 @@ export class KubernetesLogin {
     const { authority, server } = this.#access;
     try {
       const ca = await readMaterial(authority);
-      const { cert, expiresAtMs, key, token } = await this.#credential(ca);
+      const { cert, expiresAtMs, key, token } = await this.#loadCredential(ca);
       // The runtime's error for an invalid header would quote the token.
       if (token && !/^[\x20-\x7e]+$/.test(token)) throw new Error("the token is not one line of ASCII text");
       this.#closed.throwIfAborted();
@@ -92,7 +92,7 @@ export class KubernetesLogin {
     }
   }
 
-  async #credential(ca: string | undefined): Promise<Credential> {
+  async #loadCredential(ca: string | undefined): Promise<Credential> {
     const { exec, execConfig: config, proxyUrl, server, ...files } = this.#access;
     const [token, cert, key] = await Promise.all([files.token, files.certificate, files.key].map(readMaterial));
     if (exec === undefined || token || cert) {
