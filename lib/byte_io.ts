@@ -10,7 +10,7 @@ export interface ByteReader {
   read(buffer: Uint8Array): Promise<number | null>;
 }
 
-/** Most messages, and most files in /proc, fit in one page. */
+/** The smallest size of the first buffer. Most messages, and most files in /proc, fit in one page. */
 const FIRST_READ_BYTES = 4_096;
 
 /**

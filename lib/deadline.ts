@@ -57,8 +57,8 @@ const OVERSLEPT_MS = 1_000;
 const RESUME_GRACE_MS = 10_000;
 
 /**
- * When a suspended process resumes, its overdue timers fire before it has read the answers that came meanwhile. So a sleep
- * that ended during a suspension is extended, once, by no more than the limit that it serves.
+ * Sleeps, and allows for a suspension. When a suspended process resumes, its overdue timers fire before it has read the
+ * answers that came meanwhile. So a sleep that ended during a suspension is extended once, by at most `limitMs`.
  */
 async function sleepWithGrace(clock: Clock, ms: number, limitMs: number, signal: AbortSignal): Promise<void> {
   const dueMs = clock.monotonicMs() + ms;
@@ -66,7 +66,7 @@ async function sleepWithGrace(clock: Clock, ms: number, limitMs: number, signal:
   if (clock.monotonicMs() - dueMs > OVERSLEPT_MS) await clock.sleep(Math.min(limitMs, RESUME_GRACE_MS), signal);
 }
 
-/** Waits for a time limit to run out. One that ran out during a suspension is extended, once. */
+/** Waits for a time limit to run out. A limit that ran out during a suspension is extended, once. */
 export function untilTimeout(clock: Clock, timeoutMs: number, signal: AbortSignal): Promise<void> {
   return sleepWithGrace(clock, timeoutMs, timeoutMs, signal);
 }
@@ -94,7 +94,7 @@ export class IdleLimit {
     return this.#expired.signal;
   }
 
-  /** When it runs out unless it is renewed, by the monotonic clock. */
+  /** When the limit runs out unless it is renewed, by the monotonic clock. */
   get endsAtMs(): number {
     return this.#activeAtMs + this.#limitMs;
   }
@@ -103,18 +103,20 @@ export class IdleLimit {
     this.#activeAtMs = this.#clock.monotonicMs();
   }
 
-  /** No time counts until the next {@link renew}. */
+  /** Stops counting time until the next {@link renew}. */
   suspend(): void {
     this.#activeAtMs = Infinity;
   }
 
-  /** Allows a longer silence from now on, which ends with another error. */
+  /** Raises the limit, and replaces the error with which it expires. */
   raiseTo(limitMs: number, error: Error): void {
     this.#limitMs = Math.max(this.#limitMs, limitMs);
     this.#error = error;
   }
 
-  /** Renewing costs no timer: a sleep that ends too early is followed by another. */
+  /**
+   * Waits until the limit runs out. A renewal needs no new timer: a sleep that ends too early is followed by another.
+   */
   async #untilExpired(): Promise<void> {
     const { signal } = this.#disposed;
     const leftMs = () => Math.min(this.#limitMs, this.endsAtMs - this.#clock.monotonicMs());

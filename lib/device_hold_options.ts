@@ -21,7 +21,11 @@ export interface DeviceHoldOptions {
   readonly until?: string | undefined;
 }
 
-/** @throws {FleetError} `E_DECODE` naming the option */
+/**
+ * Builds a device hold from the command line's options.
+ *
+ * @throws {FleetError} `E_DECODE` naming the option
+ */
 export function parseDeviceHold({ reason, until }: DeviceHoldOptions, nowMs: number): DeviceHold {
   const untilMs = until === undefined ? nowMs + DEVICE_HOLD_DEFAULT_MS : parseUntil(until, nowMs);
   if (Number.isNaN(untilMs)) {
@@ -39,7 +43,10 @@ export function parseDeviceHold({ reason, until }: DeviceHoldOptions, nowMs: num
   return { reason: reasonText(reason.trim(), "--reason"), until: new Date(untilMs).toISOString() };
 }
 
-/** NaN for a number without a unit or a time without a zone, either of which would be a guess. */
+/**
+ * Parses `--until` as a duration, a date or a time, to ms since the epoch. Returns NaN for invalid text, including a
+ * number without a unit or a time without a zone, either of which would be a guess.
+ */
 function parseUntil(text: string, nowMs: number): number {
   const [, digits, unit = ""] = /^(\d+)([smhd])$/.exec(text) ?? [];
   if (digits !== undefined) return nowMs + Number(digits) * (UNITS_MS[unit] ?? NaN);

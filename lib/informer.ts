@@ -1,6 +1,6 @@
 /**
  * Keeps a cache in step with a watched source, like client-go's Reflector: it lists, watches, retries, and reports only
- * puts, deletions and "current". The cache belongs to the caller; between listings the informer holds nothing per key.
+ * puts, deletions and "current". The cache belongs to the caller; between listings the informer stores nothing per key.
  *
  * `bucketSource` (`lib/bus/bucket_source.ts`) and `storeSource` (`fleet/stores/store_source.ts`) are its sources.
  *
@@ -25,15 +25,15 @@ export type SourceEvent<E extends Entry> =
 
 /** Something that can be listed and watched. */
 export interface Source<E extends Entry> {
-  /** For the log. */
+  /** The source's name in the log. */
   readonly name: string;
   /** Watches until the signal aborts. Calls `onLoss` when it loses contact and will restart by itself. */
   open(signal: AbortSignal, onLoss: () => void): AsyncIterable<SourceEvent<E>> | Promise<AsyncIterable<SourceEvent<E>>>;
 }
 
 /**
- * `deleted`: the source reported the deletion. `vanished`: the key is merely missing from a new listing. A lost store
- * looks the same, so never destroy anything because a key vanished.
+ * How a key has disappeared. `deleted`: the source reported the deletion. `vanished`: the key is merely missing from a
+ * new listing. A lost store looks the same, so never destroy anything because a key vanished.
  */
 export type Deletion = "deleted" | "vanished";
 
@@ -49,15 +49,18 @@ export interface Handlers<E extends Entry> {
    * the keys that the listing omits have vanished. Without it nothing is reported as vanished.
    */
   readonly cachedKeys?: () => KeySet;
-  /** Each listing repeats unchanged entries, possibly with lower revisions if the source was recreated. */
+  /**
+   * Called for each value. Each listing repeats unchanged entries, possibly with lower revisions if the source was
+   * recreated.
+   */
   readonly onPut: (entry: E) => void;
-  /** The key may not be in the cache. */
+  /** Called for each deleted or vanished key, even one that is not in the cache. */
   readonly onDelete?: (key: string, how: Deletion) => void;
   /** A listing is complete, and its vanished keys have been reported. */
   readonly onCurrent?: () => void;
 }
 
-/** Usually shared by all informers of a program. */
+/** The options of an informer. All informers of a program usually share them. */
 export interface InformerOptions {
   readonly retry: BackoffOptions;
   /** Yields to the event loop after this long, in ms; for large sources. Default never. */
@@ -168,9 +171,13 @@ export class VanishedKeys {
     this.#cachedKeys = cachedKeys;
   }
 
-  /** Takes every event before the cache does. Returns keys only for the `current` that ends a listing. */
+  /**
+   * Tracks one event, and must be called before the cache applies that event. Returns the vanished keys at the
+   * `current` that ends a listing, and otherwise none.
+   */
   observe(event: SourceEvent<Entry>): Iterable<string> {
-    // Not before the first event: opening can take as long as an outage, and the cache may grow meanwhile.
+    // The cached keys are copied only at the first event: opening can take as long as an outage, and the cache may grow
+    // meanwhile.
     if (this.#isFirst || event.kind === "restarted") this.#unlisted = this.#cachedKeys?.();
     this.#isFirst = false;
     if (event.kind === "entry") this.#unlisted?.delete(event.entry.key);

@@ -75,7 +75,7 @@ interface Core {
   readonly render: (time: string, level: LogLevel, message: string, fields: Record<string, unknown>) => string;
   readonly lowest: number;
   readonly clock: Clock;
-  /** In the order of last use. */
+  /** The last logged state of each key, in the order of last use. */
   readonly states: Map<string, State>;
   readonly statesMax: number;
 }

@@ -22,7 +22,7 @@ export const LOG_FIELD_DEPTH_MAX = 4;
 
 const COLOURS: Readonly<Record<string, string>> = { debug: "90", info: "32", warn: "33", error: "31" };
 
-/** A field must not overwrite the line's own keys. */
+/** Prefixes a field's name with `_` if the field would overwrite one of the line's own keys. */
 function escapeReservedName(name: string): string {
   return name === "time" || name === "level" || name === "message" ? `_${name}` : name;
 }
@@ -39,7 +39,7 @@ function formatValue(value: unknown): string {
   return /^[^\s"=]+$/.test(text) ? text : JSON.stringify(text);
 }
 
-/** Time of day, level, message and `name=value` pairs. `time` is RFC 3339. */
+/** Formats a line for a terminal: time of day, level, message and `name=value` pairs. `time` is RFC 3339. */
 export function humanLine(
   time: string,
   level: string,
@@ -58,7 +58,10 @@ export function humanLine(
 
 const SECRET_NAME_REGEXP = /passw|token|secret|authorization|credential|cookie|private_?key|seed|jwt/i;
 
-/** Truncates before searching, to bound the cost. */
+/**
+ * Redacts the secrets of URLs in a text, and limits its length. The text is also truncated before the search, to bound
+ * the cost.
+ */
 function loggableText(text: string): string {
   return bounded(withoutUrlSecrets(bounded(text, 2 * LOG_FIELD_MAX_CHARS)), LOG_FIELD_MAX_CHARS);
 }
@@ -104,7 +107,7 @@ function loggableObject(value: object, depth: number, budget: Budget): unknown {
   return loggableMembers(value, depth, budget);
 }
 
-/** A log line must not fail because a getter does. */
+/** Reads a member, or returns a placeholder if its getter throws, so that logging never fails. */
 function memberOf(value: object, name: string): unknown {
   try {
     return (value as Record<string, unknown>)[name];

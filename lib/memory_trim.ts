@@ -22,10 +22,11 @@ const v8 = globalThis as { gc?: (options: Record<string, string>) => void };
 
 function ignore(): void {}
 
-/** @returns whether the runtime was asked. It does the work a moment later */
+/** Signals the runtime to trim its memory, which it does a moment later. Returns false if it cannot be signalled. */
 function askRuntimeToTrim(): boolean {
   if (Deno.env.get("DENO_USR2_MEMORY_TRIM") !== "1") return false;
-  // The signal would end a runtime that ignores the variable. Adding the same listener again changes nothing.
+  // Without a listener, the signal would end a runtime that ignores the variable. Adding the same listener again
+  // changes nothing.
   Deno.addSignalListener("SIGUSR2", ignore);
   try {
     Deno.kill(Deno.pid, "SIGUSR2");

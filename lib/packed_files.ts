@@ -23,7 +23,11 @@ export function packFiles(files: readonly ContainerFile[]): string {
   return gzipText(Buffer.from(JSON.stringify(files)));
 }
 
-/** @throws {FleetError} `E_DECODE` */
+/**
+ * Decompresses and decodes a container's `packedFiles`.
+ *
+ * @throws {FleetError} `E_DECODE`
+ */
 export function unpackFiles(packed: string, path: string): ContainerFile[] {
   let files: unknown;
   try {
@@ -57,12 +61,14 @@ export function filesOf(
   return all;
 }
 
-/** The value of a file's `gzip`. */
+/** Compresses bytes with gzip and encodes them in base64, as a file's `gzip` field needs. */
 export function gzipText(bytes: Uint8Array): string {
   return gzipSync(bytes, { level: 9 }).toString("base64");
 }
 
 /**
+ * Decodes a file's content, whether it is given as text, base64 or gzip.
+ *
  * @param path What an error calls the file
  * @throws {FleetError} `E_DECODE`
  */

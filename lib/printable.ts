@@ -37,7 +37,7 @@ export function printableLogLine(text: string): string {
   return text.replace(COLOUR_REGEXP, "").split("\t").map(printable).join("\t");
 }
 
-/** Hides nothing, so it suits output that a program reads back. */
+/** Escapes control characters. It redacts nothing, so it suits output that a program reads back. */
 export function withControlsEscaped(text: string): string {
   return text.replace(UNPRINTABLE_REGEXP, escapeCharacter);
 }
@@ -64,7 +64,7 @@ function withoutQuery(url: string): string {
   return start === 0 || end === start ? url : url.slice(0, start) + REDACTED + url.slice(end);
 }
 
-/** A copy of a JSON value in which no string holds the secrets of a URL. */
+/** A copy of a JSON value in which no string contains the secrets of a URL. */
 export function redactedJson(value: object): unknown {
   return JSON.parse(JSON.stringify(value), (_, each) => typeof each === "string" ? withoutUrlSecrets(each) : each);
 }
@@ -79,7 +79,10 @@ export function printableJsonLine(value: unknown): string {
   return `${escapeUnprintableInJson(JSON.stringify(value))}\n`;
 }
 
-/** These characters can occur only inside JSON strings, where escaping preserves the value. */
+/**
+ * Escapes the unprintable characters of a JSON text, except line feeds. They can occur only inside strings, where
+ * escaping preserves the value.
+ */
 function escapeUnprintableInJson(json: string): string {
   return json.replace(UNPRINTABLE_REGEXP, (character) => character === "\n" ? character : escapeCharacter(character));
 }

@@ -22,7 +22,7 @@ export const EXIT_CODES = {
   configuration: 78,
 } as const;
 
-/** A program interrupted by one of these exits with 128 + its number. */
+/** The signals that stop a program, with their numbers. An interrupted program exits with 128 plus the number. */
 const STOP_SIGNALS = { SIGHUP: 1, SIGINT: 2, SIGTERM: 15 } as const;
 type StopSignal = keyof typeof STOP_SIGNALS;
 
@@ -113,7 +113,7 @@ async function runMain(program: Program, signal: AbortSignal): Promise<void> {
  */
 export function runProgram(program: Program): void {
   const onUncaught = (event: Event, error: unknown) => {
-    // Another listener, such as the bus's guard, may have dealt with it.
+    // Another listener may have handled the error.
     if (event.defaultPrevented) return;
     event.preventDefault();
     if (program.isHarmless?.(error) !== true) endWith(program, error);
@@ -143,9 +143,13 @@ interface CommandLineProgram<T> {
   readonly name: string;
   readonly args: readonly string[];
   readonly log: Logger;
-  /** @throws {FleetError} `E_USAGE` */
+  /**
+   * Parses the arguments.
+   *
+   * @throws {FleetError} `E_USAGE`
+   */
   readonly parse: (args: readonly string[]) => T;
-  /** A service logs its fatal error; a command prints a plain line. */
+  /** Whether the invocation runs a service. A service logs its fatal error; a command prints a plain line. */
   readonly isService: (invocation: T) => boolean;
   /** Returns the exit code. */
   readonly main: (invocation: T, signal: AbortSignal) => Promise<number>;

@@ -8,7 +8,9 @@ import { FleetError } from "../contracts/core/errors.ts";
 
 export const IS_DENO: boolean = "Deno" in globalThis;
 
-/** Call it before any side effect. `feature` is what Node lacks. */
+/**
+ * Throws `E_NEEDS_DENO` unless the runtime is Deno. Call it before any side effect. `feature` names what Node lacks.
+ */
 export function requireDeno(action: string, feature: string): void {
   if (IS_DENO) return;
   throw new FleetError(`Cannot ${action}: this needs Deno, because Node has no ${feature}`, {

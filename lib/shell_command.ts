@@ -25,7 +25,7 @@ const PLAIN_WORD_REGEXP = /^(?!=)[\w=.,:/@+-]+$/;
 
 /**
  * A template tag: the literal text is the command, and each value is quoted as one word or a part of one. Do not put
- * quotes around a value. One that is missing, unprintable or would be read as an option becomes `NAME`.
+ * quotes around a value. A value that is missing, unprintable or would be read as an option becomes `NAME`.
  *
  * @example
  * ```ts
@@ -60,7 +60,7 @@ function quoteArgument(value: string | undefined, startsWord: boolean): string {
   return printable(word) === word ? word : PLACEHOLDER;
 }
 
-/** Backslashes go outside the quotes, because fish reads them as escapes inside. */
+/** Quotes a word if it needs quotes. Backslashes go outside the quotes, because fish reads them as escapes inside. */
 function quote(word: string): string {
   return PLAIN_WORD_REGEXP.test(word) ? word : `'${word.replace(/['\\]/g, "'\\$&'")}'`;
 }

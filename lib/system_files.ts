@@ -7,7 +7,7 @@
 import { bounded } from "../contracts/core/formats.ts";
 import { SHORT_TEXT_MAX_CHARS } from "../contracts/core/limits.ts";
 
-/** Empty if the file cannot be read. */
+/** Reads a text file. Returns an empty string if the file cannot be read. */
 export function readSystemFile(path: string): string {
   try {
     return Deno.readTextFileSync(path);

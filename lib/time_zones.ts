@@ -14,7 +14,7 @@ export const TZDATA_DIRECTORY = "/usr/share/zoneinfo";
 
 const MINUTE_MS = 60_000;
 
-/** Null if neither tzdata nor the runtime knows the zone. */
+/** Loads a time zone's offsets. Null if neither tzdata nor the runtime knows the zone. */
 export function loadTimeZone(name: string, directory = TZDATA_DIRECTORY): ZoneOffsets | null {
   const installed = readInstalledZone(name, directory);
   if (installed !== null) return installed;
@@ -24,7 +24,7 @@ export function loadTimeZone(name: string, directory = TZDATA_DIRECTORY): ZoneOf
   return readInstalledZone(format.resolvedOptions().timeZone, directory) ?? ((atMs) => builtInOffsetMs(format, atMs));
 }
 
-/** Reads no file, so it needs no permission. */
+/** Whether the runtime knows a time zone. This reads no file, so it needs no permission. */
 export function isBuiltInTimeZone(name: string): boolean {
   return builtInFormat(name) !== null;
 }
@@ -41,7 +41,10 @@ function readInstalledZone(name: string, directory: string): ZoneOffsets | null 
   return parseTzif(bytes);
 }
 
-/** It uses `Intl`, because compiled programs may run on a runtime without `Temporal`. */
+/**
+ * Creates a formatter that shows a zone's offset, or returns null for an unknown zone. It uses `Intl`, because compiled
+ * programs may run on a runtime without `Temporal`.
+ */
 function builtInFormat(timeZone: string): Intl.DateTimeFormat | null {
   try {
     return new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });

@@ -18,7 +18,7 @@ const TYPE_BYTES = 6;
 const NAME = String.raw`(?:[A-Za-z]{3,}|<[^>]+>)`;
 const TIME = String.raw`[+-]?\d+(?::\d+){0,2}`;
 const DAY = String.raw`M\d+\.\d\.\d|J?\d+`;
-/** Such as `CET-1CEST,M3.5.0,M10.5.0/3`. */
+/** Matches the yearly rule at the end of a file, such as `CET-1CEST,M3.5.0,M10.5.0/3`. */
 const RULE_REGEXP = new RegExp(
   `^${NAME}(${TIME})(?:${NAME}(${TIME})?,(${DAY})(?:/(${TIME}))?,(${DAY})(?:/(${TIME}))?)?$`,
 );
@@ -32,7 +32,7 @@ interface Block {
   readonly end: number;
 }
 
-/** Null if the bytes are not a whole file of version 2 or newer. */
+/** Parses a TZif file. Null if the bytes are not a whole file of version 2 or newer. */
 export function parseTzif(bytes: Uint8Array): ZoneOffsets | null {
   const decoder = new TextDecoder();
   if (!/^TZif[2-9]/.test(decoder.decode(bytes.subarray(0, 5)))) return null;
@@ -59,7 +59,11 @@ function blockAt(view: DataView, start: number, timeBytes: number): Block {
   return { transitions, timesStart, typeIndexesStart, typesStart, end };
 }
 
-/** @param rule Applies from the last transition on. If it is empty, the last offset stays */
+/**
+ * Builds a zone's offsets from its listed transitions and its yearly rule.
+ *
+ * @param rule Applies from the last transition on. If it is empty, the last offset stays
+ */
 function offsetsOf(view: DataView, block: Block, rule: string): ZoneOffsets | null {
   const offsetOfType = (type: number) => view.getInt32(block.typesStart + type * TYPE_BYTES) * SECOND_MS;
   const firstOffsetMs = offsetOfType(0);
@@ -75,7 +79,10 @@ function offsetsOf(view: DataView, block: Block, rule: string): ZoneOffsets | nu
   return (atMs) => atMs < lastMs ? listed(atMs) : yearly(atMs);
 }
 
-/** The rule is written like the variable `TZ` of POSIX, whose offsets are positive west of Greenwich. */
+/**
+ * Parses a zone's yearly rule. It is written like the variable `TZ` of POSIX, whose offsets are positive west of
+ * Greenwich.
+ */
 function parseRule(rule: string): ZoneOffsets | null {
   const [, standard, daylight, startDay, startTime = "2", endDay, endTime = "2"] = RULE_REGEXP.exec(rule) ?? [];
   if (standard === undefined) return null;
@@ -94,7 +101,7 @@ function parseRule(rule: string): ZoneOffsets | null {
   };
 }
 
-/** Such as `2`, `-1` or `5:45`. */
+/** Parses a duration in hours, such as `2`, `-1` or `5:45`. */
 function durationMs(text: string): number {
   const [hours = 0, minutes = 0, seconds = 0] = text.split(":").map((part) => Math.abs(Number(part)));
   const ms = hours * HOUR_MS + (minutes * 60 + seconds) * SECOND_MS;

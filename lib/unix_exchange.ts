@@ -38,7 +38,9 @@ async function connect(path: string): Promise<Connection> {
   }
 }
 
-/** Loads `node:net` only here, so that the programs on a device need not hold it in memory. */
+/**
+ * Connects to a socket on Node. `node:net` is loaded only here, so that it takes no memory in the programs on a device.
+ */
 async function connectOnNode(path: string): Promise<Connection> {
   const socket = globalThis.process.getBuiltinModule("node:net").connect(path);
   await new Promise((resolve, reject) => socket.once("connect", resolve).on("error", reject));
@@ -53,7 +55,7 @@ async function connectOnNode(path: string): Promise<Connection> {
       unread = unread.subarray(part.length);
       return part.length;
     },
-    // Both only queue their work; the next read reports a failure.
+    // `write` and `closeWrite` only queue their work; the next read reports a failure.
     async write(bytes) {
       socket.write(bytes);
       return bytes.length;
@@ -77,7 +79,10 @@ function treatResetAsEnd(connection: Connection): ByteReader {
   };
 }
 
-/** A server may reject a request before reading all of it, so a failed write matters only if no response arrives. */
+/**
+ * Writes the request and reads the response. A server may reject a request before reading all of it, so a failed write
+ * matters only if no response arrives.
+ */
 async function sendAndReceive(
   connection: Connection,
   path: string,

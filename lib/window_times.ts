@@ -16,9 +16,12 @@ const DAY_MS = 86_400_000;
 const OFFSET_STEP_MS = 15 * MINUTE_MS;
 /** How far away a window can be, in days: two weeks, if daylight saving time skips a weekly one. */
 const SEARCHED_DAYS = 16;
-/** How many zones and times, which are slow to find, are remembered. Devices choose the zones, so there must be a limit. */
+/**
+ * The size limit of the caches of zones and times, which are slow to find. Devices choose the zones, so there must be a
+ * limit.
+ */
 const REMEMBERED_MAX = 4_096;
-/** How long they are remembered, in ms. An operator may run for years, and tzdata is upgraded meanwhile. */
+/** How long zones and times stay cached, in ms. An operator may run for years, and tzdata is upgraded meanwhile. */
 const REMEMBERED_MS = 60 * MINUTE_MS;
 
 /** One occurrence of a window. */
@@ -72,7 +75,10 @@ function instantOf(timeZone: string, localMs: number): number {
   });
 }
 
-/** Day by day, from just before `atMs` forwards, or from just after it backwards. */
+/**
+ * Yields the window's occurrences day by day: forwards from just before `atMs` if `step` is 1, and otherwise backwards
+ * from just after it.
+ */
 function* openingsFrom(window: ChangeWindow, timeZone: string, atMs: number, step: 1 | -1): Generator<Opening> {
   const [startMs, endMs] = [sinceMidnightMs(window.start), sinceMidnightMs(window.end)];
   for (let days = -2; days <= SEARCHED_DAYS; days++) {
@@ -95,19 +101,22 @@ export function openingBefore(window: ChangeWindow, timeZone: string, atMs: numb
   return openingsFrom(window, timeZone, atMs, -1).find(({ closesMs }) => closesMs <= atMs);
 }
 
-/** Changes whenever the window may have opened or closed in some time zone. */
+/** A key that changes whenever the window may have opened or closed in some time zone. */
 export function windowEpoch(window: ChangeWindow | undefined, atMs: number): string {
   const edges = window === undefined ? [] : [window.start, window.end];
   return edges.map((time) => Math.floor((atMs - sinceMidnightMs(time)) / OFFSET_STEP_MS)).join();
 }
 
-/** Such as `Tue 2026-06-02 02:00`. */
+/** Formats a moment in a zone's local time, such as `Tue 2026-06-02 02:00`. */
 export function localTimeText(timeZone: string, atMs: number): string {
   const local = new Date(atMs + offsetMs(timeZone, atMs));
   return `${SHORT_WEEKDAYS[local.getUTCDay()]} ${local.toISOString().slice(0, 16).replace("T", " ")}`;
 }
 
-/** What the decoder cannot know without the runtime's list of zones. A manifest is valid on every machine or on none. */
+/**
+ * Checks that a window's time zone exists, which the decoder cannot know. It uses the runtime's list of zones and not
+ * the machine's, so that a manifest is valid on every machine or on none.
+ */
 export function timeZoneProblems(window: ChangeWindow | undefined, path: string): FleetError[] {
   const name = window?.timeZone;
   // A fixed offset is an hour off for half of the year, and the sign of Etc/GMT+2 is the opposite of the usual one.

@@ -1,8 +1,8 @@
 /**
  * Lets essential writes, such as those of an undo or a removal, enlarge a full bucket.
  *
- * A full replicated bucket refuses even deletions and smaller values, and no fixed reserve would hold an undo to a larger
- * workload. The server's storage limit bounds the growth.
+ * A full replicated bucket refuses even deletions and smaller values, and no fixed reserve would be enough for an undo
+ * to a larger workload. The server's storage limit bounds the growth.
  *
  * @module
  */
@@ -14,7 +14,7 @@ import type { BucketSpace, KvBucket } from "./port.ts";
 /** The free space that an enlargement leaves: a share of the bucket, and at least twice the largest document. */
 const STEP_PERCENT = 5;
 const STEP_MIN_BYTES = 1_024 * 1_024;
-/** Other writes that are under way may use up the new space first. */
+/** How often one write may enlarge a bucket. Once is not enough, because concurrent writes may use up the new space. */
 const ENLARGEMENTS_PER_WRITE_MAX = 8;
 
 export class BucketRoom {
@@ -25,13 +25,13 @@ export class BucketRoom {
   readonly #ceilings = new Map<BucketName, number>();
   readonly #enlarging = new Map<BucketName, Promise<void>>();
 
-  /** @param space Without it, nothing is enlarged */
+  /** @param space Measures and enlarges buckets. If undefined, no bucket is enlarged */
   constructor(space: BucketSpace | undefined) {
     this.#space = space;
   }
 
   /**
-   * Repeats a write after enlarging each bucket that it finds full.
+   * Makes an essential write. Whenever the write finds a bucket full, this enlarges the bucket and repeats the write.
    *
    * @throws {BucketFullError} if the login may not enlarge the bucket, or the server has no room for that
    */
@@ -47,7 +47,8 @@ export class BucketRoom {
   }
 
   /**
-   * Makes a write that is essential only on a condition, which is checked only if the bucket is full.
+   * Makes a write that may enlarge a full bucket only if `isEssential` returns true. That function is called only if
+   * the bucket is full.
    *
    * @throws {BucketFullError} also if the only space left is that of an enlargement
    */
@@ -61,7 +62,7 @@ export class BucketRoom {
     }
   }
 
-  /** The bucket, with every write essential but `create`. */
+  /** Wraps a bucket so that every write except `create` is essential. */
   wrap(bucket: KvBucket): KvBucket {
     return {
       name: bucket.name,
@@ -81,7 +82,7 @@ export class BucketRoom {
     if (usedBytes >= (this.#ceilings.get(bucket) ?? Infinity)) throw new BucketFullError(bucket);
   }
 
-  /** @returns false if that is refused */
+  /** Enlarges a bucket, or joins an enlargement that is under way. Returns false if the server refuses. */
   async #enlarge(bucket: BucketName): Promise<boolean> {
     if (this.#space === undefined) return false;
     const enlarging = this.#enlarging.get(bucket) ??
@@ -97,8 +98,8 @@ export class BucketRoom {
   }
 
   /**
-   * The new size is computed from the bytes in use, so that two programs that find the bucket full enlarge it only
-   * once.
+   * Raises a bucket's size by one step. The new size is computed from the bytes in use, so that two programs that find
+   * the bucket full enlarge it only once.
    */
   async #makeRoom(space: BucketSpace, bucket: BucketName): Promise<void> {
     const { maxBytes, usedBytes } = await space.usage(bucket);

@@ -6,7 +6,7 @@
 import type { BucketName } from "../../contracts/buckets.ts";
 import { FleetError, type RetryClass } from "../../contracts/core/errors.ts";
 
-/** Explained in `port.ts`. */
+/** The error codes of the bus, which `port.ts` explains. */
 type BusErrorCode =
   | "E_BUS_UNREACHABLE"
   | "E_BUS_TIMEOUT"
@@ -23,7 +23,7 @@ type BusErrorCode =
   | "E_BUS_REJECTED"
   | "E_BUS_CLOSED";
 
-/** Retrying cannot fix these. */
+/** The errors that a retry cannot fix. */
 const PERMANENT: ReadonlySet<BusErrorCode> = new Set([
   "E_BUS_TOO_LARGE",
   "E_BUS_KEY",
@@ -52,21 +52,27 @@ export const API_ERROR = {
   consumerLimit: 10_026,
 } as const;
 
-/** A lost compare-and-set: the key has another revision, or a cluster is still replicating another write to it. */
+/**
+ * The codes of a failed compare-and-set: the key has another revision, or a cluster is still replicating another write
+ * to it.
+ */
 export const CONFLICT_CODES: ReadonlySet<number | undefined> = new Set([10_071, 10_164]);
 
-/** `system temporarily unavailable`, `cluster can not handle request`, `stream is offline`. */
+/**
+ * The codes that mean that there is no leader: `system temporarily unavailable`, `cluster can not handle request`,
+ * `stream is offline`.
+ */
 export const NO_LEADER_CODES: ReadonlySet<number> = new Set([10_008, 10_009, 10_118]);
 
 /** Stream or account limits: `insufficient resources`, `maximum bytes exceeded`, memory and storage resources. */
 const FULL_CODES: ReadonlySet<number> = new Set([10_023, 10_028, 10_047, API_ERROR.storeFailed]);
 
-/** The system's own words, which the server passes on under several codes. */
+/** Matches the operating system's message for a full disk, which the server passes on under several codes. */
 const DISK_FULL_REGEXP = /no space left on device|disk quota exceeded/i;
 
 /** The server itself has no room or cannot write, so a larger bucket would not help. */
 export class ServerStorageError extends FleetError {
-  /** In the server's words. */
+  /** The server's description of the problem. */
   readonly problem: string;
   readonly isDiskFull: boolean;
 
@@ -79,7 +85,11 @@ export class ServerStorageError extends FleetError {
   }
 }
 
-/** @param what The failed action, for the message: "read device-info/device-1" */
+/**
+ * Converts the error in a JetStream answer to a bus error.
+ *
+ * @param what The failed action, for the message: "read device-info/device-1"
+ */
 export function apiError(error: ApiError, what: string): FleetError {
   const problem = error.description ?? `error ${error.code}`;
   const text = `Cannot ${what}: ${problem}`;
@@ -103,19 +113,25 @@ export class BucketFullError extends FleetError {
   }
 }
 
-/** A bucket could not store a write. */
+/** The error for a write that a bucket could not store. */
 export function storeError(bucket: BucketName, description = "the server cannot store it"): FleetError {
   if (!description.includes("maximum bytes")) return new ServerStorageError(`write ${bucket}`, description);
   return new BucketFullError(bucket);
 }
 
-/** The steps of connecting, in order. Only `wss://` has `websocket`, and may have `proxy` for `dns` and `network`. */
+/**
+ * The steps of connecting, in order. Only `wss://` has `websocket`, and may have `proxy` in place of `dns` and
+ * `network`.
+ */
 export const CONNECT_STEPS = ["dns", "network", "proxy", "tls", "websocket", "nats"] as const;
 export type ConnectStep = (typeof CONNECT_STEPS)[number];
 
 type ConnectErrorCode = "E_BUS_UNREACHABLE" | "E_BUS_AUTH" | "E_BUS_SERVER_TOO_OLD";
 
-/** Always transient: DNS, networks, certificates and credentials can all be fixed while the program waits. */
+/**
+ * A failure to connect. It is always transient: DNS, networks, certificates and credentials can all be fixed while the
+ * program waits.
+ */
 export class BusConnectError extends FleetError {
   /** The step that failed. */
   readonly step: ConnectStep;

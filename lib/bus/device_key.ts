@@ -24,7 +24,7 @@ export class DeviceKey {
   readonly publicKey: string;
   readonly #key: KeyObject;
 
-  /** @throws {Error} unless it is the seed of a user nkey */
+  /** @throws {Error} unless `seed` is the seed of a user nkey */
   constructor(seed: string) {
     if (!seed.startsWith("SU")) throw new Error("it is not the seed of a user nkey");
     this.publicKey = publicNkeyOf(seed);
@@ -37,7 +37,7 @@ export class DeviceKey {
   }
 }
 
-/** The server passes a signature on without checking it. */
+/** Verifies a device's signature. The server passes signatures on to the auth callout without checking them. */
 export function isSignedBy(publicKey: string, text: string, signature: string): boolean {
   try {
     return verify(null, Buffer.from(text), publicKeyOf(publicKey), Buffer.from(signature, "base64url"));

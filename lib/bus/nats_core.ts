@@ -16,7 +16,8 @@ import {
 } from "@nats-io/nats-core/internal";
 import { TIMER_MAX_MS } from "../deadline.ts";
 
-// These are public, but the public entry point is CommonJS: importing it too would add 4.7 kB to the agent.
+// The package's public entry point has these names too, but it is CommonJS: importing it too would add 4.7 kB to the
+// agent.
 export {
   createInbox,
   errors,
@@ -39,7 +40,10 @@ export interface ProtocolStream extends AsyncIterable<Uint8Array> {
 
 export type LoginOptions = Pick<ConnectionOptions, "authenticator" | "inboxPrefix" | "name">;
 
-/** The package creates its transport without arguments, so the stream reaches it among the options. */
+/**
+ * Connection options with the stream to use. The package creates its transport without arguments, so the stream reaches
+ * it among the options.
+ */
 interface StreamOptions extends ConnectionOptions {
   readonly stream: ProtocolStream;
 }

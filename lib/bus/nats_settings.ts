@@ -37,15 +37,15 @@ export const NATS_RECONNECT_MIN_MS = 500;
 export const NATS_RECONNECT_MAX_MS = 30_000;
 /** The server's time to answer one request, in ms. Time that the answer spends in a queue is added: see `backlog.ts`. */
 export const NATS_REQUEST_TIMEOUT_MS = 5_000;
-/** The unit of the times in `keepalive.ts`, in ms: a half-dead link is noticed within three of them. */
+/** The unit of the times in `keepalive.ts`, in ms: a half-dead link is noticed within three such intervals. */
 export const NATS_PING_INTERVAL_MS = 20_000;
 /** Unanswered pings after which a connection counts as dead. */
 export const NATS_MAX_PINGS_OUT = 2;
 /** A snapshot that makes no progress for this long is an error, in ms. */
 export const SNAPSHOT_STALL_TIMEOUT_MS = 10_000;
 /**
- * Interval between the server's heartbeats on an idle watch, in ms. Pings detect a dead connection; these detect a lost
- * consumer on a live one, at the cost of one message per watch and device.
+ * Interval between the server's heartbeats on an idle watch, in ms. Pings detect a dead connection; heartbeats detect a
+ * lost consumer on a live connection, at the cost of one message per watch and device.
  */
 export const WATCH_HEARTBEAT_MS = 30_000;
 /**
@@ -104,12 +104,16 @@ export function natsAuth(settings: NatsSettings): BusAuth {
 
 /** A file that must be accessible only to its owner and group. */
 export interface SecretFile {
-  /** The field that names it. */
+  /** The configuration field that names the file. */
   readonly field: string;
   readonly path: string;
 }
 
-/** @param field Path of the settings within the configuration */
+/**
+ * Lists the secret files that the settings name.
+ *
+ * @param field Path of the settings within the configuration
+ */
 export function natsSecretFiles(settings: NatsSettings, field = "nats"): SecretFile[] {
   return (["passwordFile", "tokenFile", "credentialsFile"] as const).flatMap((name) => {
     const path = settings[name];
@@ -117,10 +121,12 @@ export function natsSecretFiles(settings: NatsSettings, field = "nats"): SecretF
   });
 }
 
-/** A file is reread for each connection, so the secret can be rotated in place. */
+/**
+ * A secret, given directly or as a file. A file is reread for each connection, so the secret can be rotated in place.
+ */
 export type Secret = { readonly file: string } | { readonly value: string };
 
-/** Lets the owner of a login prepare it, or hold it back. */
+/** Lets the owner of a login prepare it before each attempt, or skip the attempt. */
 export interface LoginHooks {
   /** Awaited before each connection attempt, within its timeout. @throws {BusConnectError} to skip the attempt */
   beforeLogin(): Promise<void>;
@@ -151,7 +157,7 @@ export type BusAuth =
   /** A NATS credentials file: a user JWT and its nkey seed. */
   | { readonly kind: "credentials"; readonly credentials: Secret };
 
-/** Tests shorten the defaults. */
+/** The timeouts and intervals of a connection. Tests shorten the defaults. */
 export interface BusBounds {
   readonly connectTimeoutMs: number;
   readonly requestTimeoutMs: number;
@@ -197,14 +203,16 @@ export interface BusOptions {
   readonly tls?: {
     /** PEM roots, trusted in addition to the system's; reread for each connection. */
     readonly caFile?: string;
-    /** More of them, as PEM text. */
+    /** Additional trusted roots, as PEM text. */
     readonly authorities?: readonly string[];
     /** Refuses a server without TLS. Default: true with a CA, or a `tls://` or `wss://` URL. */
     readonly required?: boolean;
   };
-  /** Default: `nats`, and forgotten with the bus. */
+  /** Remembers the route that worked last. By default, each new bus starts with the route `nats`. */
   readonly lastRoute?: LastRoute;
-  /** Default: the bucket `resources`. A device has a check of its own. */
+  /**
+   * How to check that a server reaches its cluster. The default is the bucket `resources`. Devices use another check.
+   */
   readonly serverCheck?: ServerCheck;
   readonly bounds?: Partial<BusBounds>;
   /** Source of randomness in [0, 1) for pauses. Default `Math.random`. */
@@ -245,7 +253,7 @@ export interface ResolvedBusOptions extends Endpoints {
   readonly deliveryPrefix: string;
   readonly consumerNamePrefix: string;
   readonly tlsRequired: boolean;
-  /** As `Bus.setMetered` last said. */
+  /** Whether the link is metered. `Bus.setMetered` sets it. */
   readonly isMetered: boolean;
   readonly lastRoute: LastRoute;
   readonly serverCheck: ServerCheck;
@@ -254,11 +262,15 @@ export interface ResolvedBusOptions extends Endpoints {
   readonly backoff: Required<BackoffOptions>;
 }
 
-/** For programs other than the agent. No device may subscribe below this prefix. */
+/** The inbox prefix of programs other than the agent. No device may subscribe below this prefix. */
 export const PROGRAM_INBOX_PREFIX = "_INBOX_fleet";
 const PROGRAM_CONSUMER_PREFIX = "fleet_";
 
-/** @throws {FleetError} `E_BUS_CONFIG` for an invalid URL, one with a login, or too few or too many servers */
+/**
+ * Validates the options and fills in their defaults.
+ *
+ * @throws {FleetError} `E_BUS_CONFIG` for an invalid URL, one with a login, or too few or too many servers
+ */
 export function resolveBusOptions(options: BusOptions): ResolvedBusOptions {
   const { servers, name, auth, deviceId, tls = {} } = options;
   if (servers.length === 0 || servers.length > NATS_SERVERS_MAX) {

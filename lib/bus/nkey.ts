@@ -9,17 +9,20 @@ import { nkeys } from "./nats_core.ts";
 
 const BASE32 = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
-/** The 32 bytes that follow a seed's two prefix bytes, or a public key's one. */
+/** Extracts the 32 bytes of the key. They follow a prefix of two bytes in a seed, and of one byte in a public key. */
 export function keyBytes(nkey: string): Uint8Array {
   const bits = Array.from(nkey, (letter) => BASE32.indexOf(letter).toString(2).padStart(5, "0")).join("");
   const key = bits.slice(nkey.startsWith("S") ? 16 : 8);
   return Uint8Array.from({ length: 32 }, (_, index) => parseInt(key.slice(8 * index, 8 * index + 8), 2));
 }
 
-/** What turns the bytes of an Ed25519 seed into a PKCS #8 document, and those of a public key into SPKI (RFC 8410). */
+/**
+ * The prefixes that turn the bytes of an Ed25519 seed into a PKCS #8 document, and those of a public key into SPKI (RFC
+ * 8410).
+ */
 const PKCS8_PREFIX = Buffer.from("302e020100300506032b657004220420", "hex");
 const SPKI_PREFIX = Buffer.from("302a300506032b6570032100", "hex");
-/** The same for the X25519 seed of a curve key. */
+/** The PKCS #8 prefix for the X25519 seed of a curve key. */
 const CURVE_PKCS8_PREFIX = Buffer.from("302e020100300506032b656e04220420", "hex");
 const SEED_LENGTH = 58;
 

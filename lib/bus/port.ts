@@ -68,7 +68,7 @@ export interface KvBucket {
    * Reads every newest value under a key filter (`device-1.>`, `*`, `>`), without deletions. The result is complete or
    * an error. `snapshotMap` collects it in a map.
    *
-   * @param onEntry Called for each entry, so a large snapshot is never held twice; must not throw. A key that is
+   * @param onEntry Called for each entry, so a large snapshot is never in memory twice; must not throw. A key that is
    *   written or deleted after it was delivered is delivered again.
    * @param from Reads only the changes from this revision on, deletions included. If the bucket ends before it, the
    *   snapshot is incomplete.
@@ -91,8 +91,8 @@ export interface KvBucket {
    */
   watch(filter: string, signal: AbortSignal, onLoss?: () => void): AsyncIterable<WatchEvent>;
   /**
-   * The same bucket for a reader that downloads only the values that it lacks. Its snapshots and watches name each write,
-   * but may leave the value empty. A wrapper of a bucket need not offer it.
+   * Returns a view of the bucket for a reader that downloads only the values that it lacks. Its snapshots and watches
+   * name each write, but may leave the value empty. A wrapper of a bucket need not offer it.
    *
    * @param readAnnounced A device's watch verifies each notice by reading the key. It does that through this function, so
    *   the reader gets to keep the value.
@@ -120,9 +120,9 @@ export interface IncomingRequest {
   readonly data: Uint8Array;
   /** The reply subject; empty if there is none. */
   readonly reply: string;
-  /** Empty if there is no such header. */
+  /** The value of a header. Empty if there is no such header. */
   header(name: string): string;
-  /** Does nothing while disconnected. */
+  /** Sends the answer. It does nothing while disconnected. */
   respond(data: Uint8Array): void;
 }
 
@@ -130,7 +130,7 @@ export interface Service {
   readonly subject: string;
   /** Each request goes to one member of this queue group. */
   readonly queue?: string;
-  /** Must not throw. */
+  /** Called for each request. It must not throw. */
   readonly onRequest: (request: IncomingRequest) => void;
   readonly onSubscribed?: () => void;
 }
@@ -146,9 +146,15 @@ export interface Bus {
   readonly isBacklogged?: boolean;
   /** Whether the current connection sent a password or token over the network unencrypted. */
   readonly loginInClear: boolean;
-  /** For later reconnects, which forget announced servers. The open connection stays, and TLS stays required if it was. */
+  /**
+   * Replaces the servers and CAs for later reconnects, and forgets the announced servers. The open connection stays,
+   * and TLS stays required if it was.
+   */
   setEndpoints?(endpoints: Endpoints): void;
-  /** On a metered link a device pings later, and its watches reread less often. Changes arrive as fast as ever. */
+  /**
+   * Sets whether the link is metered. On a metered link a device pings later, and its watches reread less often.
+   * Changes arrive as fast as ever.
+   */
   setMetered?(isMetered: boolean): void;
   /**
    * Writes a heartbeat, and does not tell whether it was stored. To a single server it goes with a ping instead of a request
@@ -177,7 +183,10 @@ export interface BucketExtent {
   readonly lastRevision: number;
 }
 
-/** Identifies a value or a marker. The time tells it from one with the same revision in a recreated bucket. */
+/**
+ * Identifies a value or a delete marker. The time distinguishes it from an entry with the same revision in a recreated
+ * bucket.
+ */
 export type EntryVersion = Pick<BusEntry, "key" | "revision"> & { readonly receivedAtMs?: number };
 
 /** Measures, frees and adds space in buckets. */
@@ -195,14 +204,18 @@ export interface BucketSpace {
    */
   purge(bucket: BucketName, entry: EntryVersion): Promise<boolean>;
   /**
-   * Raises a bucket's size, unless it is as large already. `ensureBuckets` takes that back once the bucket has room.
+   * Raises a bucket's size, unless it is as large already. `ensureBuckets` restores the usual size once the content
+   * fits again.
    *
    * @throws `E_BUS_FULL` if the server has no room for it
    */
   enlarge(bucket: BucketName, maxBytes: number): Promise<void>;
 }
 
-/** Whether a restore holds operators back: `restoring` until it has finished, then `restored` until someone resumes. */
+/**
+ * The state of the restore hold, which pauses operators: `restoring` until the restore has finished, then `restored`
+ * until someone resumes the operators.
+ */
 export type RestoreHold = "none" | "restoring" | "restored";
 
 /** A server's copy of a bucket, as the bucket's leader sees it. */
@@ -211,7 +224,7 @@ export interface Replica {
   readonly name: string;
   readonly isOffline: boolean;
   readonly isCurrent: boolean;
-  /** The entries of the leader's log that it lacks. */
+  /** How many entries of the leader's log the replica lacks. */
   readonly lag: number;
 }
 
@@ -219,22 +232,25 @@ export interface Replica {
 export interface ServerFacts {
   /** Whether the server is configured for an auth callout that admits keys. */
   readonly expectsCallout: boolean;
-  /** The copies other than the leader's. None outside a cluster, or while the bucket has no leader. */
+  /** A bucket's replicas other than the leader. Empty outside a cluster, and while the bucket has no leader. */
   replicas(bucket: BucketName): Promise<readonly Replica[]>;
   /** Whether the bucket has several copies, and the servers keep them only in memory. */
   isReplicatedInMemory(bucket: BucketName): Promise<boolean>;
-  /** When each server's certificate chain ends, in ms since the epoch, by URL. Omits servers that show none. */
+  /** When each server's certificate chain expires, in ms since the epoch, by URL. Omits servers that show none. */
   certificates(signal: AbortSignal): Promise<ReadonlyMap<string, number>>;
 }
 
 /** What only the operator may do. */
 export interface BusAdmin {
   readonly space: BucketSpace;
-  /** Absent if no real server is behind the bus. */
+  /** The health of the servers. Absent if no real server is behind the bus. */
   readonly servers?: ServerFacts;
   /** The optional buckets that `ensureBuckets` last found forbidden, or had no room for. */
   readonly unavailable?: ReadonlySet<BucketName> | undefined;
-  /** `none` also for a login that may not ask, as those of earlier releases may not. */
+  /**
+   * Reads the restore hold. Returns `none` also if the login may not ask, which is true of the logins of earlier
+   * releases.
+   */
   restoreHold(): Promise<RestoreHold>;
   /**
    * Creates missing buckets and updates the configuration of existing ones. A bucket shrinks only if that leaves it room.

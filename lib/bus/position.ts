@@ -8,7 +8,7 @@ import type { BusEntry } from "./port.ts";
 /** Identifies a write. The revision alone does not, because a recreated bucket counts from 1 again. */
 export type Position = Pick<BusEntry, "revision" | "receivedAtMs">;
 
-/** Before the first write. */
+/** The position before a bucket's first write. */
 export const START: Position = { revision: 0, receivedAtMs: 0 };
 
 export function isSameWrite(one: Position, other: Position): boolean {

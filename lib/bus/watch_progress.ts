@@ -13,8 +13,8 @@ import type { KvBucket, WatchEvent } from "./port.ts";
 import { isAtOrPast, isSameWrite, type Position, START } from "./position.ts";
 
 /**
- * How long a watch that is behind may deliver nothing before it is suspected dead, in ms. One that delivers is worth
- * waiting for: its reader is busy, and reads would only add to the work.
+ * How long a watch that is behind may deliver nothing before it is suspected dead, in ms. A watch that still delivers
+ * is worth waiting for: its reader is busy, and reads would only add to the work.
  */
 const STALL_MS = 1_000;
 /** How often one check asks for the last write. Each round leaves the watch less to catch up on. */
@@ -27,26 +27,32 @@ interface Run {
   isCurrent: boolean;
   /** The last write that the reader has finished with. */
   position: Position;
-  /** The first revision that the watch has skipped since the last question. */
+  /** The first revision that the watch has skipped since a check last asked for the bucket's last write. */
   firstSkipped: number;
   /** The bucket's last write when the watch last caught up. It may lie outside the filter. */
   caughtUpTo?: Position;
   onAdvance?: (() => void) | undefined;
 }
 
-/** Follows one watch at a time. */
+/** Tracks how far a watch has come. One instance follows one watch at a time. */
 export class WatchProgress {
   readonly #clock: Clock;
   #run: Run | undefined;
   readonly #checks = new Mutex();
-  /** The check that has not sent its request yet. One that has may miss a write that precedes a new call. */
+  /**
+   * The queued check, which new callers share. They cannot share a check that has already sent its request, because
+   * that check may miss a write made just before their call.
+   */
   #nextCheck: Promise<boolean> | undefined;
 
   constructor(clock: Clock = systemClock) {
     this.#clock = clock;
   }
 
-  /** {@link KvBucket.watch}. The reader must have cached an event by the time it asks for the next. */
+  /**
+   * Runs {@link KvBucket.watch} and tracks its progress. The reader must have cached each event before it asks for the
+   * next.
+   */
   async *watch(bucket: KvBucket, filter: string, signal: AbortSignal, onLoss?: () => void): AsyncIterable<WatchEvent> {
     const start = (): Run => this.#run = { bucket, filter, isCurrent: false, position: START, firstSkipped: Infinity };
     let run = start();
@@ -101,7 +107,8 @@ export class WatchProgress {
     if (!isAtOrPast(target, position)) return false;
     if (run.isCurrent && !isAtOrPast(run.position, target)) await this.#waitForPosition(run, target);
     if (!run.isCurrent || !isAtOrPast(run.position, target)) return false;
-    // The server skips a replaced write, even the target. Its replacement may lie past this target, but not the next.
+    // The server skips a write that has been replaced, even the target. The replacement may come after this round's
+    // target, but not after the next round's.
     if (run.firstSkipped <= target.revision) return round < ROUNDS_MAX && await this.#check(round + 1);
     run.caughtUpTo = last ?? START;
     return true;

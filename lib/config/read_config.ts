@@ -93,7 +93,7 @@ export async function readConfig<T>(path: string, decoder: Decoder<T>, options: 
   const ignored = [...repeated, ...unknown.map(({ message }) => message)];
   const { onUnknown } = options;
   if (onUnknown === undefined) problems.push(...ignored);
-  // Reported even when there are errors: a misspelt name is often why a field is missing.
+  // Unknown fields are reported even when there are errors: a misspelt name is often why a field is missing.
   else ignored.slice(0, CONFIG_PROBLEMS_MAX).forEach((line) => onUnknown(line));
   if (problems.length > 0) throw new ConfigError(path, problems);
   return decoder(value, "");
@@ -135,8 +135,8 @@ export async function readGuardedFile(path: string, options: GuardedFileOptions)
   const refusal = (code: string, problem: string) =>
     new FleetError(`Cannot read ${what} ${path}: ${problem}`, { code, failureClass: "policy" });
   try {
-    // Synchronous, since every heartbeat reads such a small file, and each call through the pool wakes two threads.
-    // The kind is checked before opening too, because opening a named pipe blocks until it has a writer.
+    // The calls are synchronous, because every heartbeat reads such a small file, and each call through the pool wakes
+    // two threads. The kind is checked before opening too, because opening a named pipe blocks until it has a writer.
     if (!Deno.statSync(path).isFile) throw refusal("E_FILE_KIND", "it is not a regular file");
     using file = Deno.openSync(path, { read: true });
     const { isFile, mode, size } = file.statSync();

@@ -9,7 +9,10 @@ import { JSON_DEPTH_MAX } from "../../contracts/core/limits.ts";
 /** Maximum number of configuration problems listed; the rest are only counted. */
 export const CONFIG_PROBLEMS_MAX = 32;
 
-/** UTF-8, unless a byte-order mark says UTF-16, which Windows editors and PowerShell write. */
+/**
+ * Detects a file's encoding. It is UTF-8, unless a byte-order mark says UTF-16, which Windows editors and PowerShell
+ * write.
+ */
 export function textEncoding([first, second]: Uint8Array): string {
   if (first === 0xff && second === 0xfe) return "utf-16le";
   return first === 0xfe && second === 0xff ? "utf-16be" : "utf-8";
@@ -53,13 +56,15 @@ const INVISIBLE_NAMES: Readonly<Record<string, string>> = {
 export const INVISIBLE = `[${Object.keys(INVISIBLE_NAMES).join("")}\u2000-\u200a]`;
 const INVISIBLE_REGEXP = new RegExp(INVISIBLE);
 
-/** For example `no-break space (U+00A0)`. */
+/** Names an invisible character for a message, for example `no-break space (U+00A0)`. */
 export function invisibleName(character: string): string {
   const code = character.charCodeAt(0).toString(16).toUpperCase().padStart(4, "0");
   return `${INVISIBLE_NAMES[character] ?? "typographic space"} (U+${code})`;
 }
 
-/** Explains why a rejected value that looks right is not, without quoting it. */
+/**
+ * Names the invisible character or outer whitespace in a rejected value that looks right. It never quotes the value.
+ */
 export function hiddenCause(value: unknown): string | undefined {
   if (typeof value !== "string") return undefined;
   const character = INVISIBLE_REGEXP.exec(value)?.[0];
@@ -214,7 +219,7 @@ class JsonReader {
       if (this.#peek() !== ":") this.#refuse("expected a colon after the key");
       this.#at++;
       const first = places.get(name);
-      // Capped, because locating each one scans the text before it.
+      // The number of reported duplicates is capped, because locating each one scans the text before it.
       if (first !== undefined && this.repeated.length < CONFIG_PROBLEMS_MAX) {
         this.repeated.push(this.#duplicateKeyMessage(name, first, at));
       }

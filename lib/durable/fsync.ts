@@ -73,7 +73,7 @@ export async function makeDirectoryDurably(fs: FileSystem, path: string, mode: n
   }
 }
 
-/** A read-only file system may refuse to sync, and has nothing to sync. */
+/** Syncs a directory, and ignores the refusal of a read-only file system, which has nothing to sync. */
 async function syncWherePossible(fs: FileSystem, directory: string): Promise<void> {
   try {
     await syncDirectory(fs, directory);
@@ -102,7 +102,11 @@ export class SyncBehindFile implements WritableFile {
     this.#everyBytes = everyBytes;
   }
 
-  /** @throws {FleetError} `E_FSYNC`, fatal, if a background sync has failed */
+  /**
+   * Writes the bytes, and starts a background sync once enough bytes are unsynced.
+   *
+   * @throws {FleetError} `E_FSYNC`, fatal, if a background sync has failed
+   */
   async write(bytes: Uint8Array): Promise<void> {
     this.#throwFailure();
     await this.#file.write(bytes);

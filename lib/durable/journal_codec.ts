@@ -30,7 +30,7 @@ export const JOURNAL_CHECKS = ["size", "truncated", "json", "schema", "frame", "
 /** One of {@link JOURNAL_CHECKS}. */
 export type JournalCheck = (typeof JOURNAL_CHECKS)[number];
 
-/** What a journal holds. */
+/** The content of a journal. */
 export interface JournalContent<T> {
   /** Version of the body, from 1. */
   readonly schema: number;
@@ -76,7 +76,7 @@ const BYTE_ORDER_MARK = Uint8Array.of(0xef, 0xbb, 0xbf);
 const schemaOnly = object({ schema: integer(1) });
 const frame = object({ seq: integer(1), sha256: sha256Format, body: object({}) });
 
-/** Serialises the body only once, for both file and checksum: it is most of the work. */
+/** Builds the file and its checksum. The body is serialised only once for both, because that is most of the work. */
 function encode(schema: number, seq: number, body: unknown): { bytes: Uint8Array; sha256: string } {
   const open = `${canonicalJson({ body }).slice(0, -1)},"schema":${canonicalJson(schema)},"seq":${canonicalJson(seq)}`;
   const sha256 = sha256Hex(`${open}}`);
@@ -130,7 +130,7 @@ export function decodeJournal<T>(bytes: Uint8Array, reader: JournalReader<T>): J
     throw new JournalCorruptError("json", "an editor has added a byte order mark; copy the file byte for byte");
   }
   const document = runCheck("json", () => parseJson(bytes, { maxBytes }));
-  // Checked first, so that a newer program's journal is reported as newer, not as corrupt.
+  // The schema is checked first, so that a newer program's journal is reported as newer, not as corrupt.
   const { schema } = runCheck("schema", () => schemaOnly(document, ""));
   if (schema !== reader.schema) {
     const relation = schema > reader.schema ? "newer" : "older";

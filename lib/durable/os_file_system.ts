@@ -108,7 +108,8 @@ function kindOf(info: { isFile(): boolean; isDirectory(): boolean; isSymbolicLin
 /** Opens a regular file for reading; a FIFO or device in its place must neither block nor be read. */
 async function openForReading(path: string): Promise<FileHandle | null> {
   const handle = await attemptOrNull(`open ${path}`, () => {
-    // Files that are polled, such as a hold, are usually missing.
+    // Files that are polled, such as that of a device hold, are usually missing. A synchronous call finds that out
+    // without waking other threads.
     fs.statSync(path);
     return fsPromises.open(path, O_RDONLY | O_NONBLOCK);
   });
@@ -146,7 +147,7 @@ async function* streamChunks(
   try {
     for (let length = await reading; length > 0; length = await reading) {
       reading = read(next);
-      // Its failure is thrown when its turn comes, and must not count as unhandled until then.
+      // A failed read is thrown when the loop awaits it, and must not count as unhandled until then.
       reading.catch(() => {});
       yield current.subarray(0, length);
       [current, next] = [next, current];

@@ -9,7 +9,7 @@ import { errnoError, fileSystemError } from "./file_system.ts";
 /** Maximum tries to lock a file that keeps being replaced between open and lock. */
 const LOCK_TRIES_MAX = 8;
 
-/** A held lock. */
+/** An acquired lock. */
 export interface ProcessLock {
   /** The lock file. */
   readonly path: string;
@@ -32,7 +32,9 @@ function isAt(file: Deno.FsFile, path: string): boolean {
   }
 }
 
-/** Falls back to read-only on a read-only disk: flock(2) does not need write access. */
+/**
+ * Opens or creates the lock file. It falls back to read-only on a read-only disk: flock(2) does not need write access.
+ */
 async function openLockFile(path: string): Promise<Deno.FsFile> {
   try {
     return await Deno.open(path, { read: true, write: true, create: true, mode: 0o600 });

@@ -38,7 +38,10 @@ async function createTemp(
   }
 }
 
-/** Ignores errors, so that the caller sees the original failure; {@link removeStaleTemps} collects any leftover. */
+/**
+ * Closes and removes a temporary file. It ignores errors, so that the caller sees the original failure;
+ * {@link removeStaleTemps} collects any leftover.
+ */
 async function discardTemp(fs: FileSystem, temp: string, file?: WritableFile): Promise<void> {
   await file?.close().catch(() => {});
   await fs.remove(temp).catch(() => {});
@@ -79,7 +82,8 @@ export async function replaceFileWith<T>(
   let result: T;
   try {
     result = await writeContent(file, temp);
-    // Data before name: a rename may reach the disk first, and would then name an empty or torn file.
+    // The data is synced before the rename. Otherwise a rename may reach the disk first, and would then name an empty
+    // or torn file.
     await syncFile(file, temp);
     await file.close();
     await fs.rename(temp, path);
@@ -109,7 +113,7 @@ export function replaceFile(
   return replaceFileWith(fs, path, options, (file) => file.write(bytes));
 }
 
-/** Null when the path is missing or is not a link. */
+/** The target of a link. Null when the path is missing or is not a link. */
 async function currentTarget(fs: FileSystem, linkPath: string): Promise<string | null> {
   try {
     return await fs.readLink(linkPath);
@@ -147,7 +151,7 @@ export async function selectLink(
       throw error;
     }
   }
-  // Even if unchanged: an earlier call may have crashed between rename and sync.
+  // The directory is synced even if the link is unchanged: an earlier call may have crashed between rename and sync.
   await syncDirectory(fs, directory);
   return changed;
 }

@@ -14,12 +14,15 @@ import { Buffer } from "node:buffer";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { ARTIFACT_MAX_BYTES, DELTA_BLOCK_BYTES } from "../../contracts/core/limits.ts";
 
-/** Appended to a binary's path or URL path. */
+/** Appended to a binary's path or URL path to name its block index. */
 export const BLOCK_INDEX_SUFFIX = ".blocks";
 /** In a registry, both the artifact type of the index's manifest and the media type of its layer. */
 export const BLOCK_INDEX_TYPE = "application/vnd.nationtech.harmony.fleet-agent.blocks.v1";
 
-/** Starts like an executable, so that a host which labels everything HTML is not taken for a captive portal. */
+/**
+ * The first bytes of an index. They start like an executable, so that a host which labels everything HTML is not taken
+ * for a captive portal.
+ */
 const MAGIC = "\x7fBLOCKS1";
 const SHA256_AT = 8;
 const SIZE_AT = 40;
@@ -41,7 +44,7 @@ function indexBytes(sizeBytes: number): number {
 
 /** Indexes the first `maxBytes` of a file, which may come in chunks of any size. */
 export async function indexBlocks(chunks: Chunks, maxBytes = ARTIFACT_MAX_BYTES): Promise<BlockIndex> {
-  // Loaded late, because it would add 0.5 MiB to an idle updater.
+  // The module is loaded only here, because it would add 0.5 MiB to an idle updater.
   const { crc32 } = await import("node:zlib");
   const checksums: number[] = [];
   let sizeBytes = 0;
@@ -69,7 +72,11 @@ export async function encodeBlockIndex(chunks: Chunks, sha256: string): Promise<
   return new Uint8Array(bytes);
 }
 
-/** @throws {FleetError} `E_DECODE` unless the file is well formed and claims to describe this artifact */
+/**
+ * Decodes an index file.
+ *
+ * @throws {FleetError} `E_DECODE` unless the file is well formed and claims to describe this artifact
+ */
 export function decodeBlockIndex(
   file: Uint8Array,
   artifact: { readonly sha256: string; readonly maxBytes: number },

@@ -43,7 +43,7 @@ export interface FetchRequest extends Pick<FetchOptions, "onReceived"> {
 
 /** An artifact that is downloaded in ranges, which share one deadline. */
 export interface IndexedArtifact {
-  /** Well formed, but not trusted. */
+  /** The artifact's block index. It is well formed, but its content is not trusted. */
   readonly index: BlockIndex;
   /** Yields the bytes from `start` up to `end`. Throws like {@link Fetcher.fetch}. */
   read(start: number, end: number): AsyncIterable<Uint8Array>;
@@ -73,7 +73,7 @@ export interface Fetcher {
 }
 
 interface OciFetcherOptions extends FetchOptions {
-  /** Selects the entry of an index. */
+  /** The architecture to select if a reference names an OCI index. */
   readonly arch: Architecture;
   /** Whether to follow blob redirects (https only, without credentials). Default true. */
   readonly followBlobRedirects?: boolean;
@@ -81,7 +81,7 @@ interface OciFetcherOptions extends FetchOptions {
 
 type Send = TransferSource["send"];
 
-/** Where a URL leads. */
+/** A resolved URL: how to request the artifact and its block index. */
 interface Location {
   readonly maxBytes: number;
   /** Requests the artifact as part of a run. */
@@ -154,12 +154,18 @@ function createFetcher(schemes: readonly string[], options: FetchOptions, locato
   };
 }
 
-/** A web page is no sign of an outage: it is how some hosts say that a file is missing. */
+/**
+ * Whether an error may come from an outage of the network or host. A web page is no sign of an outage: it is how some
+ * hosts say that a file is missing.
+ */
 function mayBeOutage(error: unknown): boolean {
   return isFleetError(error, "E_DEADLINE") || (isRetryable(error) && !isFleetError(error, "E_FETCH_PAGE"));
 }
 
-/** An index that never arrives must leave time for the whole artifact. */
+/**
+ * Runs `work` within a share of the run's remaining time, so that an index that never arrives leaves time to download
+ * the whole artifact.
+ */
 function withinIndexTime<T>(run: FetchRun, work: (indexRun: FetchRun) => Promise<T>): Promise<T> {
   const nowMs = run.clock.monotonicMs();
   const limitMs = Math.max(1, Math.round((run.endsAtMs - nowMs) * DELTA_INDEX_TIME_PERCENT / 100));
@@ -167,7 +173,7 @@ function withinIndexTime<T>(run: FetchRun, work: (indexRun: FetchRun) => Promise
     ...run,
     action: "fetch the block index of",
     endsAtMs: nowMs + limitMs,
-    // An index says nothing about whether the host serves the artifact.
+    // Receiving an index does not count as progress, because it does not show that the host serves the artifact.
     noteProgress: () => {},
     resumeMaxMs: Math.min(run.resumeMaxMs, DELTA_INDEX_RETRY_MAX_MS),
   };

@@ -40,7 +40,10 @@ export interface TransferSource {
   readonly offsetBytes: number;
   /** Whether only the bytes up to `maxBytes` are wanted, so that the whole artifact is no substitute. */
   readonly isSlice?: boolean;
-  /** Maximum size of the chunks. Setting it also rules out reading them whole, so a break loses none of their bytes. */
+  /**
+   * Maximum size of the chunks. If set, chunks are always filled by small reads, so a broken connection loses no bytes
+   * that have arrived.
+   */
   readonly chunkBytes?: number;
   /** Bytes that a connection must deliver to count as progress. Default {@link FETCH_PROGRESS_MIN_BYTES}. */
   readonly progressMinBytes?: number;
@@ -112,7 +115,7 @@ function mismatchedPartsError(subject: FetchSubject): FleetError {
   return fetchError(subject, "E_FETCH_RANGE", problem, "environment");
 }
 
-/** Reads a body, and lets a limit run only while it waits for bytes. */
+/** Reads a response body. The stall timeout runs only while a read waits for bytes. */
 class WatchedBody {
   readonly #reader: ReadableStreamBYOBReader;
   // Reusing one buffer costs half as much as letting the runtime allocate one per read.
@@ -151,8 +154,9 @@ class WatchedBody {
 }
 
 /**
- * Requests the remainder, or the whole artifact if the server refuses the range. A few hosts refuse with a server error,
- * so a long run of those is tested once as a refusal. A host that is down fails the request for the whole too.
+ * Requests the remainder, or the whole artifact if the server refuses the range. A few hosts refuse with a server
+ * error, so after many such errors in a row, the whole artifact is requested once. A host that is down fails the
+ * request for the whole too.
  */
 async function openBody(state: Transfer, connection: AbortController): Promise<[Response, BodyPlan]> {
   const { source: { maxBytes, send, isSlice }, offsetBytes } = state;
@@ -210,8 +214,9 @@ function beginsAsAgent([first]: Uint8Array): boolean {
 }
 
 /**
- * Batches reads of a few KiB into chunks that are worth a system call. While the link is fast, it reads each chunk whole,
- * which saves a copy and most calls. A break then costs that chunk, so every connection starts with small reads.
+ * Batches reads of a few KiB into chunks that are worth a system call. While the link is fast, it reads each chunk
+ * whole, which saves a copy and most calls. A broken connection then costs that chunk, so every connection starts with
+ * small reads.
  *
  * @returns the offset in the artifact at which the body ended
  */
@@ -261,7 +266,7 @@ async function* readChunks(
     chunkStartMs = run.clock.monotonicMs();
     filledBytes = 0;
   }
-  // Flush after a break too: the next connection resumes from here.
+  // The last partial chunk is yielded even if the connection broke, because the next connection resumes after it.
   if (filledBytes > 0) {
     transfer.offsetBytes += filledBytes;
     yield chunk.subarray(0, filledBytes);
@@ -300,7 +305,7 @@ export interface BodyPlan {
 const POSSIBLE_REFUSALS: ReadonlySet<number> = new Set([500, 501, 502]);
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 303, 307, 308]);
 
-/** Undefined for a missing or malformed length. */
+/** Parses a length in a header. Undefined for a missing or malformed length. */
 function lengthOf(text: string | null | undefined): number | undefined {
   return text !== null && text !== undefined && /^\d{1,15}$/.test(text) ? Number(text) : undefined;
 }
@@ -323,7 +328,10 @@ function parseContentRange(headers: Headers): { readonly from?: number; readonly
   return range === null ? {} : { from: Number(range[1]), totalBytes: lengthOf(range[2]) };
 }
 
-/** Server errors and login pages are retried, because giving up on a slice costs the whole artifact. */
+/**
+ * Checks the response to a request for a slice. Server errors and login pages are retried, because giving up on a slice
+ * costs the whole artifact.
+ */
 function planSlice(state: Transfer, { status, headers }: Response): BodyPlan {
   if (status === 206 && parseContentRange(headers).from === state.offsetBytes) {
     return { skipBytes: 0, totalBytes: state.source.maxBytes, hasEnd: true, encoding: undefined, isPage: false };

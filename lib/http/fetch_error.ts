@@ -65,7 +65,7 @@ export function isRetryable(error: unknown): boolean {
 /** An overloaded server, which is retried for as long as time remains. */
 export class BusyError extends FleetError {
   readonly retryAfterMs: number | undefined;
-  /** Whether the server tells this client to stay away, rather than just being unavailable. */
+  /** Whether the server is rate-limiting this client, rather than just being unavailable. */
   readonly isLimit: boolean;
 
   constructor({ message, code, retry, failureClass }: FleetError, retryAfterMs: number | undefined, status: number) {
@@ -97,7 +97,10 @@ export function statusError(subject: FetchSubject, status: number, headers: Head
   return isBusy ? new BusyError(error, waitMs, status) : error;
 }
 
-/** Explains bytes that do not match. A declared encoding alone is never an error. */
+/**
+ * The error for a download that does not match the artifact and has a content encoding. A declared encoding alone is
+ * never an error.
+ */
 export function encodingError(subject: FetchSubject, encoding: string): FleetError {
   const problem = `the server sends it encoded (${encoding}), which was not requested`;
   return fetchError(subject, "E_FETCH_ENCODING", problem, "policy");
@@ -108,7 +111,7 @@ export function pageError(subject: FetchSubject): FleetError {
   return fetchError(subject, "E_FETCH_PAGE", problem, "environment");
 }
 
-/** The runtime's messages, most specific first. */
+/** Maps the runtime's error messages to our codes and explanations, most specific first. */
 const CONNECTION_PROBLEMS: readonly (readonly [pattern: RegExp, code: string, problem: string])[] = [
   [/certificate expired/, "E_FETCH_TLS", "the server's certificate has expired, or this device's clock is wrong"],
   [

@@ -25,13 +25,16 @@ export const FETCH_STALL_TIMEOUT_MS = 30_000;
  * this must outlast a vehicle's tunnel or a modem that searches for its network.
  */
 export const FETCH_OUTAGE_MAX_MS = 30 * 60_000;
-/** Consecutive retries that fill such an outage, since a pause lasts half of its ceiling on average. */
+/**
+ * The number of consecutive retries that fill {@link FETCH_OUTAGE_MAX_MS}, since a pause lasts half of its ceiling on
+ * average.
+ */
 export const FETCH_OUTAGE_RESUMES_MAX = 2 * FETCH_OUTAGE_MAX_MS / FETCH_RESUME_MAX_MS;
 
-/** Each bound can only lower its built-in limit. */
+/** The timeouts and delays of a fetch. Each bound can only lower its built-in limit. */
 export interface FetchBounds {
   readonly connectTimeoutMs?: number;
-  /** For the whole run, retries included; in one that follows progress, for the time without any. */
+  /** The time limit of the whole run, retries included. With `followsProgress`, it limits the time without progress. */
   readonly requestTimeoutMs?: number;
   /** How long a connection may be silent. */
   readonly stallTimeoutMs?: number;
@@ -41,7 +44,7 @@ export interface FetchBounds {
   readonly resumeMaxMs?: number;
 }
 
-/** PEM texts for one server. */
+/** The TLS certificates and key for connections to one server, as PEM texts. */
 export interface ClientTls {
   /** Trusted in addition to the system's CAs. */
   readonly caCerts: readonly string[];
@@ -60,7 +63,7 @@ export interface FetchOptions {
   readonly clock?: Clock;
   /** Time limit of the whole run. Default {@link HTTPS_REQUEST_TIMEOUT_MS}. */
   readonly limitMs?: number;
-  /** Whether progress renews that limit, and raises it to {@link FETCH_OUTAGE_MAX_MS}. Default false. */
+  /** Whether progress renews `limitMs`, and raises it to {@link FETCH_OUTAGE_MAX_MS}. Default false. */
   readonly followsProgress?: boolean;
   /** Default `harmony-fleet-updater`. */
   readonly userAgent?: string;
@@ -88,7 +91,7 @@ export interface FetchRun extends FetchSubject, Pick<FetchOptions, "onReceived">
   /**
    * Tells the run that bytes of the file are arriving.
    *
-   * @param isRepeated Whether they are known already, because the server has no ranges. Each retry then costs them again.
+   * @param isRepeated Whether these bytes were already downloaded. A server without ranges repeats them at each retry.
    */
   noteProgress(isRepeated?: boolean): void;
   /** Aborts at the deadline or on cancellation, with the error to throw. */

@@ -12,7 +12,7 @@ import { onAbort } from "../async.ts";
 export type Environment = (name: string) => string | undefined;
 
 export interface Proxy {
-  /** Includes the credentials. */
+  /** The proxy's URL, including its credentials. */
   readonly url: string;
   readonly hostname: string;
   readonly port: number;
@@ -49,7 +49,7 @@ export function proxyFor(url: string, environment: Environment): Proxy | undefin
   return { url: `${protocol}//${login}${hostname}:${usedPort}`, hostname: normalizeHost(hostname), port: usedPort };
 }
 
-/** As in `no_proxy`, names below `localhost` count too. */
+/** Whether a URL's host is a loopback address or `localhost`. As in `no_proxy`, names below `localhost` count too. */
 export function isLoopbackUrl(url: string): boolean {
   return bypassesProxy(new URL(url), "localhost,127.0.0.0/8,::1");
 }
@@ -117,7 +117,7 @@ export function createClientThrough(
 ): Deno.HttpClient {
   // The runtime reads NO_PROXY here, with different rules, and has no option to bypass a proxy.
   const exceptions = environment("NO_PROXY");
-  // Its "*" matches only names, not addresses.
+  // For the runtime, "*" matches only names, not addresses.
   Deno.env.set("NO_PROXY", proxyUrl === undefined ? "*,0.0.0.0/0,::/0" : "");
   try {
     return Deno.createHttpClient(proxyUrl === undefined ? options : { ...options, proxy: { url: proxyUrl } });

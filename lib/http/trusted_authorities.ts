@@ -67,7 +67,10 @@ function readCertificateFolder(folder: string): string[] {
   return counted.flatMap((name) => readOrEmpty(() => readCertificateFile(`${folder}/${name}`)));
 }
 
-/** A missing or unreadable part of the system store must not disable the rest. */
+/**
+ * Returns the certificates that `read` finds, or none if it throws. A missing or unreadable part of the system store
+ * must not disable the rest.
+ */
 function readOrEmpty(read: () => string[]): string[] {
   try {
     return read();
@@ -101,7 +104,10 @@ function isUsable(caCerts: string[]): boolean {
   }
 }
 
-/** The digests of the file and the store that last proved usable. The proof costs as much as the handshake. */
+/**
+ * The digests of the last two lists of certificates that the runtime accepted: the CA file and the system store. They
+ * are cached because the check costs as much as a TLS handshake.
+ */
 let lastUsable: readonly string[] = [];
 
 /** Drops certificates that the runtime cannot parse: one of them would make it reject them all. */

@@ -20,7 +20,10 @@ export const IDENTITY_TEXT_MAX_CHARS = 512;
 
 const LOOPBACK_REGEXP = /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/;
 
-/** Whoever can alter an issuer's responses can log in as any device, so plain HTTP must stay on the machine. */
+/**
+ * Decodes an issuer's URL. Whoever can alter an issuer's responses can log in as any device, so plain HTTP must stay on
+ * the machine.
+ */
 export const issuerUrl: Decoder<string> = text({
   what: "a URL such as https://auth.example",
   maxChars: IDENTITY_TEXT_MAX_CHARS,
@@ -65,7 +68,7 @@ export class IssuerRefusal extends Error {
   }
 }
 
-/** How long the issuer asked to be left alone, in the response that caused an error; 0 if it did not. */
+/** How long the issuer asked the client to wait, in the response that caused an error; 0 if it did not. */
 export function requestedWaitMs(error: unknown): number {
   if (error instanceof IssuerRefusal) return error.retryAfterMs ?? 0;
   return error instanceof Error ? requestedWaitMs(error.cause) : 0;
@@ -74,13 +77,17 @@ export function requestedWaitMs(error: unknown): number {
 interface IssuerRequest {
   readonly url: string;
   readonly caFile: string | undefined;
-  /** Makes it a POST. */
+  /** Form fields to send, which make the request a POST. */
   readonly form?: Readonly<Record<string, string>>;
-  /** Makes it a call of the management API: a POST with `json`, a GET without. */
+  /** Makes the request a call of the management API: a POST with `json`, a GET without. */
   readonly api?: { readonly token: string; readonly json: object | undefined };
 }
 
-/** Follows no redirects. @throws {Error} unless a whole response arrives within the limits */
+/**
+ * Sends one request to the issuer, and reads the whole response. It follows no redirects.
+ *
+ * @throws {Error} unless a whole response arrives within the limits
+ */
 export function askIssuer({ url, caFile, form, api }: IssuerRequest, signal: AbortSignal): Promise<IssuerResponse> {
   return withDeadline(ISSUER_TIMEOUT_MS, "reach the issuer", async (signal) => {
     using client = url.startsWith("https:")
@@ -111,7 +118,11 @@ export function askIssuer({ url, caFile, form, api }: IssuerRequest, signal: Abo
   }, { signal });
 }
 
-/** @throws {Error} that names the URL */
+/**
+ * Downloads and decodes one of the issuer's JSON documents.
+ *
+ * @throws {Error} that names the URL
+ */
 export async function readIssuerDocument<T>(
   { url, caFile }: Pick<IssuerRequest, "caFile" | "url">,
   decode: Decoder<T>,

@@ -27,7 +27,7 @@ export interface ServiceKey {
   readonly userId: string;
   readonly keyId: string;
   readonly privateKey: KeyObject;
-  /** Null if it never expires. */
+  /** When the key expires. Null if it never does. */
   readonly expiresMs: number | null;
 }
 
@@ -43,7 +43,11 @@ const keyFile = object({
 /** Zitadel writes a date in this year for a key without expiry. */
 const NEVER_MS = Date.UTC(9999, 0);
 
-/** @throws {FleetError} `E_DECODE`, which never quotes the key */
+/**
+ * Parses the text of a key file.
+ *
+ * @throws {FleetError} `E_DECODE`, which never quotes the key
+ */
 export function parseServiceKey(json: string): ServiceKey {
   const { expirationDate = "", key, keyId, userId } = keyFile(parseWrittenJson(json).value, "");
   const expiresMs = Date.parse(expirationDate);
@@ -65,7 +69,11 @@ function parseRsaKey(pem: string): KeyObject {
   throw decodeError("key", "is not an unencrypted RSA private key in PEM format");
 }
 
-/** @throws {FleetError} also if others than its owner and group can access the file */
+/**
+ * Reads and parses a key file.
+ *
+ * @throws {FleetError} also if others than its owner and group can access the file
+ */
 export async function readServiceKey(path: string): Promise<ServiceKey> {
   return parseServiceKey(await readSecretFile(path));
 }
@@ -132,10 +140,13 @@ interface TokenEndpoint {
   readonly hint?: string;
 }
 
-/** Kept until a request fails, since the endpoint may have moved then. */
+/** Caches the discovered token endpoints. A failed request drops its entry, because the endpoint may have moved. */
 const discovered = new WeakMap<IdentitySettings, TokenEndpoint>();
 
-/** Zitadel's endpoint is known, which saves each of its devices a request. It also serves an issuer without discovery. */
+/**
+ * Finds the URL for token requests. Zitadel's path is known, which saves each device a discovery request. That path is
+ * also the fallback for an issuer without discovery.
+ */
 async function findTokenEndpoint(settings: IdentitySettings, signal: AbortSignal): Promise<TokenEndpoint> {
   const { grant, issuer, projectId, tokenUrl } = settings;
   const url = tokenUrl ?? issuerEndpoint(issuer, "/oauth/v2/token");
@@ -151,7 +162,11 @@ async function findTokenEndpoint(settings: IdentitySettings, signal: AbortSignal
   return endpoint;
 }
 
-/** @throws {FleetError} `E_TOKEN` */
+/**
+ * Requests an access token from the issuer.
+ *
+ * @throws {FleetError} `E_TOKEN`
+ */
 export async function requestToken(
   settings: IdentitySettings,
   key: ServiceKey,

@@ -47,7 +47,7 @@ export type Manifest =
     | { readonly kind: "FleetDeployment"; readonly spec: FleetDeploymentSpec }
     | {
       readonly kind: "TaskRun";
-      /** It has exactly one of the two workloads. */
+      /** The spec has exactly one of `systemUpgradeV1` and `rebootV1`. */
       readonly spec: Omit<TaskRunSpec, "systemUpgradeV1"> & {
         readonly systemUpgradeV1?: Readonly<Record<never, never>>;
         readonly rebootV1?: Readonly<Record<never, never>>;
@@ -78,7 +78,10 @@ export type ManifestResult =
 
 const anything: Decoder<unknown> = (value) => value;
 
-/** Includes the fields that a store sets, so that the output of `fleetctl get` and `kubectl get` can be applied. */
+/**
+ * The decoders of a manifest's metadata. They include the fields that a store sets, so that the output of `fleetctl
+ * get` and `kubectl get` can be applied.
+ */
 const metadataDecoder = {
   labels: optional(labels),
   uid: optional(uuid),
@@ -101,7 +104,7 @@ export function documentDecoder(kind: ResourceKind) {
 
 const header = object({ apiVersion: oneOf([API_VERSION]), kind: oneOf(RESOURCE_KINDS) });
 
-/** `base` is the document's dotted path within a list. */
+/** Checks a manifest without correcting any value. `base` is the document's dotted path within a list. */
 export function checkManifest(value: unknown, base: string): ManifestResult {
   const found = attempt(() => header(value, base).kind);
   if (!found.ok) return { ok: false, problems: [withKindHint(found.problem, value)] };
@@ -121,7 +124,10 @@ export function checkManifest(value: unknown, base: string): ManifestResult {
   return { ok: true, resource: { apiVersion, kind, metadata, spec: Object.fromEntries(kept) as unknown } as Manifest };
 }
 
-/** These rules take a decoded spec, so they find nothing while one of its values is invalid. */
+/**
+ * Applies the kind's `specProblems`. Those rules take a decoded spec, so they find nothing while any of its values is
+ * invalid.
+ */
 function ruleProblems<K extends ResourceKind>(kind: K, written: unknown, path: string): ManifestProblem[] {
   const { spec: decode, specProblems } = KIND_RULES[kind];
   if (specProblems === undefined) return [];
@@ -147,7 +153,7 @@ function attempt<T>(decode: () => T): Attempt<T> {
   }
 }
 
-/** A mistyped field is reported once, as unknown, and not also as missing. */
+/** Finds unknown fields and invalid values. A mistyped field is reported once, as unknown, and not also as missing. */
 function documentProblems(decoder: Decoder<unknown>, value: unknown, base: string): ManifestProblem[] {
   const meant = new Set<string>();
   const unknown = unknownMembers(decoder, value, base).map(({ path, name, known }) => {

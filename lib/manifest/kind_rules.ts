@@ -39,7 +39,7 @@ interface SpecOf {
 
 export const KIND_RULES: { readonly [K in ResourceKind]: KindRules<SpecOf[K]> } = {
   Device: {
-    // Stricter than other names, because it becomes part of NATS keys and subjects.
+    // A device's name is stricter than other names, because it becomes part of NATS keys and subjects.
     name: deviceId,
     spec: deviceSpec,
     forcedLabels: (name) => ({ [DEVICE_ID_LABEL]: name }),
@@ -65,7 +65,8 @@ export const KIND_RULES: { readonly [K in ResourceKind]: KindRules<SpecOf[K]> } 
   FleetDeployment: {
     name: resourceName,
     spec: fleetDeploymentSpec,
-    // Without defaults, so that applying a manifest that was stored before these fields existed changes nothing.
+    // These fields have no defaults, so that applying a manifest that was stored before these fields existed changes
+    // nothing.
     commandFields: (stored) =>
       defined({
         revision: stored?.revision,

@@ -15,7 +15,7 @@ interface Member {
   readonly key: string;
 }
 
-/** Keys may contain dots, so the longest matching key wins. */
+/** Finds the object and key that a dotted path leads to. Keys may contain dots, so the longest matching key wins. */
 export function memberAt(value: unknown, base: string, path: string): Member | undefined {
   if (!path.startsWith(base)) return undefined;
   let rest = path.slice(base.length).replace(/^\./, "");

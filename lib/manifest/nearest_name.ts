@@ -27,7 +27,7 @@ export function nearestName(name: string, known: readonly string[]): string | un
   return nearest;
 }
 
-/** Ignores case, hyphens and underscores, so that other naming styles match. */
+/** Lowercases a name and drops its hyphens and underscores, so that other naming styles match. */
 function normalizeName(name: string): string {
   return name.slice(0, 64).toLowerCase().replaceAll(/[-_]/g, "");
 }

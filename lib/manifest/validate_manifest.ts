@@ -46,13 +46,19 @@ export function validateManifest(document: unknown): ManifestResult {
   return validateManifestAt(JSON.parse(json), "");
 }
 
-/** JSON would write a Map or a Set as `{}`, and an empty selector selects every device. */
+/**
+ * A replacer for `JSON.stringify` that throws on a Map or a Set. JSON would write either as `{}`, and an empty selector
+ * selects every device.
+ */
 function refuseCollections(_name: string, value: unknown): unknown {
   if (value instanceof Map || value instanceof Set) throw new TypeError("JSON has no Map or Set");
   return value;
 }
 
-/** For a document that has only the types of JSON. `base` is its dotted path within a list. */
+/**
+ * Like {@link validateManifest}, for a document that has only the types of JSON. `base` is its dotted path within a
+ * list.
+ */
 export function validateManifestAt(document: unknown, base: string): ManifestResult {
   const unfit = sizeProblem(document);
   if (unfit !== undefined) return { ok: false, problems: [{ path: base, message: `${base || "document"}: ${unfit}` }] };
@@ -69,7 +75,7 @@ function sizeProblem(document: unknown): string | undefined {
   return sizeBytes > RESOURCE_MAX_BYTES ? `has ${sizeBytes} bytes as JSON, at most ${RESOURCE_MAX_BYTES}` : undefined;
 }
 
-/** Points out a character that the reader cannot see. */
+/** Adds a hint to a problem if the rejected value contains an invisible character. */
 function withHiddenCause(problem: ManifestProblem, document: unknown, base: string): ManifestProblem {
   if (problem.hint !== undefined) return problem;
   const member = memberAt(document, base, problem.path);

@@ -80,7 +80,10 @@ function manifestOf(document: unknown): ImageManifest {
   throw decodeError("config.mediaType", "is not that of a container image");
 }
 
-/** Engines differ in which of several entries they prefer, so a guess could download the wrong one. */
+/**
+ * Picks the index entry for an architecture, and throws unless there is exactly one. Container engines differ in which
+ * of several entries they prefer, so a guess could download the wrong image.
+ */
 function entryFor(entries: readonly OciIndexEntry[], architecture: string): OciIndexEntry {
   const found = entries.filter(({ platform }) =>
     platform?.os === "linux" && platform.architecture === architecture &&

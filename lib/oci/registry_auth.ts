@@ -30,7 +30,7 @@ interface Scheme {
   readonly parameters: Map<string, string>;
 }
 
-/** Parses up to the first malformed part. */
+/** Parses the schemes of a `WWW-Authenticate` header, up to the first malformed part. */
 function parseSchemes(header: string): Scheme[] {
   const schemes: Scheme[] = [];
   for (let at = 0; at < header.length;) {
@@ -72,7 +72,7 @@ export interface RegistryLogin {
   readonly password: string;
 }
 
-/** Other characters could inject parameters into the token request. */
+/** Matches a valid scope. Other characters could inject parameters into the token request. */
 const SCOPE_REGEXP = /^[\w./:,* -]{1,1024}$/;
 
 export function isAllowedScheme({ protocol }: URL, allowsHttp: boolean): boolean {

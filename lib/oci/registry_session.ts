@@ -43,9 +43,9 @@ export interface KeptAuthorization {
 }
 
 interface RegistrySessionOptions {
-  /** Default one of its own. */
+  /** The authorization to share with other sessions. By default the session has its own. */
   readonly authorization?: KeptAuthorization;
-  /** Default anonymous. */
+  /** The registry login. By default access is anonymous. */
   readonly login?: RegistryLogin | undefined;
   /** Whether to follow blob redirects. Default true. */
   readonly followRedirects?: boolean | undefined;
@@ -262,7 +262,10 @@ export class RegistrySession {
     }
   }
 
-  /** An upload may continue on a storage host, which must not receive the login. */
+  /**
+   * Whether a URL belongs to the registry itself. An upload may continue on a storage host, which must not receive the
+   * login.
+   */
   #isRegistry(url: string): boolean {
     return new URL(url).origin === new URL(this.#base).origin;
   }

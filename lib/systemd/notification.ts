@@ -34,7 +34,7 @@ const PID_REGEXP = /^[1-9][0-9]{0,9}$/;
 export function encodeNotification(notification: Notification): Uint8Array {
   const { ready, stopping, watchdog, status, mainPid } = notification;
   const lines: string[] = [];
-  // First, so that a receiver that reads line by line knows the sender.
+  // MAINPID comes first, so that a receiver that reads line by line knows the sender.
   if (mainPid !== undefined) lines.push(`MAINPID=${mainPid}`);
   if (ready === true) lines.push("READY=1");
   if (stopping === true) lines.push("STOPPING=1");

@@ -73,11 +73,13 @@ class SocketNotifier implements Notifier {
   readonly #mainPid: number;
   readonly #clock: Clock;
   readonly #closing = new AbortController();
-  /** The next datagram. Merging into one bounds the backlog when the supervisor is not reading. */
+  /**
+   * The next datagram. Merging all pending notifications into it bounds the backlog when the supervisor is not reading.
+   */
   #next: Notification = {};
   #nextSent = Promise.withResolvers<void>();
   #readySent = Promise.withResolvers<void>();
-  /** False once nobody waits for READY any more: a service that is stopping must not be reported as started. */
+  /** Whether a caller still waits for READY to be sent. A service that is stopping must not be reported as started. */
   #readyWanted = false;
   #pumping = false;
   #socket: Deno.DatagramConn | null = null;
@@ -122,7 +124,9 @@ class SocketNotifier implements Notifier {
     waiting.abort();
   }
 
-  /** The only sender: the runtime rejects concurrent sends, and they could be reordered. */
+  /**
+   * Sends the pending notifications one at a time. The runtime rejects concurrent sends, and they could be reordered.
+   */
   async #pump(): Promise<void> {
     this.#pumping = true;
     const backoff = new Backoff(this.#clock, { minMs: NOTIFY_RETRY_MIN_MS, maxMs: NOTIFY_RETRY_MAX_MS });
@@ -140,7 +144,7 @@ class SocketNotifier implements Notifier {
         backoff.reset();
         continue;
       }
-      // Requeue it, letting newer values win.
+      // The undelivered notification is queued again, and newer values override it.
       this.#next = { ...(this.#readyWanted ? current : withoutReady(current)), ...this.#next };
       await backoff.pause(this.#closing.signal);
     }
@@ -248,7 +252,7 @@ class SocketReceiver implements NotifyReceiver {
   }
 }
 
-/** The runtime leaves a datagram socket's file behind. */
+/** Removes a datagram socket's file, which the runtime leaves behind. */
 function removeSocket(path: string): void {
   if (path.startsWith("\0")) return;
   try {

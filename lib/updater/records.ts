@@ -77,7 +77,7 @@ export async function readLedger(source: string | Uint8Array = managedPaths().le
   return defined({ run: run && statusOfRun(run), entries: [...entries], rebootOwedBootId });
 }
 
-/** Null if the updater has not written the record yet. */
+/** Reads and verifies the body of the journal or the ledger. Null if the updater has not written the record yet. */
 async function readBody<T>(
   name: "journal" | "ledger",
   source: string | Uint8Array,
@@ -99,8 +99,8 @@ async function readBody<T>(
 }
 
 /**
- * Deno's own permission error would otherwise look like one from the file's mode, which would puzzle a user who is
- * root.
+ * Rethrows an error, and adds advice if Deno has denied the read. Deno's own permission error would otherwise look like
+ * one from the file's mode, which would puzzle a user who is root.
  */
 function explainDenoPermission(error: unknown): never {
   const cause = isFleetError(error, "E_FS_EACCES") ? error.cause : undefined;

@@ -24,7 +24,10 @@ import { heartbeatStorage } from "./heartbeat_storage.ts";
 import { readRestoreHold } from "./restore_hold.ts";
 import { NatsServerFacts } from "./server_facts.ts";
 
-/** Percentage of its size from which a bucket is crowded and swept at once. The rest takes the writes meanwhile. */
+/**
+ * How full a bucket must be to count as crowded, in percent. A crowded bucket is cleaned up at once, and its remaining
+ * space takes the writes that arrive meanwhile.
+ */
 export const BUCKET_CROWDED_PERCENT = 75;
 
 type Setting = keyof StreamConfig;
@@ -53,7 +56,10 @@ export class AdminBus extends NatsBus implements BusAdmin {
     );
   }
 
-  /** Compares every bucket before changing any, so a conflict in one leaves all of them untouched. */
+  /**
+   * Creates or updates the buckets. It compares every bucket before changing any, so a conflict in one leaves all of
+   * them untouched.
+   */
   async ensureBuckets(specs: readonly BucketSpec[], fleetSize: number, replicas: number): Promise<void> {
     const { connection, options: { bounds } } = this.core;
     const { streams } = await jetstreamManager(connection, { checkAPI: false, timeout: bounds.requestTimeoutMs });
@@ -74,7 +80,8 @@ export class AdminBus extends NatsBus implements BusAdmin {
       const have = info.config;
       // Heartbeats work in either storage, and only an administrator may replace their bucket.
       if (spec.name === BUCKETS.deviceHeartbeat) want.storage = have.storage;
-      // The server would drop the oldest values to fit a smaller size. The margin is for writes that are under way.
+      // A crowded bucket is not shrunk, because the server would drop the oldest values to fit a smaller size. The
+      // margin is for writes that are under way.
       const maxBytes = bucketMaxBytes(spec, fleetSize);
       if (100 * info.state.bytes >= BUCKET_CROWDED_PERCENT * maxBytes) {
         want.max_bytes = have.max_bytes < 0 ? have.max_bytes : Math.max(have.max_bytes, maxBytes);
@@ -101,15 +108,17 @@ export class AdminBus extends NatsBus implements BusAdmin {
         if (!spec.optional) {
           throw busError("E_BUS_FULL", `${error.message}; ${spaceAdvice(specs, fleetSize, replicas)}`);
         }
-        // One that exists stays in use at its present size, and `status` says when it fills up.
+        // An optional bucket that already exists stays in use at its present size, and `fleetctl status` says when it
+        // fills up.
         if (isNew) this.unavailable.add(spec.name);
       }
     }
   }
 
   /**
-   * Another client's consumer can make the server refuse the mark of a republishing stream. That must not stop the
-   * operator: without the mark, agents merely keep their consumers.
+   * Updates a stream's configuration. Another client's consumer can make the server refuse the consumer limit that
+   * marks a stream as republishing (see `republish.ts`). The update is then repeated without that mark, and agents
+   * merely keep their consumers.
    */
   async #update(streams: StreamAPI, want: Partial<StreamConfig> & { name: string }): Promise<void> {
     try {
@@ -154,8 +163,8 @@ function nullIfMissing(error: unknown): null {
 }
 
 /**
- * The stream behind a bucket. `@nats-io/kv` cannot create it: it always allows roll-ups, with which one header on a
- * device's write would erase the whole bucket, and it does not set `deny_delete`.
+ * The configuration of the stream behind a bucket. `@nats-io/kv` cannot create the stream: that package always allows
+ * roll-ups, with which one header on a device's write would erase the whole bucket, and it does not set `deny_delete`.
  */
 export function bucketStreamConfig(
   spec: BucketSpec,

@@ -57,7 +57,7 @@ export class NatsBucketSpace implements BucketSpace {
   }
 
   async purge(bucket: BucketName, { key, receivedAtMs, revision }: EntryVersion): Promise<boolean> {
-    // The server stores such a key literally, but would purge every key that it matches.
+    // The server stores a key with a wildcard literally, but would purge every key that the wildcard matches.
     if (key.split(".").some((token) => token === "*" || token === ">")) return false;
     const what = `purge ${bucket}/${key}`;
     const filter = keySubject(bucket, key);

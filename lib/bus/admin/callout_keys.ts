@@ -12,7 +12,7 @@ import { type KeyObject, sign } from "node:crypto";
 import nacl from "tweetnacl";
 import { keyBytes, privateKeyOf, publicNkeyOf } from "../nkey.ts";
 
-/** Servers whose shared encryption key a callout keeps. A server has a new one after each start. */
+/** The maximum number of shared encryption keys that a callout caches. Each server has a new key after each start. */
 const CALLOUT_SERVER_KEYS_MAX = 64;
 
 const KINDS = {
@@ -48,7 +48,7 @@ export class SigningKey {
     this.#key = privateKeyOf(seed.trim());
   }
 
-  /** A NATS JWT with this key as its issuer. */
+  /** Signs the claims as a NATS JWT, with this key as its issuer. */
   issue(claims: object): string {
     const payload = Buffer.from(JSON.stringify({ ...claims, iss: this.publicKey })).toString("base64url");
     const signed = `${JWT_HEADER}.${payload}`;
@@ -71,7 +71,7 @@ export class EncryptionKey {
     this.#secret = keyBytes(seed.trim());
   }
 
-  /** Null unless `peer` sealed the message for this key. */
+  /** Decrypts a message. Returns null unless `peer` sealed the message for this key. */
   open(sealed: Uint8Array, peer: string): Uint8Array | null {
     const isSealed = sealed.length >= BOX_OFFSET && SEAL_VERSION.equals(sealed.subarray(0, SEAL_VERSION.length));
     if (!isSealed || !CURVE_KEY_REGEXP.test(peer)) return null;

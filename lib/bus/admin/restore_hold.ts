@@ -1,6 +1,6 @@
 /**
- * The hold that a restore puts on operators. It is an empty stream, so that it outlives the buckets being replaced and
- * reaches every operator, wherever it runs.
+ * The restore hold, which keeps operators from acting during and after a restore. The hold is stored as an empty
+ * stream, so that it outlives the buckets being replaced and reaches every operator.
  *
  * @module
  */

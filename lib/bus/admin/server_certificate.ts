@@ -1,5 +1,5 @@
 /**
- * Reads when a running server's certificate ends. Deno's sockets do not show the peer's certificate, and an open
+ * Reads when a running server's certificate expires. Deno's sockets do not show the peer's certificate, and an open
  * connection would not show a renewed one, so this makes a handshake of its own. It sends no login.
  *
  * @module
@@ -14,8 +14,8 @@ import { busError } from "../bus_error.ts";
 import { hostOf, NATS_DEFAULT_PORT, NATS_INFO_MAX_BYTES } from "../transport/dial.ts";
 
 /**
- * The earliest end in the chain that a server presents, in ms since the epoch. The chain is not verified, so that an
- * expired one can be reported too.
+ * The earliest expiry in the certificate chain that a server presents, in ms since the epoch. The chain is not
+ * verified, so that an expired one can be reported too.
  *
  * @param signal Must bound the call
  * @returns undefined if the server offers no TLS, or is reached through a proxy

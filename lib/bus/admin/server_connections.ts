@@ -9,14 +9,14 @@ import { apiError } from "../bus_error.ts";
 
 export const kickSubject = (serverId: string) => `$SYS.REQ.SERVER.${serverId}.KICK`;
 
-/** How long a silent server holds up the answers of the others, in ms. */
+/** How long to wait for the servers' answers, in ms. A silent server delays the result by this much. */
 const ANSWERS_WAIT_MS = 1_500;
 const CLUSTER_SERVERS_MIN = 3;
 
 export interface ClientConnection {
   readonly serverId: string;
   readonly cid: number;
-  /** False if the server's own configuration has the user. */
+  /** Whether the auth callout admitted this client. False if the user is in the server's own configuration. */
   readonly isFromCallout: boolean;
 }
 
@@ -31,7 +31,11 @@ interface Connz {
   readonly connections: readonly { readonly cid: number; readonly issuer_key?: string }[];
 }
 
-/** @param user A password's user, or the `name` that a callout gave the login */
+/**
+ * Asks all servers for the open connections of one user.
+ *
+ * @param user A password's user, or the `name` that a callout gave the login
+ */
 export function findConnections(core: BusCore, account: string, user: string): Promise<Connections> {
   const what = `find the connections of ${user}`;
   const servers = core.clustered ? Math.max(CLUSTER_SERVERS_MIN, core.options.servers.length) : 1;
@@ -49,7 +53,10 @@ export function findConnections(core: BusCore, account: string, user: string): P
   });
 }
 
-/** Ignores the answer, which is an error if the client has left already. Look again to see whether it is gone. */
+/**
+ * Asks a server to close a client's connection. The answer is ignored, because it is an error if the client has already
+ * left. Call {@link findConnections} again to see whether the client is gone.
+ */
 export async function kick(core: BusCore, { cid, serverId }: ClientConnection): Promise<void> {
   const data = JSON.stringify({ cid });
   await core.request({ subject: kickSubject(serverId), what: "close a connection", data, timeoutMs: ANSWERS_WAIT_MS });

@@ -10,7 +10,10 @@ import type { Replica, ServerFacts } from "../port.ts";
 import { certificateExpiryMs } from "./server_certificate.ts";
 import { readStreamFacts } from "./stream_archive.ts";
 
-/** A leader hears from its replicas every second, and gives its own quorum up after this long, in ns. */
+/**
+ * The silence after which a replica counts as offline, in ns. A leader hears from its replicas every second, and
+ * considers its quorum lost after the same time.
+ */
 const SILENT_AFTER_NS = 10e9;
 /**
  * A cluster marks a crashed server offline within four minutes. If a replica is silent for longer than this, in ns, and
@@ -18,13 +21,13 @@ const SILENT_AFTER_NS = 10e9;
  */
 const MARKED_WITHIN_NS = 300e9;
 
-/** In the server's own format. It omits what is false or 0. */
+/** The server's answer to `STREAM.INFO`. The server omits fields that are false or 0. */
 export interface StreamInfo {
   /** The time of the answer. */
   readonly ts?: string;
   readonly cluster?: {
     readonly leader?: string;
-    /** Older servers leave it out. */
+    /** When the leader was elected. Older servers omit this field. */
     readonly leader_since?: string;
     readonly replicas?: readonly {
       name: string;
@@ -38,11 +41,12 @@ export interface StreamInfo {
 
 export function replicasIn({ cluster = {}, ts }: StreamInfo): Replica[] {
   const { leader, leader_since: since, replicas = [] } = cluster;
-  // Only a leader knows how far the others are.
+  // Only a leader knows how far the other replicas lag.
   if (!leader) return [];
   const ledForNs = ts && since ? (Date.parse(ts) - Date.parse(since)) * 1e6 : 0;
   return replicas.map(({ active = 0, current = false, lag = 0, name, offline = false }) => {
-    // When a leader is cut off, its successor never hears from it, and reports no time at all.
+    // A new leader has never heard from a previous leader that was cut off, and reports no `active` time for it. That
+    // replica has been silent since the election.
     const silentNs = active === 0 && !current ? ledForNs : active;
     return {
       name,

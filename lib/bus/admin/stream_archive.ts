@@ -16,13 +16,13 @@ export const BACKUP_CHUNK_BYTES = 131_072;
 /** Longest silence in a backup or restore, in ms. The server unpacks a whole bucket before its last answer. */
 export const BACKUP_STALL_MS = 300_000;
 
-/** In the server's own format. */
+/** A stream's configuration and state, in the server's own format. */
 export interface StreamFacts {
   readonly config: Readonly<Record<string, unknown>>;
   readonly state: Readonly<Record<string, unknown>>;
 }
 
-/** Null if there is no such stream. */
+/** Reads a stream's configuration and state. Returns null if there is no such stream. */
 export async function readStreamFacts(core: BusCore, stream: string): Promise<StreamFacts | null> {
   const what = `look up ${stream}`;
   const { error, config, state } = parseJsonAnswer(
@@ -34,7 +34,7 @@ export async function readStreamFacts(core: BusCore, stream: string): Promise<St
   return { config, state } as StreamFacts;
 }
 
-/** The server sends no faster than `write` accepts. */
+/** Downloads a stream's archive, and passes each chunk to `write`. The server sends no faster than `write` accepts. */
 export async function readArchive(
   core: BusCore,
   stream: string,
@@ -67,7 +67,10 @@ export async function readArchive(
   }
 }
 
-/** The stream must not exist. No chunk may be empty or exceed {@link BACKUP_CHUNK_BYTES}. */
+/**
+ * Restores a stream from its archive. The stream must not exist. No chunk may be empty or exceed
+ * {@link BACKUP_CHUNK_BYTES}.
+ */
 export async function writeArchive(
   core: BusCore,
   stream: string,

@@ -17,7 +17,9 @@ export interface Delivery {
 }
 
 const PREFIX = "$JS.ACK.";
-/** Nanoseconds since the epoch do not fit a number exactly; without these last digits they are milliseconds. */
+/**
+ * The number of digits to drop from a time in ns to get ms. Nanoseconds since the epoch do not fit a number exactly.
+ */
 const NANOS_DIGITS = 6;
 const DOT = 0x2e;
 const ZERO = 0x30;
@@ -58,7 +60,7 @@ function tokenEnd(reply: string, start: number): number {
   return dot < 0 ? reply.length : dot;
 }
 
-/** A decimal number; -1 for anything else. */
+/** Parses a part of `reply` as a decimal number. Returns -1 for anything else. */
 function parseDigits(reply: string, start: number, end: number): number {
   if (end <= start || end - start > DIGITS_MAX) return -1;
   let value = 0;
@@ -91,7 +93,7 @@ export class CatchUpDetector {
     this.#onCaughtUp = onCaughtUp;
   }
 
-  /** An entry was delivered. */
+  /** Records that an entry was delivered. */
   onEntry(revision: number, pending: number): void {
     this.#lastRevision = revision;
     if (this.#ended) return;
@@ -99,7 +101,7 @@ export class CatchUpDetector {
     else if (pending === 0) void this.#ask();
   }
 
-  /** The server has nothing to send. */
+  /** Records that the server has nothing to send. */
   onIdle(): void {
     if (!this.#ended) void this.#ask();
   }

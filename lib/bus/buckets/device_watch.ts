@@ -1,6 +1,7 @@
 /**
  * A device's watch of its own keys, which at rest costs the server one plain subscription. It starts as an ordinary
- * watch. If the bucket republishes, it drops the consumer after the listing and follows the bucket's notices instead.
+ * watch. If the bucket republishes, it drops the consumer after the listing and follows the bucket's notices instead. A
+ * notice is a message without a value that announces a write.
  *
  * @module
  */
@@ -20,8 +21,9 @@ import { republishes } from "./republish.ts";
 import { untilConnected, watchKeys } from "./watch.ts";
 
 /**
- * Longest times between a device's rereads of a bucket, in watch heartbeat intervals: the cost of a lost notice. They
- * start at 5 minutes after a change, and double up to an hour, or 6 hours on a metered link.
+ * Longest times between a device's rereads of a bucket, in watch heartbeat intervals. A lost notice delays a change by
+ * at most this long. The times start at 5 minutes after a change, and double up to an hour, or 6 hours on a metered
+ * link.
  */
 const REREAD_HEARTBEATS = { first: 10, atRest: 120, metered: 720 };
 
@@ -34,7 +36,7 @@ export class DeviceWatch {
   readonly #core: BusCore;
   readonly #source: DeviceWatchSource;
   readonly #follower: NoticeFollower;
-  /** Aborted to list again. */
+  /** Controls the current listing and the changes that follow it. Aborting it starts a new listing. */
   #round = new AbortController();
   #isDenied = false;
   /** Whether the bucket was found to republish after the last listing by a consumer. */
@@ -102,7 +104,7 @@ export class DeviceWatch {
     for await (const entry of this.#follower.followChanges(round.signal, mayLag)) yield { kind: "entry", entry };
   }
 
-  /** @returns null if a consumer is needed */
+  /** Repeats the last listing from memory if the keys are unchanged. Returns null if a consumer must list them. */
   async #repeatListing(signal: AbortSignal): Promise<BusEntry[] | null> {
     const { backoff, bounds } = this.#core.options;
     const retries = new Backoff(systemClock, { ...backoff, minMs: bounds.requestTimeoutMs });
@@ -110,7 +112,7 @@ export class DeviceWatch {
       try {
         return await this.#follower.repeatListing();
       } catch (error) {
-        // The consumer retries, and reports a failure that lasts.
+        // The caller falls back to a consumer, which retries and reports a failure that lasts.
         if (!isFleetError(error) || error.code !== "E_BUS_TIMEOUT") break;
         // The read is retried, because an overloaded server would never recover if a whole fleet asked it for consumers
         // instead.
@@ -121,7 +123,7 @@ export class DeviceWatch {
     return null;
   }
 
-  /** An ordinary watch, until the round ends or notices can take over. */
+  /** Watches with a consumer, until `round` aborts or the bucket is found to send notices. */
   async *#consume(round: AbortController): AsyncGenerator<WatchEvent, void, undefined> {
     const consuming = new AbortController();
     using _ = onAbort(round.signal, () => consuming.abort());
@@ -141,7 +143,10 @@ export class DeviceWatch {
     }
   }
 
-  /** Keeps asking, because an operator may update the bucket at any time. */
+  /**
+   * Aborts the consumer once the bucket republishes. It keeps asking, because an operator may update the bucket at any
+   * time.
+   */
   async #abortOnceRepublished(consuming: AbortController): Promise<void> {
     const backoff = new Backoff(systemClock, this.#core.options.backoff);
     while (!consuming.signal.aborted) {
@@ -158,7 +163,7 @@ export class DeviceWatch {
     }
   }
 
-  /** Jittered, so that devices that connected together do not read together. */
+  /** The time until the next reread. It has jitter, so that devices that connected together do not read together. */
   #rereadMs(quietRereads: number): number {
     const { backoff, bounds, isMetered } = this.#core.options;
     const { atRest, first, metered } = REREAD_HEARTBEATS;
@@ -177,7 +182,7 @@ export class DeviceWatch {
       if (!matchesFilter(filter, key) || !Number.isSafeInteger(revision)) return;
       this.#follower.onNotice(key, { revision, receivedAtMs });
     } catch {
-      // The bucket sends neither malformed headers nor invalid keys.
+      // The message is ignored: a real notice has neither malformed headers nor an invalid key.
     }
   }
 

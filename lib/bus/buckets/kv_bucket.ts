@@ -70,7 +70,7 @@ export class NatsBucket implements KvBucket {
       const replaced = await this.#write(key, value, newest.revision, false);
       if (replaced.ok) return replaced;
     }
-    // The marker may have been purged meanwhile.
+    // The key's delete marker may have been purged meanwhile.
     return await this.#write(key, value, 0, false);
   }
 
@@ -136,11 +136,15 @@ export class NatsBucket implements KvBucket {
     return { ok: true, revision: seq };
   }
 
-  /** Only a leader listens for writes, so in a cluster a write that nobody receives does not prove the bucket gone. */
+  /**
+   * Whether the bucket exists but has no leader. Only a leader listens for writes, so in a cluster a write that nobody
+   * receives does not prove the bucket gone.
+   */
   async #isLeaderless(key: string): Promise<boolean> {
     if (!this.#core.clustered) return false;
     try {
-      // A replica answers at once, even during an election. Without one, only the cluster knows the bucket.
+      // A replica answers at once, even during an election. If no replica answers, only the cluster can tell whether
+      // the bucket exists.
       await this.#core.directGet(this.name, key).catch(() => this.#readNewest(key));
       return true;
     } catch (error) {

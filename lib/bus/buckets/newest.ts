@@ -13,7 +13,7 @@ import { API_ERROR, apiError, busError, NO_LEADER_CODES } from "../bus_error.ts"
 import { retryAcrossFailover } from "../messaging/failover.ts";
 import type { BusEntry } from "../port.ts";
 
-/** Marks a deletion. */
+/** The header that marks a message as a deletion. */
 export const OPERATION_HEADER = "KV-Operation";
 const EMPTY = new Uint8Array(0);
 

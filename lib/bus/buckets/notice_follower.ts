@@ -16,9 +16,15 @@ import { isSameWrite, type Position, START } from "../position.ts";
 export const WATCH_RECHECK_MS = 10_000;
 /** Pause per read after a notice, in ms: a flood of forged notices causes at most 20 reads a second. */
 export const NOTICE_READ_GAP_MS = 50;
-/** Reads that look for an announced revision, which may be made up. Their pauses double, and add up to 51 s. */
+/**
+ * The maximum number of reads that look for an announced revision, which may be forged. The pauses between the reads
+ * double, and add up to 51 s.
+ */
 export const NOTICE_READS_MAX = 10;
-/** Keys that a device's watch remembers, and reads one by one; for more, a consumer needs fewer round trips. */
+/**
+ * The maximum number of keys that a device's watch remembers and reads one by one. For more keys, a consumer needs
+ * fewer round trips.
+ */
 export const NOTICE_KEYS_MAX = 16;
 
 /**
@@ -31,9 +37,12 @@ export type ReadKeys = (keys: string, announced?: Position) => Promise<BusEntry 
 interface NoticeFollowerOptions {
   readonly filter: string;
   readonly read: ReadKeys;
-  /** Whether every change ends with the write of a key that stays, so that no key can vanish unnoticed. */
+  /**
+   * Whether the bucket has a generation key, which is written after every change, so that no other key can vanish
+   * unnoticed.
+   */
   readonly hasGeneration: boolean;
-  /** Returns the time until the next reread, given how many have passed since the last change. */
+  /** Returns the time until the next reread, given the number of rereads since the last change. */
   readonly rereadMs: (quietRereads: number) => number;
   readonly clock: Clock;
 }
@@ -48,11 +57,14 @@ interface AwaitedWrite {
 export class NoticeFollower {
   readonly #options: NoticeFollowerOptions;
   readonly #wakeUp: WakeUp;
-  /** By key, or under the filter once there are too many keys. */
+  /**
+   * The announced writes that have yet to be read, by key. Once there are too many keys, the filter stands for the
+   * rest.
+   */
   readonly #awaited = new Map<string, AwaitedWrite>();
-  /** By key: what has been yielded since the listing. */
+  /** The last write of each key that has been yielded since the listing. */
   readonly #yielded = new Map<string, Position>();
-  /** The end of the listing. */
+  /** The position of the listing's last write. */
   #listingEnd = START;
   /** The listing in revision order, or null if it has too many keys. */
   #listing: Map<string, BusEntry> | null = null;
@@ -63,7 +75,7 @@ export class NoticeFollower {
     this.#wakeUp = new WakeUp(options.clock);
   }
 
-  /** A listing begins. Notices are kept, since it may come from a replica that lags. */
+  /** Starts a new listing. Pending notices are kept, because the listing may come from a replica that lags. */
   beginListing(): void {
     this.#listingEnd = START;
     this.#listing = new Map();

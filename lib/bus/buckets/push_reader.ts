@@ -24,21 +24,21 @@ import type { BusEntry } from "../port.ts";
 /** Time after which the server drops a consumer that nobody listens to, in ms. */
 export const CONSUMER_IDLE_MS = 5_000;
 /**
- * The same for a device, which may not delete its consumers, in ms. A stream that allows 1,000 consumers can then serve
- * up to 1,000 listings a second.
+ * Like {@link CONSUMER_IDLE_MS} for a device, which may not delete its consumers, in ms. A stream that allows 1,000
+ * consumers can then serve up to 1,000 listings a second.
  */
 const DEVICE_CONSUMER_IDLE_MS = 1_000;
 
 const NANOS_PER_MS = 1_000_000;
 
 /**
- * Device connections that lost a listing, perhaps because it was too large to be sent at once. Other devices do without
- * flow control: to remove a consumer that has it, the server scans the API requests of the last minutes, which takes
- * quadratic time when a whole fleet starts.
+ * The device connections that need flow control: each lost a listing, which may have been too large to be sent at
+ * once. Other devices do without flow control: to remove a consumer that has it, the server scans the API requests of
+ * the last minutes, which takes quadratic time when a whole fleet starts.
  */
 const needFlowControl = new WeakSet<BusCore>();
 
-/** None of these may throw. */
+/** The callbacks of a reader. None of them may throw. */
 interface PushHandlers {
   readonly onEntry: (entry: BusEntry) => void;
   /** Every key that existed when the reader opened has been delivered. Called at most once. */
@@ -53,7 +53,7 @@ interface PushHandlers {
 export interface KeyRange {
   readonly bucket: BucketName;
   readonly filter: string;
-  /** The server then sends each entry with an empty value. */
+  /** Whether the server sends each entry with an empty value. */
   readonly omitsValues: boolean;
 }
 
@@ -85,7 +85,9 @@ export class PushReader {
   #isListing = true;
   #done = false;
 
-  /** Entries may arrive before this returns. If it throws, nothing is left open. */
+  /**
+   * Creates the consumer and starts reading. Entries may arrive before this returns. On failure, nothing is left open.
+   */
   static open(core: BusCore, source: PushSource, handlers: PushHandlers): Promise<PushReader> {
     const { bounds, deviceId } = core.options;
     // A cluster goes on placing consumers on a dead server for a while. Devices retry more slowly, as they are many.
@@ -169,7 +171,7 @@ export class PushReader {
     });
     this.#created = true;
     if (this.#done) throw busError("E_BUS_UNREACHABLE", `Cannot ${what}: the connection was lost`);
-    // An empty bucket delivers nothing that would trigger the check.
+    // An empty bucket delivers nothing that would trigger the check whether the reader has caught up.
     if (answer?.num_pending === 0 && this.#consumerSequence === 0) this.#caughtUp.onIdle();
     this.#sawMessage = true;
     this.#heartbeatTimer = setInterval(() => void this.#checkSilence(), heartbeatMs);
@@ -198,7 +200,7 @@ export class PushReader {
     this.#caughtUp.onEntry(delivery.streamSequence, delivery.pending);
   }
 
-  /** A heartbeat, a flow control request, or the end of the consumer. */
+  /** Handles a heartbeat, a flow control request, or the end of the consumer. */
   #onStatusMessage(message: Msg): void {
     const { headers } = message;
     if (headers === undefined || headers.code !== 100) {

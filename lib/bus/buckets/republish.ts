@@ -37,7 +37,7 @@ const FOLLOWED: Partial<Record<BucketName, (deviceId: string) => string>> = {
   [BUCKETS.systemUpgradeIntent]: systemUpgradeFilter,
 };
 
-/** Whether devices act on what the bucket holds. */
+/** Whether agents watch this bucket and act on its values. */
 export function isFollowed(bucket: BucketName): boolean {
   return bucket in FOLLOWED;
 }

@@ -14,7 +14,7 @@ import { type KeyRange, PushReader } from "./push_reader.ts";
  * pending messages never reaches zero.
  */
 export const SNAPSHOT_HEARTBEAT_MS = 250;
-/** The same for a device, in ms. Four heartbeats a second would take a fifth of a slow link. */
+/** The heartbeat interval of a device's snapshot, in ms. Four heartbeats a second would take a fifth of a slow link. */
 const DEVICE_SNAPSHOT_HEARTBEAT_MS = 2_000;
 
 export interface SnapshotResult {
@@ -38,7 +38,7 @@ export async function readSnapshot(
   const heartbeatMs = deviceId === undefined ? SNAPSHOT_HEARTBEAT_MS : DEVICE_SNAPSHOT_HEARTBEAT_MS;
   const what = `snapshot ${bucket}/${filter}`;
   const done = Promise.withResolvers<void>();
-  // It may reject before it is awaited.
+  // The promise may reject before it is awaited, which must not count as an unhandled rejection.
   done.promise.catch(() => {});
   const delivered = new DeliveredKeys();
   let entries = 0;
@@ -98,7 +98,7 @@ export async function readSnapshot(
 
 /**
  * The keys delivered so far: only their deletions are reported. Most snapshots see no deletion, and a set would cost a
- * third of their time, so it is built at the first one.
+ * third of their time, so the set is built only at the first deletion.
  */
 class DeliveredKeys {
   #list: string[] = [];
@@ -109,7 +109,7 @@ class DeliveredKeys {
     else this.#set.add(key);
   }
 
-  /** @returns whether the key was there */
+  /** Removes a key, and returns whether it was there. */
   delete(key: string): boolean {
     this.#set ??= new Set(this.#list);
     this.#list = [];

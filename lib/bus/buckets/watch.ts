@@ -11,8 +11,9 @@ import type { WatchEvent } from "../port.ts";
 import { type KeyRange, PushReader } from "./push_reader.ts";
 
 /**
- * The same interval for the operator and `fleetctl` in a cluster, in ms. A consumer can die with another server while
- * the connection stays up. Any shorter, and a busy server's pause would make the operator list the whole fleet again.
+ * The interval between the server's heartbeats on an idle watch of the operator and `fleetctl` in a cluster, in ms. A
+ * consumer can die with another server while the connection stays up. Any shorter, and a busy server's pause would make
+ * the operator list the whole fleet again.
  */
 export const CLUSTER_WATCH_HEARTBEAT_MS = 5_000;
 /** Heartbeats that may be missed before a watch restarts. */
@@ -33,7 +34,7 @@ export async function* watchKeys(
   onLoss?: () => void,
 ): AsyncGenerator<WatchEvent, void, undefined> {
   const ended = AbortSignal.any([signal, core.closing]);
-  // The server's flow control bounds it.
+  // The server's flow control bounds the length of this queue.
   const queue = new AbortableQueue<Item>(ended);
   for (let isFirst = true;; isFirst = false) {
     const reader = await openWithRetry(core, keys, queue, ended);
@@ -53,7 +54,7 @@ export async function* watchKeys(
   }
 }
 
-/** @returns null if the watch ends first */
+/** Opens a reader that fills the queue, retrying with backoff. Returns null if the watch ends first. */
 async function openWithRetry(
   core: BusCore,
   keys: KeyRange,
@@ -104,7 +105,9 @@ export async function untilConnected(core: BusCore, ended: AbortSignal): Promise
 /** An unbounded queue with a single consumer. It keeps no item that has been taken. */
 export class AbortableQueue<T> {
   #incoming: T[] = [];
-  /** Older than all incoming items, and reversed: `pop()` takes constant time, unlike `shift()`. */
+  /**
+   * The items that are older than all incoming ones, in reverse order: `pop()` takes constant time, unlike `shift()`.
+   */
   #outgoing: T[] = [];
   #wake: (() => void) | undefined;
   readonly #ended: AbortSignal;

@@ -10,7 +10,11 @@ import { BusConnectError } from "../bus_error.ts";
 import { connectBus } from "./connect.ts";
 import type { BusOptions, KeyAuth } from "../nats_settings.ts";
 
-/** @throws {FleetError} `E_BUS_AUTH` if the callout does not know the credential, or does not run; `E_BUS_*` */
+/**
+ * Logs in with a device's key, and returns the auth callout's answer.
+ *
+ * @throws {FleetError} `E_BUS_AUTH` if the callout does not know the credential, or does not run; `E_BUS_*`
+ */
 export async function askCallout(
   options: BusOptions & { readonly auth: KeyAuth },
   signal?: AbortSignal,

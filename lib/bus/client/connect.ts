@@ -19,12 +19,12 @@ export interface FailedAttempt {
   readonly error: BusConnectError;
   /** Counts from 1. */
   readonly attempt: number;
-  /** Null after the last attempt. */
+  /** The pause before the next attempt. Null after the last attempt. */
   readonly retryInMs: number | null;
 }
 
 export interface ConnectWindow {
-  /** The last attempt starts when this time is up, and may take one more connect timeout. */
+  /** How long to keep trying. The last attempt starts when this time is up, and may take one more connect timeout. */
   readonly windowMs: number;
   /** Called after each failed attempt; must not throw. */
   readonly onAttempt?: (failed: FailedAttempt) => void;
@@ -79,7 +79,11 @@ export async function connectBusWithin(options: BusOptions, window: ConnectWindo
   }
 }
 
-/** @param endMs Deadline on the monotonic clock */
+/**
+ * Tries each server once, and returns a bus on the first that accepts the login.
+ *
+ * @param endMs Deadline on the monotonic clock
+ */
 async function connectToAny(
   options: ResolvedBusOptions,
   signal: AbortSignal | undefined,

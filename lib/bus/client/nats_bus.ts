@@ -23,7 +23,7 @@ const MANY_KEYS: ReadonlySet<BucketName> = new Set([
   BUCKETS.deviceSecrets,
 ]);
 
-/** Reading any key shows whether the bucket exists. This one is never written. */
+/** A key that is never written. Reading it shows whether a bucket exists. */
 const ABSENT_KEY = "_bind";
 
 export class NatsBus implements Bus {
@@ -45,7 +45,7 @@ export class NatsBus implements Bus {
     return bucket;
   }
 
-  /** A key that the program may read. */
+  /** The key to read in order to check that a bucket exists. It must be a key that this login may read. */
   #bindKey(name: BucketName): string {
     const { deviceId } = this.core.options;
     if (deviceId === undefined) return ABSENT_KEY;
@@ -108,7 +108,10 @@ export class NatsBus implements Bus {
   }
 }
 
-/** Assumes that the server read its clock halfway through the round trip, so the error is at most half of it. */
+/**
+ * Measures the local clock minus the server's, or returns null on failure. It assumes that the server read its clock
+ * halfway through the round trip, so the error is at most half a round trip.
+ */
 export async function measureClockSkewMs(core: BusCore): Promise<number | null> {
   try {
     const sentAtMs = Date.now();

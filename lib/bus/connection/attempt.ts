@@ -34,12 +34,14 @@ interface AttemptOptions {
    * slow link or an overloaded server has just completed.
    */
   readonly isTimeoutPerStep?: boolean;
-  /** The attempt fails at this server's greeting. */
+  /** A server not to connect to. The attempt fails if the greeting has this id. */
   readonly avoidedServerId?: string | undefined;
   readonly signal: AbortSignal | undefined;
 }
 
 /**
+ * Dials one server and logs in.
+ *
  * @returns a connection that may already have ended again
  * @throws {BusConnectError} with the step that failed, also if the signal aborts
  */
@@ -130,7 +132,11 @@ export function isLoginRefusal(error: unknown): boolean {
   return error instanceof errors.AuthorizationError || error instanceof errors.UserAuthenticationExpiredError;
 }
 
-/** @param error The last error that the server sent on the connection, if any */
+/**
+ * Classifies why a connection has ended.
+ *
+ * @param error The last error that the server sent on the connection, if any
+ */
 export function causeOfEnd(error: unknown): EndCause {
   if (error instanceof errors.UserAuthenticationExpiredError) return "expired";
   return isLoginRefusal(error) ? "refused" : "other";

@@ -12,8 +12,8 @@ import { jwtAuthenticator, tokenAuthenticator, usernamePasswordAuthenticator } f
 import type { BusAuth, Secret } from "../nats_settings.ts";
 
 /**
- * The returned authenticator never throws, and serves every later connection too. If the file becomes
- * unreadable, it keeps using the last credentials.
+ * Creates the authenticator for the first connection and all later ones. The authenticator never throws. If the file
+ * becomes unreadable, it keeps using the last credentials.
  *
  * @throws {BusConnectError} `E_BUS_AUTH` if the secret cannot be read now
  */

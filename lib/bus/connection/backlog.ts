@@ -61,7 +61,7 @@ export class Backlog {
    * Waits until the answer to a request can no longer be on its way. The first ping shows that the server has read the
    * request, which may itself have been queued. The second one follows any answer that the server gives in time.
    *
-   * @param answerMs The server's time between the two
+   * @param answerMs The time between the two pings, in which the server must answer
    * @param signal Abort it when the answer arrives
    */
   async untilLost(answerMs: number, limit: SilenceLimit, signal: AbortSignal): Promise<void> {

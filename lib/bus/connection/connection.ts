@@ -13,7 +13,10 @@ import type { PoolServer } from "./server_pool.ts";
 import { Timeouts } from "./timeouts.ts";
 import type { BusTransport } from "../transport/transport.ts";
 
-/** How many timeouts a device waits on a link that has stalled, where a second request could not overtake the first. */
+/**
+ * How many request timeouts a device waits on a link that has stalled. A retry would not help there, because it could
+ * not overtake the first request.
+ */
 const DEVICE_TIMEOUTS = 5;
 /**
  * How many timeouts a device waits for a single server that answers its pings. Such a server loses no request, but when a
@@ -34,7 +37,7 @@ export interface LoggedIn {
   readonly server: PoolServer;
   readonly transport: BusTransport;
   readonly nats: NatsConnection;
-  /** Whether the server sent a nonce. Its later updates of `info` have none. */
+  /** Whether the server sent a nonce. This is stored separately, because later updates of `info` have no nonce. */
   readonly gotNonce: boolean;
 }
 
@@ -119,12 +122,15 @@ export class Connection implements LoggedIn {
     const flushed = this.nats.flush();
     const { uploadsUntilMs } = this.transport;
     await flushed;
-    // The upload has finished sooner than on the slowest link. So silence counts again, unless another large message
-    // has followed.
+    // The upload has finished, so the estimate of its end is dropped and the server's silence counts again. The
+    // estimate stays if another large message has followed.
     if (this.transport.uploadsUntilMs === uploadsUntilMs) this.transport.uploadsUntilMs = 0;
   }
 
-  /** Makes a call of the NATS packages. A lost connection fails it at once, where they would wait for their timeout. */
+  /**
+   * Calls a function of the NATS packages. A lost connection fails the call at once, whereas the packages would wait
+   * for their timeout.
+   */
   async call<T>(send: () => Promise<T>): Promise<T> {
     if (!this.isOpen) throw connectionLostError();
     const { promise, resolve, reject } = Promise.withResolvers<T>();
@@ -138,7 +144,10 @@ export class Connection implements LoggedIn {
     }
   }
 
-  /** Fails when the connection ends, or when the timeout has passed and the answer is not merely late: see `backlog.ts`. */
+  /**
+   * Sends a request and returns its answer. It fails when the connection ends, or when the timeout has passed and the
+   * answer is not merely late: see `backlog.ts`.
+   */
   async request(request: OutgoingRequest, timeoutMs: number): Promise<Msg> {
     if (!this.isOpen) throw connectionLostError();
     const outcome = Promise.withResolvers<Msg>();
@@ -175,8 +184,9 @@ export class Connection implements LoggedIn {
   }
 
   /**
-   * A server that is cut off announces only itself, just when the client needs the others. So that announcement is
-   * ignored. The package keeps only the latest announcement, which is why this looks after every call.
+   * Remembers the addresses that the server has announced for its cluster. A server that is cut off announces only
+   * itself, just when the client needs the others, so that announcement is ignored. The package keeps only the latest
+   * announcement, which is why this runs after every call.
    */
   #noteAnnouncement(): void {
     const { info } = this;

@@ -11,13 +11,19 @@ import type { BusBounds } from "../nats_settings.ts";
 
 /** Silence before a ping, in ping intervals: 35 s, just above the time between two heartbeats. */
 const QUIET_INTERVALS = 1.75;
-/** The same on a metered link: 150 s, just above the time between the server's own pings. */
+/**
+ * Silence before a ping on a metered link, in ping intervals: 150 s, just above the time between the server's own
+ * pings.
+ */
 const METERED_QUIET_INTERVALS = 7.5;
 /** On a metered link, the wait for an answer before a ping, in ping intervals: 5 s, as long as on any other link. */
 const ASKED_INTERVALS = 0.25;
-/** Connections in a row that must be closed after the same silence, give or take a second, to show an idle timeout. */
+/**
+ * What proves that a proxy closes idle connections: this many connections in a row have ended after the same silence,
+ * within the tolerance.
+ */
 const IDLE_TIMEOUT_PROOF = { closings: 3, toleranceMs: 1_000 };
-/** The part of such a timeout after which a device pings. */
+/** The fraction of a proxy's idle timeout after which a device pings. */
 const IDLE_TIMEOUT_SHARE = 0.8;
 
 interface KeptLink {
@@ -55,7 +61,10 @@ export class Keepalive {
     return METERED_QUIET_INTERVALS * this.#bounds.pingIntervalMs + this.#answerMs();
   }
 
-  /** Drops a link after 60 s of silence. On an idle metered link it is 175 s. */
+  /**
+   * Pings a quiet link, and drops it after 60 s of silence, or 175 s if it is idle and metered. Runs until the signal
+   * aborts.
+   */
   async run(signal: AbortSignal): Promise<void> {
     const [link, clock] = [this.#link, this.#clock];
     while (!signal.aborted) {
@@ -72,8 +81,8 @@ export class Keepalive {
   }
 
   /**
-   * Pings soon if no answer comes. On a metered link, the device would turn `Stale` before the usual long silence has
-   * passed.
+   * Records that a request was sent, so that a metered link is pinged soon if no answer comes. Otherwise the device
+   * would turn `Stale` before the long silence that such a link is allowed has passed.
    */
   expectAnswer(): void {
     if (!this.#link.isMetered() || this.#askedAtMs > this.#link.heardAtMs()) return;

@@ -16,7 +16,10 @@ import type { ResolvedBusOptions } from "../nats_settings.ts";
 
 /** Time per device over which a fleet spreads its reconnects, in ms: about the server's CPU time for one. */
 export const RECONNECT_SPREAD_PER_DEVICE_MS = 5;
-/** Longest such spread, in ms: a device is back before its missing heartbeats make it stale. */
+/**
+ * The longest time over which a fleet spreads its reconnects, in ms: a device is back before its missing heartbeats
+ * make it stale.
+ */
 export const RECONNECT_SPREAD_MAX_MS = 45_000;
 /** Doublings of a device's pause while a server accepts connections but stalls: 2 to 3 minutes at most. */
 const STALLED_DOUBLINGS_MAX = 2;
@@ -26,7 +29,10 @@ const SEARCH_DOUBLINGS_MAX = 4;
 /** Why a connection or an attempt ended. `stalled`: it reached the server, and failed only after a long wait. */
 export type EndCause = "refused" | "stalled" | "expired" | "other";
 
-/** The estimate shrinks slowly, because an early heartbeat or a fleet that is still returning counts too few. */
+/**
+ * The lowest factor by which one heartbeat changes the estimate of the fleet's size. The estimate shrinks slowly,
+ * because an early heartbeat or a fleet that is still reconnecting counts too few devices.
+ */
 const ESTIMATE_DECAY = 0.98;
 
 type PaceOptions = Pick<ResolvedBusOptions, "backoff" | "deviceId">;
@@ -37,17 +43,17 @@ export class ReconnectPace {
   #stalls = 0;
   /** Connections in a row that have ended soon after their login. */
   #shortConnections = 0;
-  /** 0 until the second heartbeat. */
+  /** The estimated number of online devices. It is 0 until the second heartbeat. */
   #devices = 0;
   #revision: number | null = null;
-  /** Heartbeats since the one with that revision. */
+  /** The number of heartbeats sent since the one that was stored at `#revision`. */
   #unacknowledged = 0;
 
   constructor(options: PaceOptions) {
     this.#options = options;
   }
 
-  /** No pause is longer, as long as the estimate of the fleet's size stays the same. */
+  /** The upper bound of a pause between attempts, for the current estimate of the fleet's size. */
   get longestPauseMs(): number {
     return Math.max(this.#options.backoff.maxMs, this.#spreadMs()) * 2 ** STALLED_DOUBLINGS_MAX;
   }
@@ -67,8 +73,9 @@ export class ReconnectPace {
   }
 
   /**
-   * A login does not prove that a route works. A connection is good once it has worked for as long as the longest backoff,
-   * because dialing again at once then costs no more than an outage does.
+   * Whether a connection has lasted long enough to show that its route works, which a login alone does not. It must
+   * have worked for as long as the longest backoff, because dialing again at once then costs no more than an outage
+   * does.
    */
   isGood(workedForMs: number): boolean {
     return workedForMs >= this.#options.backoff.maxMs;
@@ -82,8 +89,9 @@ export class ReconnectPace {
   }
 
   /**
-   * The pause before a client whose server has no leader looks for another server. A program keeps its pace, because
-   * programs are few and the fleet needs them. It also looks first, so that the devices find it at work when they move.
+   * The pause before a client whose server has no leader looks for another server. Only devices back off, because the
+   * other programs are few and the fleet needs them. Those programs also look sooner, so that they are already working
+   * when the devices move.
    *
    * @param searches How often it has looked in vain
    */
@@ -101,7 +109,8 @@ export class ReconnectPace {
     // An overloaded auth callout looks like a refusal, and quick retries would keep it overloaded.
     const usualMs = backoffMs(cause === "refused" ? Infinity : failures, backoff);
     if (cause !== "stalled") return usualMs;
-    // A server that is too slow for the spread wastes its time on handshakes that time out, until fewer arrive.
+    // An overloaded server wastes its time on handshakes that time out, so each stall spreads the attempts over a
+    // longer time.
     const spreadMs = this.#devices === 0 ? backoff.maxMs : this.#spreadMs();
     return Math.max(usualMs, backoff.random() * spreadMs * 2 ** Math.min(++this.#stalls, STALLED_DOUBLINGS_MAX));
   }
@@ -114,7 +123,8 @@ export class ReconnectPace {
       this.#pauses++;
       // One short connection is no pattern yet: the server may just have restarted soon after the login.
       const usualMs = backoffMs(this.#shortConnections - 1, backoff);
-      // A reload logs devices out with the error of a refusal. An expired login concerns this device alone.
+      // A server reload logs all devices out with the same error as a refusal, so those reconnects are spread too. An
+      // expired login concerns this device alone.
       return Math.max(usualMs, cause === "expired" ? 0 : backoff.random() * spreadMs);
     }
     // Each device waits for the whole spread, which keeps its position in the spread. So devices arrive evenly,

@@ -31,7 +31,7 @@ export interface FirstConnection {
 }
 
 interface Owner {
-  /** Read for each attempt, since the servers and CAs can change. */
+  /** The options are read again for each attempt, because the servers and CAs can change. */
   readonly options: ResolvedBusOptions;
   emit(status: BusStatus): void;
 }
@@ -96,7 +96,10 @@ export class Reconnector {
     return untilStranded(watched, systemClock, signal);
   }
 
-  /** Ends the connection itself if its server is cut off. @returns the connection to a working server in that case */
+  /**
+   * Waits for the connection to end. If its server is cut off from the cluster, this ends the connection and returns a
+   * connection to a working server. Otherwise it returns null.
+   */
   async #untilEnded(signal: AbortSignal): Promise<Connection | null> {
     const connection = this.#connection;
     this.pool.onConnected(connection.server);
@@ -132,7 +135,7 @@ export class Reconnector {
     return cause;
   }
 
-  /** @returns null once the signal has aborted */
+  /** Tries one server after another until a login succeeds. Returns null once the signal has aborted. */
   async #connectAgain(signal: AbortSignal): Promise<Connection | null> {
     if (signal.aborted) return null;
     let cause = await this.#endCause();

@@ -26,7 +26,7 @@ const NO_RESPONDERS = 503;
 export class RequestInbox {
   readonly #nats: Pick<NatsConnection, "publish" | "subscribe">;
   readonly #inbox: string;
-  /** By reply subject, oldest first. */
+  /** The unanswered requests by reply subject, oldest first. */
   readonly #waiting = new Map<string, { readonly subject: string; readonly outcome: PendingRequest }>();
   #subscription: Subscription | undefined;
   #sent = 0;
@@ -36,7 +36,11 @@ export class RequestInbox {
     this.#inbox = createInbox(inboxPrefix);
   }
 
-  /** @returns a function that forgets the request, for a caller that stops waiting */
+  /**
+   * Publishes a request, whose answer will settle `outcome`.
+   *
+   * @returns a function that forgets the request, for a caller that stops waiting
+   */
   send({ subject, data, headers }: OutgoingRequest, outcome: PendingRequest): () => void {
     this.#subscription ??= this.#nats.subscribe(`${this.#inbox}.*`, {
       callback: (error, message) => error === null ? this.#onAnswer(message) : this.#onInboxDenied(error),
@@ -48,8 +52,8 @@ export class RequestInbox {
   }
 
   /**
-   * The server's denial names only a subject. The server handles requests in order, so it means the oldest request with
-   * that subject.
+   * Rejects the request that the server has denied. The denial names only a subject. The server handles requests in
+   * order, so the denied request is the oldest one with that subject.
    */
   onPublishDenied(subject: string, error: Error): void {
     for (const [reply, request] of this.#waiting) {
@@ -68,7 +72,7 @@ export class RequestInbox {
     else request.outcome.resolve(message);
   }
 
-  /** The next request subscribes again, since permissions can change. */
+  /** Rejects all waiting requests. The next request subscribes again, since permissions can change. */
   #onInboxDenied(error: Error): void {
     this.#subscription = undefined;
     for (const { outcome } of this.#waiting.values()) outcome.reject(error);

@@ -11,13 +11,13 @@ import type { Clock } from "../../deadline.ts";
 interface Watched {
   /** When a server last sent anything, or an attempt to connect last began, by the monotonic clock. */
   activeAtMs(): number;
-  /** The longest time between two such events while everything works as designed. */
+  /** The longest time for which `activeAtMs` stays the same while everything works as designed. */
   longestRestMs(): number;
 }
 
 /**
- * Resolves with true once nothing has happened in two periods in a row, or with false when the signal aborts. One
- * period is not enough, because a process that was suspended misses a period without any fault.
+ * Resolves with true once nothing has happened for two periods of `longestRestMs` in a row, or with false when the
+ * signal aborts. One period is not enough, because a process that was suspended misses a period without any fault.
  */
 export async function untilStranded(watched: Watched, clock: Clock, signal: AbortSignal): Promise<boolean> {
   for (let idlePeriods = 0; idlePeriods < 2;) {

@@ -1,6 +1,7 @@
 /**
- * Asks a server of a cluster whether it is of use. A server that is cut off from the others still accepts logins and
- * answers pings, so each login sends a request that it is permitted to send, and that needs the rest of the cluster.
+ * Asks a server of a cluster whether it can reach the other servers. A server that is cut off from the others still
+ * accepts logins and answers pings, so each login sends a request that it is permitted to send, and that needs the rest
+ * of the cluster.
  *
  * A timeout is no reason to leave the server, because it may come from a slow link or an overloaded cluster, which more
  * handshakes would only harm. The price is that a device waits until the server has closed a route that went silent.
@@ -15,8 +16,9 @@ import { errors, headers } from "../nats_core.ts";
 import type { ResolvedBusOptions } from "../nats_settings.ts";
 
 /**
- * `leaderless`: the server says that it reaches no leader, which is also true during an election. `unknown`: there was
- * no answer, as on a slow link or from an overloaded cluster. `denied`: this login may not ask.
+ * The result of checking a server. `leaderless`: the server says that it reaches no leader, which is also true during
+ * an election. `unknown`: there was no answer, as on a slow link or from an overloaded cluster. `denied`: this login
+ * may not ask.
  */
 export type ServerState = "working" | "leaderless" | "unknown" | "denied";
 
@@ -25,7 +27,7 @@ interface Answer {
   readonly cluster?: { readonly leader?: string };
 }
 
-/** Never throws, and changes nothing on the server. */
+/** Checks whether the connection's server reaches its cluster. It never throws, and changes nothing on the server. */
 export async function checkServer(connection: Connection, options: ResolvedBusOptions): Promise<ServerState> {
   const { bounds: { requestTimeoutMs }, deviceId, serverCheck } = options;
   try {
@@ -38,15 +40,19 @@ export async function checkServer(connection: Connection, options: ResolvedBusOp
   }
 }
 
-/** Any other error, such as a missing bucket, comes from a leader and so proves that the server reaches one. */
+/**
+ * Interprets the answer to a check. An error that is not about the leader, such as a missing bucket, comes from a
+ * leader and so proves that the server reaches one.
+ */
 function stateOf({ cluster, error }: Answer): ServerState {
   if (error !== undefined) return NO_LEADER_CODES.has(error.err_code ?? 0) ? "leaderless" : "working";
   return cluster !== undefined && !cluster.leader ? "leaderless" : "working";
 }
 
 /**
- * Any replica answers a device's reads, but only a leader receives its writes. This write expects a stream that does not
- * exist, so the leader refuses it without storing or replicating anything.
+ * Checks for a leader with the permissions of a device. Any replica answers a device's reads, but only a leader
+ * receives its writes. This write expects a stream that does not exist, so the leader refuses it without storing or
+ * replicating anything.
  */
 async function sendRefusedWrite(connection: Connection, deviceId: string, timeoutMs: number): Promise<Answer> {
   const expectation = headers();

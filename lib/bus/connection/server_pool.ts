@@ -19,7 +19,7 @@ export class ServerPool {
   readonly #random: () => number;
   #configured: readonly string[];
   #announced: readonly PoolServer[] = [];
-  /** By URL: the attempts since the server last worked. */
+  /** The number of attempts on each server since it last worked, by URL. */
   #attempts = new Map<string, number>();
   /** The URLs tried in this round. */
   readonly #tried = new Set<string>();
@@ -57,8 +57,8 @@ export class ServerPool {
   }
 
   /**
-   * Each round tries every server once. Within a route, servers that keep failing come last. Ties are broken at random,
-   * to spread a fleet over a cluster.
+   * Picks the next server to dial. Each round tries every server once. Within a route, servers that keep failing come
+   * last. Ties are broken at random, to spread a fleet over a cluster.
    */
   next(): PoolServer {
     const servers = this.#servers();
@@ -81,7 +81,8 @@ export class ServerPool {
    */
   startRound({ url }: PoolServer): void {
     this.#tried.clear();
-    // That server is the most likely to be down, so it comes after the servers that were never tried.
+    // The server that the client has just left is the most likely to be down, so it comes after the servers that were
+    // never tried.
     this.#attempts.set(url, 1);
   }
 

@@ -21,7 +21,7 @@ import type { ServerPool } from "./server_pool.ts";
 const CHECKS_PER_WAIT = 4;
 
 interface Client {
-  /** Read for each attempt, since the servers and CAs can change. */
+  /** The options are read again for each attempt, because the servers and CAs can change. */
   readonly options: ResolvedBusOptions;
   readonly pool: ServerPool;
   readonly authenticate: Authenticator;
@@ -45,13 +45,13 @@ export async function watchServer(
   current.onNoResponders = () => noResponders.wake();
   while (!signal.aborted) {
     if (deviceId === undefined) {
-      // Some programs send no request for hours. There are few programs, so they can afford to ask.
+      // Programs other than the agent poll their server, because some send no request for hours, and they are few.
       await pause(systemClock, leaderlessMs / CHECKS_PER_WAIT, signal);
       const state = await checkServer(current, client.options);
       if (state === "denied") return null;
       if (state !== "leaderless") continue;
     } else {
-      // Devices are too many for that. They wait until nobody receives a heartbeat or another request of theirs.
+      // Devices are too many to poll. A device waits until a heartbeat or another request finds no responder.
       await noResponders.untilWoken(signal);
     }
     for (let searches = 0;; searches++) {
@@ -66,7 +66,12 @@ export async function watchServer(
   return null;
 }
 
-/** For a command, which cannot wait out an election first. @returns the connection to use */
+/**
+ * Switches to a working server at once if the current server has no leader. This is for commands, which cannot wait for
+ * an election first.
+ *
+ * @returns the connection to use
+ */
 export async function leaveIfCutOff(
   current: Connection,
   client: Client,
@@ -79,8 +84,8 @@ export async function leaveIfCutOff(
 }
 
 /**
- * Tries the other servers until one takes up the login. Stopping there means that a cluster without a quorum sees at most
- * one login for each search. The next search begins with another server.
+ * Tries the other servers until one accepts or refuses the login. Stopping there means that a cluster without a quorum
+ * sees at most one login for each search. The next search begins with another server.
  *
  * @returns a connection to that server if it works, or else null
  */

@@ -20,9 +20,9 @@ import { type FirstConnection, Reconnector } from "../connection/reconnector.ts"
 import type { OutgoingRequest } from "../connection/request_inbox.ts";
 
 interface BusRequest extends OutgoingRequest {
-  /** For error messages: "read device-info/device-1". */
+  /** The action, for error messages: "read device-info/device-1". */
   readonly what: string;
-  /** A write that gets no answer has an unknown outcome. */
+  /** Whether the request is a write. A write that gets no answer has an unknown outcome. */
   readonly isWrite?: boolean;
   /** The server's time to answer, which a slow link prolongs. Default: the request timeout of the bounds. */
   readonly timeoutMs?: number | undefined;
@@ -31,7 +31,7 @@ interface BusRequest extends OutgoingRequest {
 type ApiAnswer = Readonly<Record<string, unknown>> & { readonly error?: ApiError };
 
 export class BusCore {
-  /** {@link setEndpoints} replaces them. */
+  /** The current options. {@link setEndpoints} replaces this object. */
   options: ResolvedBusOptions;
   /** Buckets whose leader this login may not ask. Forgotten with the connection, since permissions can change. */
   readonly leaderReadsDenied = new Set<BucketName>();
@@ -114,8 +114,8 @@ export class BusCore {
   }
 
   /**
-   * The daemons start over when they see `closed`: the agent and the auth callout exit, and the other programs open a
-   * new connection.
+   * Closes the bus if its reconnect loop has stalled. The daemons start over when they see `closed`: the agent and the
+   * auth callout exit, and the other programs open a new connection.
    */
   async #giveUpIfStranded(): Promise<void> {
     if (!await this.#reconnector.untilStranded(this.closing)) return;
@@ -123,7 +123,11 @@ export class BusCore {
     await this.close();
   }
 
-  /** @throws {FleetError} `E_BUS_CLOSED`, `E_BUS_UNREACHABLE` */
+  /**
+   * Throws unless the bus is connected.
+   *
+   * @throws {FleetError} `E_BUS_CLOSED`, `E_BUS_UNREACHABLE`
+   */
   requireConnected(what: string): void {
     if (this.closing.aborted) throw busError("E_BUS_CLOSED", `Cannot ${what}: the connection is closed`);
     if (!this.connected) throw busError("E_BUS_UNREACHABLE", `Cannot ${what}: not connected to NATS`);
@@ -144,7 +148,7 @@ export class BusCore {
     }
   }
 
-  /** Fails as {@link call} does. */
+  /** Sends a request and returns its answer. It fails as {@link call} does. */
   async request(request: BusRequest): Promise<Msg> {
     const { subject, what, isWrite = false, timeoutMs = this.options.bounds.requestTimeoutMs } = request;
     const viewer = readOnlyUser(this.options.auth);
@@ -165,8 +169,8 @@ export class BusCore {
   }
 
   /**
-   * For a reader that has received nothing for `timeoutMs`: the messages that it expects may be queued behind other
-   * messages.
+   * Waits until what the server has sent so far has arrived. A reader calls this after `timeoutMs` without a message,
+   * because the messages that it expects may be queued behind others.
    */
   untilBacklogArrived(timeoutMs: number): Promise<void> {
     return this.#reconnector.connection.untilBacklogArrived(timeoutMs);
@@ -234,7 +238,10 @@ export class BusCore {
   }
 }
 
-/** Matches a key, a filter, or else the whole bucket. The server answers a bare `>` without searching its keys. */
+/**
+ * The subject that matches a key, a filter, or else the whole bucket. The server answers a bare `>` without searching
+ * its keys.
+ */
 export function searchSubject(bucket: BucketName, filter: string | undefined): string {
   return filter === undefined ? ">" : keySubject(bucket, filter);
 }
@@ -243,7 +250,11 @@ function directGetSubject(apiPrefix: string, bucket: BucketName, filter: string 
   return `${apiPrefix}.DIRECT.GET.${streamName(bucket)}.${searchSubject(bucket, filter)}`;
 }
 
-/** @throws {FleetError} `E_BUS_REJECTED` unless the message is a JSON object */
+/**
+ * Parses a server's answer.
+ *
+ * @throws {FleetError} `E_BUS_REJECTED` unless the message is a JSON object
+ */
 export function parseJsonAnswer(message: Msg, what: string): ApiAnswer {
   try {
     const answer = message.json<unknown>();

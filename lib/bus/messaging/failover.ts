@@ -13,8 +13,9 @@ const FAILOVER_TIMEOUT_MIN_MS = 1_000;
 const FAILOVER_PAUSE_MS = 250;
 
 /**
- * A request meant for a dead server is never answered, so attempts within the window time out early. One more attempt
- * follows with the full timeout, in case the server is merely slow. A single server gets only that one.
+ * Repeats `attempt` for up to `windowMs` while a cluster has no leader or does not answer. A request meant for a dead
+ * server is never answered, so these attempts time out early. One last attempt has the full timeout, in case the server
+ * is merely slow. Outside a cluster, only that last attempt is made.
  *
  * Not for writes: the read that justified a write would be old by the time it is applied.
  */

@@ -21,7 +21,10 @@ export class LastingSubscription implements Disposable {
   readonly #unlisten: () => void;
   #current: Subscription | undefined;
 
-  /** It subscribes before any code that waits for a connection runs again, so that code misses no message. */
+  /**
+   * Subscribes now and after each reconnect. That happens before any code that waits for the connection resumes, so
+   * such code misses no message.
+   */
   constructor(core: BusCore, subscriber: Subscriber) {
     this.#core = core;
     this.#subscriber = subscriber;

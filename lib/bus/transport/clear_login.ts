@@ -9,12 +9,16 @@
 import type { Logger } from "../../log.ts";
 import type { Bus } from "../port.ts";
 
-/** Follows "your" or "the device's" in a message. */
+/** The text of the warning. It follows "your" or "the device's" in a message. */
 export const CLEAR_LOGIN = "login is sent to NATS unencrypted, so anyone on the network path can steal it";
 
 export const CLEAR_LOGIN_HINT = "enable TLS on the server and use a URL that starts with tls://";
 
-/** Checks now and after each reconnect. @returns a function that stops checking */
+/**
+ * Logs a warning if the login was sent unencrypted. It checks now and after each reconnect.
+ *
+ * @returns a function that stops checking
+ */
 export function warnOfClearLogin(bus: Pick<Bus, "loginInClear" | "onStatus">, log: Pick<Logger, "warn">): () => void {
   const check = () => {
     if (bus.loginInClear) log.warn(`the ${CLEAR_LOGIN}`, { hint: CLEAR_LOGIN_HINT });

@@ -20,7 +20,7 @@ import { isLoopbackAddress } from "./clear_login.ts";
 import type { Endpoints } from "../nats_settings.ts";
 import { type ByteStream, HttpRefusal, openTunnel, openWebSocket } from "./websocket.ts";
 
-/** First line of a NATS server that is read, in bytes: a large cluster's greeting lists its servers. */
+/** Maximum size of a NATS server's greeting, in bytes: a large cluster's greeting lists its servers. */
 export const NATS_INFO_MAX_BYTES = 64 * 1_024;
 /** Most greetings fit into one read of this size. */
 const GREETING_READ_BYTES = 1_024;
@@ -42,7 +42,7 @@ export interface DialContext extends Omit<Endpoints, "servers"> {
   readonly tlsRequired: boolean;
   /** Reports progress, so that a timeout can name its step. */
   readonly onStep: (step: ConnectStep) => void;
-  /** Dialing fails at this server's greeting, which spares it a handshake and a login. */
+  /** A server not to connect to. Dialing fails at its greeting, which spares that server a handshake and a login. */
   readonly avoidedServerId?: string | undefined;
   /** Returns the IP addresses of a name. Default: the system's resolver. */
   readonly addressesOf?: (hostname: string) => Promise<string[]>;
@@ -51,8 +51,8 @@ export interface DialContext extends Omit<Endpoints, "servers"> {
 export interface Dialed {
   readonly conn: ByteStream;
   /**
-   * Received before TLS starts, except over a WebSocket. If TLS is required, the servers that it announces are left
-   * out.
+   * The server's `INFO` line. It is received before TLS starts, except over a WebSocket. If TLS is required, the
+   * servers that it announces are left out.
    */
   readonly greeting: Uint8Array;
   readonly encrypted: boolean;
@@ -79,7 +79,7 @@ interface Greeted {
  * @throws {BusConnectError} with the step that failed
  */
 export async function dial(target: DialTarget, context: DialContext): Promise<Dialed> {
-  // Read these first: the server allows two seconds for the handshake, and a slow device needs all of it.
+  // The CAs are read first: the server allows two seconds for the handshake, and a slow device needs all of that time.
   const authorities = context.tlsRequired ? readAuthorities(context) : null;
   const { conn, greeting } = await greetAnyAddress(target, context);
   using _ = onAbort(context.signal, () => closeQuietly(conn));
@@ -109,8 +109,9 @@ export async function dial(target: DialTarget, context: DialContext): Promise<Di
 }
 
 /**
- * The runtime tries the addresses of a name only until one accepts the connection. A proxy without a server behind it
- * accepts and then hangs up, so the other addresses get their turn here.
+ * Connects to the first address of a name that sends a NATS greeting. The runtime tries the addresses of a name only
+ * until one accepts the connection. A proxy without a server behind it accepts and then hangs up, so the other
+ * addresses get their turn here.
  *
  * @throws the failure of the first address
  */
@@ -131,7 +132,7 @@ async function greetAnyAddress(target: DialTarget, context: DialContext): Promis
   }
 }
 
-/** Closes the connection if it fails. */
+/** Reads the server's greeting, and closes the connection on failure. */
 async function awaitGreeting(conn: Deno.TcpConn, context: DialContext): Promise<Greeted> {
   using _ = onAbort(context.signal, () => closeQuietly(conn));
   try {
@@ -143,8 +144,9 @@ async function awaitGreeting(conn: Deno.TcpConn, context: DialContext): Promise<
 }
 
 /**
- * A full server sends its error in plain text right after the greeting. If the handshake has begun by then, the runtime
- * has consumed that text, so a second connection without TLS has to read it.
+ * Checks whether a server has reached its limit of connections. A full server sends its error in plain text right after
+ * the greeting. If the handshake has begun by then, the runtime has consumed that text, so a second connection without
+ * TLS has to read it.
  */
 async function saysThatItIsFull({ hostname, port }: Deno.NetAddr, signal: AbortSignal): Promise<boolean> {
   let conn: Deno.TcpConn | undefined;
@@ -166,8 +168,9 @@ async function saysThatItIsFull({ hostname, port }: Deno.NetAddr, signal: AbortS
 }
 
 /**
- * Servers announce IP addresses by default, which few certificates name. So an announced server may instead show a
- * certificate for the configured host, which the login is entrusted to anyway.
+ * Dials a server that the cluster has announced. Servers announce IP addresses by default, which few certificates name.
+ * So an announced server may instead show a certificate for the configured host, which the login is entrusted to
+ * anyway.
  */
 export async function dialAnnounced(target: DialTarget, configuredHost: string, context: DialContext): Promise<Dialed> {
   const { hostname, port } = target;
@@ -240,7 +243,10 @@ function explainRefusal(error: unknown, refusals: Refusals): string {
   return meaning === undefined ? errorText(error) : `${errorText(error)}, ${meaning}`;
 }
 
-/** The proxy resolves the server's name: such a site often has no outside DNS. */
+/**
+ * Opens a tunnel through an HTTP proxy. The proxy resolves the server's name, because a site with a proxy often has no
+ * outside DNS.
+ */
 async function connectThrough(proxy: Proxy, hostAndPort: string, context: DialContext): Promise<Deno.TcpConn> {
   const { hostname, port } = proxy;
   let conn: Deno.TcpConn | undefined;
@@ -259,7 +265,11 @@ async function connectThrough(proxy: Proxy, hostAndPort: string, context: DialCo
   }
 }
 
-/** @returns the connection, and all addresses of the name */
+/**
+ * Resolves the server's name and connects without a proxy.
+ *
+ * @returns the connection, and all addresses of the name
+ */
 async function connectDirectly(target: DialTarget, context: DialContext) {
   context.onStep("dns");
   const addresses = await resolveName(target.hostname, context);
@@ -272,7 +282,7 @@ export function dialTargetOf(url: string): DialTarget {
   return { hostname: hostOf(url), port: Number(new URL(url).port || NATS_DEFAULT_PORT), tlsName: "" };
 }
 
-/** Without the brackets of an IPv6 address. */
+/** The host of a URL, without the brackets of an IPv6 address. */
 export function hostOf(url: string): string {
   return new URL(url).hostname.replace(/^\[|\]$/g, "");
 }
@@ -285,7 +295,7 @@ export function closeQuietly(conn: ByteStream | undefined): void {
   }
 }
 
-/** @returns nothing for an IP address */
+/** Resolves a name with the system's resolver. Returns an empty list for an IP address. */
 async function lookUpAddresses(hostname: string): Promise<string[]> {
   if (isIP(hostname) !== 0) return [];
   return (await lookup(hostname, { all: true })).map(({ address }) => address);
@@ -305,8 +315,8 @@ async function resolveName(
 }
 
 /**
- * If the signal aborts just as the connection opens, the runtime calls `throwIfAborted` and loses the open socket. So it gets
- * a signal on which that does nothing, and the socket is closed here.
+ * Opens a TCP connection. If the signal aborts just as the connection opens, the runtime calls `throwIfAborted` and
+ * leaks the open socket. So the runtime gets a signal on which that method does nothing, and the socket is closed here.
  */
 async function connectTcp(hostname: string, port: number, signal: AbortSignal): Promise<Deno.TcpConn> {
   signal.throwIfAborted();
@@ -346,7 +356,7 @@ async function readGreeting(
   return greeting;
 }
 
-/** @returns the line, and any bytes that arrived with it */
+/** Reads up to the first line feed. Returns the line, and any bytes that arrived with it. */
 async function readFirstLine(conn: ByteStream): Promise<Uint8Array> {
   const buffer = new Uint8Array(GREETING_READ_BYTES);
   let bytes = Buffer.alloc(0);
@@ -383,7 +393,10 @@ async function readOrFail(conn: ByteStream, buffer: Uint8Array): Promise<number 
   }
 }
 
-/** Stripped from errors: a persistent problem is logged only once if its text stays the same. */
+/**
+ * Matches the current time in a certificate error. The time is removed, because a persistent problem is logged only
+ * once if its text stays the same.
+ */
 const VERIFICATION_TIME_REGEXP = /: verification time \d+ .*/;
 
 async function openTls(

@@ -20,7 +20,10 @@ const READ_BUFFER_BYTES = { first: 2_048, max: 65_536 };
 const LINE_FEED = 0x0a;
 /** The slowest link that is supported, in bytes per ms: 32 kbit/s. */
 const SLOWEST_LINK_BYTES_PER_MS = 4;
-/** A smaller frame leaves even that link within a few seconds, which every timeout allows for. In bytes. */
+/**
+ * The size from which a frame's upload time is tracked, in bytes. Even the slowest link sends a smaller frame within a
+ * few seconds, which every timeout allows for.
+ */
 const LARGE_FRAME_BYTES = 16 * 1_024;
 
 /** The bytes of one connection to one server. */
@@ -28,8 +31,8 @@ export class BusTransport implements ProtocolStream {
   /** When the server last sent anything, by the monotonic clock. */
   heardAtMs = systemClock.monotonicMs();
   /**
-   * When the last large frame will have left on the slowest link, by the same clock. The kernel takes a frame at once and
-   * does not tell how much of it has left, and the server has nothing to say until all of it has arrived.
+   * When the last large frame will have left on the slowest link, by the monotonic clock. The kernel takes a frame at
+   * once and does not tell how much of it has left, and the server has nothing to say until all of it has arrived.
    */
   uploadsUntilMs = 0;
   readonly #dialed: Dialed;
@@ -42,7 +45,7 @@ export class BusTransport implements ProtocolStream {
     this.#dialed = dialed;
   }
 
-  /** Resolves with the reason. */
+  /** Resolves when the connection has ended, with the reason. */
   get ended(): Promise<string> {
     return this.#ended.promise;
   }
@@ -116,7 +119,7 @@ export class BusTransport implements ProtocolStream {
     }
   }
 
-  /** Only the first call has an effect. */
+  /** Closes the connection. Only the first call has an effect. */
   end(reason = "the connection was closed"): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;

@@ -15,7 +15,7 @@ export type ByteStream = Pick<Deno.Conn, "close" | "read" | "write">;
 
 /** Maximum size of a response's status line and headers, in bytes: proxies add cookies and policies. */
 const HEAD_MAX_BYTES = 32 * 1_024;
-/** The most that a frame's 16-bit length can hold. Longer writes take several frames. */
+/** The largest payload that a frame's 16-bit length can express. Longer writes take several frames. */
 const PAYLOAD_MAX_BYTES = 0xffff;
 const CONTROL_PAYLOAD_MAX_BYTES = 125;
 const ACCEPT_GUID = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
@@ -24,10 +24,10 @@ const OPCODE = { binary: 2, close: 8, ping: 9, pong: 10 };
 const FINAL = 0x80;
 const RESERVED = 0x70;
 const MASKED = 0x80;
-/** In place of a length, these announce one of 16 or 64 bits. */
+/** The values of a frame's length byte which mean that a length of 16 or 64 bits follows. */
 const [LENGTH_16, LENGTH_64] = [126, 127];
 
-/** A response with another status than the one that lets the connection go on. */
+/** An HTTP response that refuses a proxy tunnel or a WebSocket upgrade. */
 export class HttpRefusal extends Error {
   readonly status: number;
 
@@ -53,7 +53,11 @@ export async function openTunnel(conn: ByteStream, proxy: URL, hostAndPort: stri
   if (status < 200 || status > 299) throw new HttpRefusal(status);
 }
 
-/** @throws {HttpRefusal} or any error of the connection */
+/**
+ * Upgrades a connection to WebSocket.
+ *
+ * @throws {HttpRefusal} or any error of the connection
+ */
 export async function openWebSocket(conn: ByteStream, url: URL): Promise<ByteStream> {
   const key = randomBytes(16).toString("base64");
   const { head, status } = await exchange(conn, [
@@ -72,7 +76,10 @@ export async function openWebSocket(conn: ByteStream, url: URL): Promise<ByteStr
   return new WebSocketStream(conn);
 }
 
-/** Reads byte by byte, because what follows the head belongs to the next protocol. */
+/**
+ * Sends an HTTP request, and reads the head of the response. It reads byte by byte, because what follows the head
+ * belongs to the next protocol.
+ */
 async function exchange(conn: ByteStream, request: readonly string[]): Promise<{ head: string; status: number }> {
   await writeAll(conn, Buffer.from([...request, "User-Agent: harmony-fleet", "\r\n"].join("\r\n")));
   const byte = Buffer.alloc(1);
@@ -86,14 +93,17 @@ async function exchange(conn: ByteStream, request: readonly string[]): Promise<{
   return { head, status: Number(head.split(" ", 2)[1]?.slice(0, 3)) };
 }
 
-/** NATS ignores the boundaries of messages, so payloads pass through as they arrive and no frame is held in memory. */
+/**
+ * The payloads of a WebSocket as one stream of bytes. NATS ignores the boundaries of messages, so payloads pass through
+ * as they arrive and no frame is buffered.
+ */
 class WebSocketStream implements ByteStream {
   readonly #conn: ByteStream;
   /** What is left of the current frame's payload. */
   #leftBytes = 0;
   /**
-   * Keeps a pong out of the middle of another frame. Unlike a `Mutex`, it fails every write after one that has failed,
-   * because that one may have left half a frame on the wire.
+   * The queue of writes, which keeps a pong out of the middle of another frame. Unlike a `Mutex`, it fails every write
+   * after one that has failed, because that one may have left half a frame on the wire.
    */
   #sending = Promise.resolve();
 
@@ -119,7 +129,7 @@ class WebSocketStream implements ByteStream {
     return payload.length;
   }
 
-  /** Skips the closing handshake, which would never finish on a silent link. */
+  /** Closes the connection without the closing handshake, which would never finish on a silent link. */
   close(): void {
     this.#conn.close();
   }
@@ -141,7 +151,7 @@ class WebSocketStream implements ByteStream {
     if (payload !== null && opcode === OPCODE.ping) await this.#send(OPCODE.pong, payload);
   }
 
-  /** Null if the stream ends first. */
+  /** Reads exactly `length` bytes. Returns null if the stream ends first. */
   async #readExactly(length: number): Promise<Uint8Array | null> {
     const bytes = new Uint8Array(length);
     for (let filled = 0; filled < length;) {
