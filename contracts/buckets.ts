@@ -73,7 +73,7 @@ export type BucketName = (typeof BUCKETS)[keyof typeof BUCKETS];
 export interface BucketSpec {
   /** The bucket. */
   readonly name: BucketName;
-  /** Where a single server keeps it. A cluster keeps every bucket on disk. */
+  /** Where a single server keeps the bucket. A cluster keeps every bucket on disk. */
   readonly storage: "file" | "memory";
   /** The server's size limit for one value: the largest document plus its headers. */
   readonly maxValueBytes: number;
@@ -83,22 +83,28 @@ export interface BucketSpec {
   readonly baseBytes: number;
   /** Age at which a value expires, in s; absent for never. */
   readonly maxAgeS?: number;
-  /** Whether the fleet runs without it. A server that an earlier release configured lets nobody use such a bucket. */
+  /**
+   * Whether the fleet can run without this bucket. A server that an earlier release configured lets nobody use such a
+   * bucket.
+   */
   readonly optional?: boolean;
   /** Whether read-only logins are kept out. */
   readonly confidential?: boolean;
 }
 
-/** A stored secret with its earlier values. */
+/** Maximum size of a stored secret with its earlier values, in bytes. */
 const SECRET_DOCUMENT_MAX_BYTES = 192 * 1_024;
-/** A device's secrets on average: a few passwords, or a key with its certificate. */
+/** Average size of a device's secrets, in bytes: a few passwords, or a key with its certificate. */
 const SECRETS_DEVICE_BYTES = 8 * 1_024;
-/** A join token's or a device's record, with the most groups and labels. */
+/** Maximum size of a join token's or a device's record, in bytes: enough for the most groups and labels. */
 const LOGIN_RECORD_MAX_BYTES = 48 * 1_024;
 const LOGINS_DEVICE_BYTES = 2 * 1_024;
-/** Room for a few CA certificates. */
+/** Maximum size of a document in `device-settings`, in bytes: room for a few CA certificates. */
 const SETTINGS_MAX_BYTES = 32 * 1_024;
-/** A package list and its digest. A server's list has 3 to 10 KB, and that of a kiosk with a desktop about 25. */
+/**
+ * Bytes budgeted for a device's package list and its digest. A server's list has 3 to 10 KB, and that of a kiosk with a
+ * desktop about 25.
+ */
 const PACKAGES_DEVICE_BYTES = 32 * 1_024;
 
 function spec(

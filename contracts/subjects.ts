@@ -122,7 +122,10 @@ export function answerPrefix(deviceId: string): string {
   return `fleet.answer.${deviceId}`;
 }
 
-/** Gets a reply only if the accounts let devices publish below {@link answerPrefix}. Those of earlier releases do not. */
+/**
+ * A subject that gets a reply only if the accounts let devices publish below {@link answerPrefix}. The accounts of
+ * earlier releases do not.
+ */
 export const ANSWERS_PROBE_SUBJECT = "fleet.probe.answers";
 
 /**

@@ -11,7 +11,7 @@ import { type ContainerSettings, SECRET_MODE_DEFAULT } from "./container_setting
 import { ENVIRONMENT_MAX } from "../core/limits.ts";
 import type { Rule } from "../core/schema.ts";
 
-/** What the checks read of a container. */
+/** The fields of a container that the checks read. */
 interface Container extends ContainerSettings {
   readonly name: string;
   readonly env?: Record<string, string>;
@@ -44,7 +44,11 @@ export const CONTAINER_RULES: readonly Rule[] = [{
   message: "sysctls cannot be set with networkMode host",
 }];
 
-/** @throws {FleetError} `E_DECODE` */
+/**
+ * Checks that no fields of a container conflict with one another.
+ *
+ * @throws {FleetError} `E_DECODE`
+ */
 export function checkContainer(container: Container, path: string): void {
   const refuse = (member: string, problem: string) => decodeError(path === "" ? member : `${path}.${member}`, problem);
   const { aliases = [], networkMode, ports = [], sharedNetwork, sysctls = {} } = container;
@@ -78,7 +82,10 @@ export function checkContainer(container: Container, path: string): void {
   }
 }
 
-/** Podman gives a container one copy of each secret, so all mounts of it have the same owner and mode. -1 if they agree. */
+/**
+ * The index of the first secret mount whose owner or mode differs from an earlier mount of that secret, or -1. Podman
+ * gives a container one copy of each secret, so all its mounts must agree.
+ */
 function firstDifferingMount(secrets: readonly UsedSecret[]): number {
   const access = ({ gid = 0, mode = SECRET_MODE_DEFAULT, uid = 0 }: UsedSecret) => `${parseInt(mode, 8)} ${uid} ${gid}`;
   return secrets.findIndex((secret) => {
@@ -92,7 +99,10 @@ export function defaultSecretTarget(name: string): string {
   return `/run/secrets/${name}`;
 }
 
-/** What no two members of a container may share: paths, variables and names. */
+/**
+ * Lists the paths, variables and names that a container's fields use, each with the error to report if it is used
+ * twice.
+ */
 function claimsOf(container: Container): { place: string; member: string; problem: string }[] {
   const { dependsOn = [], deviceEnv = {}, devices = [], env = {}, secrets = [], ulimits = [] } = container;
   const claim = (place: string, member: string, problem: string) => ({ place, member, problem });
@@ -125,7 +135,11 @@ export const DEPENDENCY_RULE: Rule = {
   message: "dependsOn must name other containers of the deployment",
 };
 
-/** @throws {FleetError} `E_DECODE` if a container would wait for ever */
+/**
+ * Checks that every `dependsOn` can be met.
+ *
+ * @throws {FleetError} `E_DECODE` if a container would wait for ever
+ */
 export function checkDependencies(containers: readonly Container[], path: string): void {
   for (const [index, { dependsOn = [] }] of containers.entries()) {
     for (const [position, { condition, name }] of dependsOn.entries()) {
@@ -147,7 +161,10 @@ export function checkDependencies(containers: readonly Container[], path: string
   throw decodeError(`${path}[${stuck}].dependsOn`, `leads into a cycle, so these would never start: ${names}`);
 }
 
-/** Each container after those that it depends on, and otherwise as listed. Leaves out those that wait for a cycle. */
+/**
+ * Sorts containers so that each comes after its dependencies, and otherwise as listed. Containers that depend on a
+ * cycle are left out.
+ */
 export function startOrder<C extends Container>(containers: readonly C[]): C[] {
   const ordered = new Map<string, C>();
   const isNext = ({ dependsOn = [], name }: Container) =>

@@ -46,13 +46,13 @@ interface ContentSecret {
   readonly env: string;
   /** The file's path, if it is not `/run/secrets/NAME`. */
   readonly target?: string;
-  /** These three are absent if they have their defaults. */
+  /** `mode`, `uid` and `gid` are absent if they have their defaults. */
   readonly mode?: string;
   readonly uid?: number;
   readonly gid?: number;
 }
 
-/** Absent members are left to the image or to Podman. */
+/** The configuration with which a container is created. Absent members are left to the image or to Podman. */
 export interface ContainerContent extends ContainerSettings {
   readonly image: string;
   readonly labels: Readonly<Record<string, string>>;
@@ -72,8 +72,9 @@ export interface ContainerContent extends ContainerSettings {
 }
 
 /**
- * Excludes the name, the pull policy and `healthCheck.restart`, which do not affect what runs. Every container in the
- * fleet is labelled with the digest of this result, so the result for a given container must never change.
+ * Fills in a container's defaults. The result excludes the name, the pull policy and `healthCheck.restart`, which do
+ * not affect what runs. Every container in the fleet is labelled with the digest of this result, so the result for a
+ * given container must never change.
  */
 export function containerContent(container: WorkloadContainer): ContainerContent {
   const { command, entrypoint, image, networkMode, user } = container;
@@ -102,7 +103,10 @@ export function containerContent(container: WorkloadContainer): ContainerContent
   };
 }
 
-/** Omits the members that are unused, which keeps the digests from before they existed valid. */
+/**
+ * The content of `limits`, `healthCheck` and `secrets`. Unused fields are omitted, so that containers created before
+ * these fields existed keep their digests.
+ */
 function limitsHealthAndSecrets(
   { healthCheck, limits = {}, secrets = [] }: WorkloadContainer,
 ): Partial<ContainerContent> {
@@ -134,7 +138,7 @@ function secretContent(secret: NonNullable<WorkloadContainer["secrets"]>[number]
   });
 }
 
-/** Omits the members that are unused, whether absent, empty or false. */
+/** The content of a container's settings. Settings that are absent, empty or false are omitted. */
 function settingsContent(container: WorkloadContainer): ContainerSettings {
   const { aliases, capabilities, dependsOn, deviceEnv, devices, extraHosts, files, sysctls, tmpfs, ulimits } =
     container;

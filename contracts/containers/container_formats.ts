@@ -31,17 +31,22 @@ export const containerPath = text({
 /** The check of {@link containerPath}, for Kubernetes. */
 export const NO_DOT_SEGMENTS = { rule: "!self.matches('/[.][.]?(/|$)')", message: "must not contain . or .. segments" };
 
-/** Needs no CEL rule, whose cost the API server multiplies by the limits of all lists around it. */
+/**
+ * The pattern of a path without `.` and `..` segments. It saves a CEL rule, whose cost the API server multiplies by the
+ * limits of all enclosing lists.
+ */
 const SEGMENTS = String.raw`(?:/\.*[^\u0000-\u001f\u007f:,/.][^\u0000-\u001f\u007f:,/]*)+`;
 
-/** A path in its only spelling, so that two of them can be compared. */
+/**
+ * Decodes the target of a mount. Only the canonical spelling is accepted, so that two paths can be compared as text.
+ */
 export const mountTarget = text({
   what: "an absolute path without a final slash, . or .. segments, colons and commas",
   maxChars: VOLUME_PATH_MAX_CHARS,
   pattern: new RegExp(`^${SEGMENTS}$`),
 });
 
-/** Every link in a `by-path` folder has colons. */
+/** Like {@link SEGMENTS}, but allows colons, which every link in a `by-path` folder has. */
 const DEVICE_SEGMENTS = String.raw`(?:/\.*[^\u0000-\u001f\u007f,/.][^\u0000-\u001f\u007f,/]*)+`;
 
 export const devicePath = text({
@@ -64,7 +69,10 @@ export function firstRepeated(items: readonly string[]): number | undefined {
 
 /** Maximum number of paths that root may grant to containers. */
 export const ALLOWED_DEVICES_MAX = 32;
-/** Decodes a granted path. It covers what is below it, and a final `*` stands for any ending. */
+/**
+ * Decodes a hardware path that root has granted to containers. The grant covers everything below the path, and a final
+ * `*` stands for any ending.
+ */
 export const allowedDevice: Decoder<string> = text({
   what: "a path below /dev",
   maxChars: 128,

@@ -37,7 +37,9 @@ const DEPENDENCIES_MAX = 16;
 export const FILES_MAX = 128;
 /** Maximum length of a file's content and of `packedFiles`, in characters. It leaves room for the rest of a workload. */
 export const FILE_MAX_CHARS = WORKLOAD_MAX_BYTES - 8 * 1_024;
-/** Maximum size of a file that is compressed by itself, in bytes. Podman holds files as secrets, and has this limit. */
+/**
+ * Maximum size of a file that is compressed by itself, in bytes. Podman stores files as secrets, and has this limit.
+ */
 export const GZIP_FILE_MAX_BYTES = 511_999;
 /** Maximum number of devices, sysctls, tmpfs mounts, extra hosts and variables from the device, each per container. */
 const SETTINGS_MAX = 32;
@@ -79,7 +81,7 @@ export const STOP_SIGNALS: Readonly<Record<string, number>> = {
   "SIGRTMIN+3": 37,
 };
 
-/** Underscores are not valid in DNS host names, but stacks use them and resolvers accept them. */
+/** Decodes a host name. Underscores are not valid in DNS host names, but stacks use them and resolvers accept them. */
 const hostName = (maxChars: number) =>
   text({
     what: "a host name (letters, digits, _ and inner . -)",
@@ -87,7 +89,9 @@ const hostName = (maxChars: number) =>
     pattern: /^\w(?:[\w-]*\w)?(?:\.\w(?:[\w-]*\w)?)*$/,
   });
 
-/** Text, because YAML reads 0644 as a decimal or an octal number, depending on its version. */
+/**
+ * Decodes a file mode. It is text, because YAML reads 0644 as a decimal or an octal number, depending on its version.
+ */
 const mode = text({ what: 'an octal mode in quotes, such as "0644"', maxChars: 4, pattern: /^[01]?[0-7]{3}$/ });
 const base64 = text({ what: "base64 on one line", maxChars: FILE_MAX_CHARS, pattern: /^[A-Za-z0-9+/]+={0,2}$/ });
 const paddedBase64 = withRules(

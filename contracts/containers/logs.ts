@@ -1,7 +1,7 @@
 /**
- * A request for a device's logs, and its answer. Neither is stored. A request holds only names, numbers and positions,
- * so it cannot make a device read anything but its agent's lines, the output of that agent's containers, and four logs
- * of the host.
+ * A request for a device's logs, and its answer. Neither is stored. A request contains only names, numbers and
+ * positions, so it cannot make a device read anything but its agent's lines, the output of that agent's containers, and
+ * four logs of the host.
  *
  * @module
  */
@@ -27,7 +27,7 @@ export type HostLogName = (typeof HOST_LOGS)[number];
 export const hostLogName = oneOf(HOST_LOGS);
 /** Names an entry of the host's journal. A device only compares it with the names of other entries. */
 export const journalCursor = text({ what: "a cursor", maxChars: 256, pattern: /^[!-~]+$/ });
-/** Names a line of a log. Only the device knows what it means. */
+/** Decodes the position of a line in a log. Only the device can interpret a position. */
 export const logPosition = text({ what: "a position", maxChars: 272, pattern: /^[!-~]+$/ });
 
 const containerPath = object({

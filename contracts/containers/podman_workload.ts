@@ -133,7 +133,9 @@ export type Volume = {
 };
 
 const addressText = text({ what: "an IP address", maxChars: 45, pattern: /^[0-9A-Fa-f.:]+$/ });
-/** Normalized to lower case, the only spelling that older agents accept. */
+/**
+ * Decodes the address of a published port. It is normalized to lower case, the only spelling that older agents accept.
+ */
 const hostIp = refined(addressText, (address) => address.toLowerCase());
 
 /** Decodes one published port. */
@@ -200,7 +202,10 @@ const containerLabels = withRules(ownLabels, {
   message: `must not have a key that begins with ${OWN_LABEL_PREFIX}`,
 });
 
-/** A new field needs a new entry schema: see docs/development/architecture.md#a-field-of-a-container. */
+/**
+ * The fields of a container. A new field needs a new entry schema: see
+ * docs/development/architecture.md#a-field-of-a-container.
+ */
 const containerShape = object({
   name: described("Unique within the deployment. Podman calls the container DEPLOYMENT.NAME.", containerName),
   image: described(

@@ -18,7 +18,7 @@ export const SECRET_SCHEMA = 1;
 export const VALUES_ENTRY_SCHEMA = 4;
 /** Maximum size of a secret's value, in bytes: a private key with its chain fits several times. */
 export const SECRET_VALUE_MAX_BYTES = 32 * 1_024;
-/** Maximum length of a registry's password, in characters. Some registries take a whole key file for one. */
+/** Maximum length of a registry's password, in characters. Some registries take a whole key file as the password. */
 const PASSWORD_MAX_CHARS = 16 * 1_024;
 /** Length of a version and of a {@link valuesDigest}, in hexadecimal digits. */
 export const SECRET_VERSION_CHARS = 16;
@@ -42,7 +42,10 @@ export function registryOf(image: string): string {
   return image.slice(0, image.indexOf("/"));
 }
 
-/** Decodes a version. It reveals nothing of the value, and no other value of any secret ever has it. */
+/**
+ * Decodes the version of a secret. A version reveals nothing about the value, and is never reused for another value of
+ * any secret.
+ */
 export const secretVersion: Decoder<string> = text({
   what: "a version of a secret",
   maxChars: SECRET_VERSION_CHARS,
@@ -69,7 +72,10 @@ export const registryLogins: Decoder<Record<string, string>> = map(
   DEPLOYMENT_CONTAINERS_MAX,
 );
 
-/** Ties a status to its entry, whose generation stays the same when only its values change. Undefined for none. */
+/**
+ * A short digest of an entry's values, or undefined if it has none. The digest ties a status to its entry, whose
+ * generation stays the same when only its values change.
+ */
 export function valuesDigest(values: DeviceValues | undefined): string | undefined {
   return values && canonicalDigest(values).slice(0, SECRET_VERSION_CHARS);
 }
@@ -86,7 +92,7 @@ export const secretBase64: Decoder<string> = text({
   pattern: /^[A-Za-z0-9+/]+={0,2}$/,
 });
 
-/** Decodes the user of a registry. Basic authentication has no way to write a colon in one. */
+/** Decodes the user of a registry. Basic authentication has no way to write a colon in a user name. */
 export const registryUser: Decoder<string> = text({
   what: "a user name without colons and control characters",
   maxChars: 256,

@@ -337,7 +337,7 @@ export function parseJson(bytes: Uint8Array, bounds: ParseBounds): unknown {
   if (bytes.byteLength > maxBytes) throw decodeError("", `has ${bytes.byteLength} bytes, at most ${maxBytes}`);
   const source = UTF8.decode(bytes);
   try {
-    // A strict decoder is slow, so it only decides whether a replacement character was in the bytes.
+    // A strict decoder is slow, so it runs only to tell a real replacement character from invalid bytes.
     if (source.includes("\uFFFD")) new TextDecoder("utf-8", { fatal: true }).decode(bytes);
   } catch {
     throw decodeError("", "is not UTF-8");
@@ -361,7 +361,10 @@ function isWellFormed(value: unknown): boolean {
   return Object.entries(value).every(([name, entry]) => name.isWellFormed() && isWellFormed(entry));
 }
 
-/** Only counts brackets outside strings. Invalid JSON is left for the parser to reject. */
+/**
+ * Whether a JSON text is nested deeper than `maxDepth`. It only counts brackets outside strings. Invalid JSON is left
+ * for the parser to reject.
+ */
 function nestingExceeds(source: string, maxDepth: number): boolean {
   // Searching is many times faster than the loop, and few documents have that many brackets at all.
   if (count(source, "{", maxDepth) + count(source, "[", maxDepth) <= maxDepth) return false;

@@ -67,7 +67,8 @@ export function knownProblems(decoder: Decoder<unknown>, value: unknown, path: s
   // The decoder stops at the first problem, so descend into the parts to find the rest.
   if (whole.length === 0) return [];
   const structure = structureOf(decoder);
-  // Other tools have short forms, such as `devices: [/dev/ttyUSB0]`.
+  // People copy short forms from other tools, such as `devices: [/dev/ttyUSB0]`, so the message names the required
+  // fields.
   if (structure?.kind === "object" && typeof value === "string" && path !== "") {
     const names = Object.entries(structure.members).filter(([, member]) => !isOptional(member)).map(([name]) => name);
     if (names.length > 0) return [decodeError(path, `must be an object with ${names.join(", ")}, not a string`)];

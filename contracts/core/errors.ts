@@ -83,7 +83,7 @@ export function errorText(error: unknown): string {
   return whole.replaceAll(/\s+/g, " ").trim();
 }
 
-/** Anything can be thrown, including objects that cannot be converted to a string. */
+/** Describes a thrown value. Anything can be thrown, including objects that cannot be converted to a string. */
 function textOf(thrown: unknown): string {
   try {
     return String(thrown);

@@ -67,7 +67,10 @@ export const sha256Hex: Decoder<string> = text({
   pattern: /^[0-9a-f]{64}$/,
 });
 
-/** Valid in any month. It spares nearly every timestamp the costly round trip through `Date`. */
+/**
+ * Matches a time whose day exists in every month. It spares nearly every timestamp the costly round trip through
+ * `Date`.
+ */
 const PLAINLY_VALID = /^\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|1\d|2[0-8])T(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d/;
 
 const instantText = text({

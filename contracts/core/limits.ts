@@ -289,7 +289,10 @@ export const HISTORY_REASONS_MAX = 16;
 export const HISTORY_DEAD_MAX = 50;
 /** Maximum length of a remembered error, in characters: the cause is at its start. */
 export const HISTORY_ERROR_MAX_CHARS = 200;
-/** Earlier failures whose reason a device's status keeps. Together they use under half of a device's storage budget. */
+/**
+ * Maximum number of earlier failures whose reasons a device's status keeps. Together they use under half of a device's
+ * storage budget.
+ */
 export const EARLIER_FAILURES_MAX = 8;
 /** Longest soak, in s: a day covers every daily job of a device. */
 export const SOAK_MAX_S = 86_400;
@@ -297,13 +300,18 @@ export const SOAK_MAX_S = 86_400;
 export const ROLLOUT_CANARIES_MAX = 1_000;
 /** Largest `maxInFlight`, in devices. Their ids must fit in one rollout record. */
 export const IN_FLIGHT_MAX = 4_000;
-/** Release identities whose results the brake counts. Each renewal of a signed URL adds one. */
+/**
+ * Maximum number of release identities whose results count towards stopping a rollout. Each renewal of a signed URL
+ * adds one.
+ */
 export const ROLLOUT_IDENTITIES_MAX = 256;
 /** Maximum size of a rollout record, in bytes: enough for its lists with the longest ids. */
 export const ROLLOUT_MAX_BYTES = 512_000;
-/** Bytes per device in the bucket of rollout records: enough for a release of its own. */
+/** Bytes per device in the bucket of rollout records: enough for one release per device. */
 export const ROLLOUT_DEVICE_BYTES = 1_024;
-/** Updater versions that a release's status counts, so that the status does not grow with the fleet. */
+/**
+ * Maximum number of updater versions that a release's status counts, so that the status does not grow with the fleet.
+ */
 export const UPDATER_VERSIONS_MAX = 16;
 
 // ---- NATS and logins ----
@@ -372,7 +380,9 @@ export const COMMAND_NAME_MAX_CHARS = 256;
 export const TASK_HISTORY_MAX_BYTES = 128 * KIB;
 /** History bytes budgeted per device: records are per run, and larger fleets have more runs. */
 export const TASK_HISTORY_DEVICE_BYTES: number = KIB;
-/** Age at which an intent expires, in s: longer than the longest deadline, so that no running attempt loses its own. */
+/**
+ * Age at which an intent expires, in s: longer than the longest deadline, so that no running attempt loses its intent.
+ */
 export const SYSTEM_INTENT_MAX_AGE_S = 9 * DAY_S;
 /** Age at which a status expires, in s: a month in which people look for what happened. */
 export const SYSTEM_STATUS_MAX_AGE_S = 30 * DAY_S;

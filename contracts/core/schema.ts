@@ -15,10 +15,13 @@ export interface Rule {
 
 export interface Schema {
   readonly description?: string;
-  /** Absent if any type is accepted. */
+  /** The JSON type. Absent if any type is accepted. */
   readonly type?: "string" | "integer" | "boolean" | "array" | "object";
   readonly nullable?: true;
-  /** The API server stores it, so give it only if the decoder fills it in too. Put other defaults in the description. */
+  /**
+   * The default value. The API server stores it, so set it only if the decoder fills it in too. Put other defaults in
+   * the description.
+   */
   readonly default?: unknown;
   readonly enum?: readonly (string | number)[];
   readonly minimum?: number;
@@ -28,7 +31,9 @@ export interface Schema {
   readonly format?: "date-time" | "int64";
   readonly minLength?: number;
   readonly maxLength?: number;
-  /** Must also be valid in Go: no flags, lookaround or backreferences. */
+  /**
+   * A regular expression that a string must match. It must also be valid in Go: no flags, lookaround or backreferences.
+   */
   readonly pattern?: string;
   readonly items?: Schema;
   readonly minItems?: number;
@@ -51,7 +56,7 @@ type AnyDecoder = (value: unknown, path: string) => unknown;
 
 const SCHEMA = Symbol("schema");
 
-/** Empty for a plain function that was not given one by {@link withSchema}. */
+/** The schema of a decoder. Empty for a plain function that {@link withSchema} has not given a schema. */
 export function schemaOf(decoder: AnyDecoder): Schema {
   return SCHEMA in decoder ? decoder[SCHEMA] as Schema : {};
 }

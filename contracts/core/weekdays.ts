@@ -9,12 +9,14 @@ import { schemaOf, withSchema } from "./schema.ts";
 
 /** Days of the week, indexed by their number in a cron expression. */
 export const WEEKDAYS = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"] as const;
-/** In the same order, which is that of `Date.getUTCDay()`. */
+/** The short names of the days, indexed like `Date.getUTCDay()`. */
 export const SHORT_WEEKDAYS = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"] as const;
 
 const FORMS = [...SHORT_WEEKDAYS, ...WEEKDAYS];
 const capitalized = oneOf(FORMS);
-/** Takes any case, as cron does. The schemas offer only the usual spelling. */
+/**
+ * Decodes a day's short or long name in upper or lower case, as cron does. The schemas offer only the usual spelling.
+ */
 const anyForm = withSchema(
   schemaOf(capitalized),
   (value: unknown, path: string) =>
@@ -31,7 +33,7 @@ export function weekdayAs<Name extends string>(names: readonly Name[]): Decoder<
 
 const LONG_NAME_REGEXP = new RegExp(`\\b(?:${WEEKDAYS.join("|")})\\b`, "gi");
 
-/** Cron knows only the short names. */
+/** Replaces the long names of days in a cron expression, because cron knows only the short names. */
 export function withShortWeekdays(cron: string): string {
   return cron.replace(LONG_NAME_REGEXP, (day) => day.slice(0, 3));
 }

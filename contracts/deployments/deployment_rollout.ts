@@ -14,16 +14,19 @@ import { isStable, type RolloutRecord } from "../rollouts/rollout_record.ts";
 import { secretVersion } from "../containers/secrets.ts";
 import { valueChange } from "../rollouts/value_change.ts";
 
-/** Followed by a deployment's name, the key of its rollout record. */
+/** The key prefix of a deployment's rollout record. The deployment's name follows it. */
 export const DEPLOYMENT_ROLLOUT_PREFIX = "_deployment.";
-/** Followed by a deployment's name, the key of the record that rolls out its secrets and labels. */
+/** The key prefix of the record that rolls out a deployment's secrets and labels. The deployment's name follows it. */
 export const VALUES_ROLLOUT_PREFIX = "_values.";
-/** Followed by a deployment's name, the key of its {@link goodWorkloads}. */
+/** The key prefix of a deployment's {@link goodWorkloads}. The deployment's name follows it. */
 export const GOOD_WORKLOADS_PREFIX = "_good.";
 
 /** Schema version of {@link goodWorkloads}. */
 export const GOOD_WORKLOADS_SCHEMA = 1;
-/** The last stable workload, and the workload before it in case the last one fails after all. */
+/**
+ * How many stable workloads {@link goodWorkloads} keeps: the latest, and the one before in case the latest fails after
+ * all.
+ */
 export const GOOD_WORKLOADS_MAX = 2;
 
 const valueRound = object({
@@ -44,7 +47,10 @@ export function stableSecrets(record?: Pick<RolloutRecord, "phase" | "round">): 
   return (isStable(record) ? record?.round?.versions : record?.round?.earlier) ?? [];
 }
 
-/** Decodes what operators kept before there were lists of stable versions, and records for values. */
+/**
+ * Decodes the document in which earlier operators kept a deployment's stable workloads and its rollout of values. Lists
+ * of stable versions and rollout records have replaced it.
+ */
 export const goodWorkloads: Decoder<GoodWorkloads> = object({
   schema: integer(1, GOOD_WORKLOADS_SCHEMA),
   entries: list(desiredDeployment, GOOD_WORKLOADS_MAX),
@@ -54,7 +60,7 @@ export type GoodWorkloads = {
   readonly schema: number;
   /** The entries that devices got, without their values, newest first. No two have the same workload. */
   readonly entries: DesiredDeployment[];
-  /** The latest round, if there has been one. */
+  /** The latest rollout of changed secrets or labels, if there has been one. */
   readonly round?: Omit<ValueRound, "revision"> & {
     readonly deploymentId: string;
     /** The identity of the workload, if that workload was stable when the round began. */
@@ -95,9 +101,12 @@ export type StagedEntry = DesiredDeployment & {
    * generation.
    */
   readonly retried?: number;
-  /** The round in which the device got its values. */
+  /** The id of the {@link ValueRound} in which the device got its secrets and labels. */
   readonly round?: number;
-  /** Default `values` if it belongs to the latest rounds, and else `version`. */
+  /**
+   * What a failure on the device is blamed on. The default is `values` if the entry belongs to the latest rollouts of
+   * values, and otherwise `version`.
+   */
   readonly suspect?: Suspect;
   /** Whether the device was unhealthy when it got this content. */
   readonly wasUnhealthy?: boolean;
@@ -106,7 +115,7 @@ export type StagedEntry = DesiredDeployment & {
    * changed nothing.
    */
   readonly changedAtMs?: number;
-  /** Only earlier operators use these two: the suspect and the time of the entry before. */
+  /** The `suspect` and `changedAtMs` of the device's previous entry. Only earlier operators use these two fields. */
   readonly priorSuspect?: Suspect;
   readonly priorChangedAtMs?: number;
 };
@@ -118,21 +127,21 @@ export type Suspect = "version" | "values" | "device";
 const WORKLOAD_VERSION_CHARS = 12;
 const VERSIONS = new WeakMap<PodmanV0, string>();
 
-/** A short digest that is to a workload what a version is to a release. */
+/** A short digest of a workload, which serves as its version. */
 export function workloadVersion(workload: PodmanV0): string {
   const version = VERSIONS.get(workload) ?? canonicalDigest(workload).slice(0, WORKLOAD_VERSION_CHARS);
   VERSIONS.set(workload, version);
   return version;
 }
 
-/** Of a spec or an entry. Another identity starts another rollout. */
+/** The digest of the workload and revision of a spec or an entry. A new identity starts a new rollout. */
 export function workloadIdentity(
   { podmanV0, revision = 1 }: Pick<FleetDeploymentSpec, "podmanV0" | "revision">,
 ): string {
   return canonicalDigest({ version: workloadVersion(podmanV0), revision });
 }
 
-/** What all entries with the same bytes have in common. */
+/** A decoded entry with the facts derived from it. All entries with the same bytes can share one. */
 export interface EntryContent
   extends Pick<StagedEntry, "changedAtMs" | "retried" | "round" | "suspect" | "wasUnhealthy"> {
   readonly stored: StagedEntry;

@@ -38,7 +38,7 @@ const FEATURES: readonly { name: string; needs: string; isUsedBy: (container: Wo
   },
 ];
 
-/** Undefined if nothing that the device has reported stands in the way. */
+/** Why a device cannot run a workload. Undefined if nothing that the device has reported stands in the way. */
 export function whyUnfit(support: WorkloadSupport | undefined, workload: PodmanV0): Unfitness | undefined {
   if (support === undefined) return undefined;
   if (!support.enabled) {
@@ -65,7 +65,9 @@ export function whyUnfit(support: WorkloadSupport | undefined, workload: PodmanV
   return undefined;
 }
 
-/** Undefined if the labels, or defaults, give each variable in `deviceEnv` a value. */
+/**
+ * Finds a variable in `deviceEnv` whose label the device lacks and which has no default. Undefined if there is none.
+ */
 export function missingLabel(
   labels: Readonly<Record<string, string>> = {},
   { containers }: PodmanV0,
@@ -80,7 +82,10 @@ export function missingLabel(
   return undefined;
 }
 
-/** As options of `install.sh`, all at once, so that one visit to the device is enough. */
+/**
+ * The options of `install.sh` that would grant the hardware and ports that the containers lack. All are listed at once,
+ * so that one visit to the device is enough.
+ */
 function missingGrants(
   { allowedDevices = [], lowestPort = 0 }: WorkloadSupport,
   containers: readonly WorkloadContainer[],

@@ -50,13 +50,15 @@ const ifTrue = (schema: number) => [need<boolean>(schema, "if true", (value) => 
 const unlessZero = (schema: number) => [need<number>(schema, "unless 0", (value) => value !== 0)];
 const unlessEmpty = (schema: number) => [need<object>(schema, "unless empty", (all) => Object.keys(all).length > 0)];
 
-/** Agents of schema 4 reject a colon in such a path. */
+/** The schemas that a path in `devices` needs. Agents of schema 4 reject a colon in such a path. */
 const DEVICE_PATH = [need(4, "", () => true), need(5, "if it has a colon", (path: string) => path.includes(":"))];
 const SECRET_MODE = [
   need(5, `unless ${SECRET_MODE_DEFAULT}`, (mode: string) => mode.padStart(4, "0") !== SECRET_MODE_DEFAULT),
 ];
 
-/** For a field of the entry itself, if an agent that ignores the field still runs the right containers. */
+/**
+ * Marks a field of the entry that needs no schema, because an agent that ignores it still runs the right containers.
+ */
 const IGNORABLE = [] as const;
 
 const CONTAINER_FIELDS: FieldSchemas<WorkloadContainer> = {
@@ -133,7 +135,10 @@ export function entrySchemaOf(workload: PodmanV0): number {
   return schemaNeededBy({ podmanV0: workload });
 }
 
-/** A rollout calls this for each of its devices, so it does not copy the objects that it walks. */
+/**
+ * The highest schema that a value or any of its members needs. A rollout calls this for each of its devices, so it does
+ * not copy the objects that it walks.
+ */
 function highestSchema(field: AnyFieldSchema | undefined, value: unknown): number {
   if (field === undefined || value === undefined) return DESIRED_ENTRY_SCHEMA;
   if (typeof field === "number") return field;

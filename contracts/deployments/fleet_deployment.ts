@@ -194,7 +194,7 @@ export type DesiredGeneration = {
   readonly updatedAt: string;
 };
 
-/** Each field of an entry also needs a line in `entry_schema.ts`. */
+/** The fields that all desired-state entries share. Each field of an entry also needs a line in `entry_schema.ts`. */
 const header = {
   schema: integer(1),
   deploymentId: uuid,
@@ -359,7 +359,10 @@ export const DEPLOYMENT_REASONS = [
 /** One of {@link DEPLOYMENT_REASONS}. */
 export type DeploymentReason = (typeof DEPLOYMENT_REASONS)[number];
 
-/** Lenient, so that a form of reference which a later release allows does not make a whole status unreadable. */
+/**
+ * Decodes an image reference in a status. It is lenient, so that a form of reference which a later release allows does
+ * not make a whole status unreadable.
+ */
 export const reportedImage: Decoder<string> = text({
   what: "an image",
   maxChars: IMAGE_MAX_CHARS,

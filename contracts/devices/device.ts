@@ -54,12 +54,12 @@ export const reasonText: Decoder<string> = text({
   pattern: /^[^\u0000-\u001f\u007f]*$/,
 });
 
-/** Decodes a hold. */
+/** Decodes a device hold. */
 export const deviceHold: Decoder<DeviceHold> = object({
   reason: described("Why, for whoever wonders about this device.", reasonText),
   until: described("When the hold ends by itself.", instant),
 });
-/** A hold. */
+/** A device hold: it stops new upgrades, tasks and container changes on one device until a given time. */
 export type DeviceHold = { readonly reason: string; readonly until: string };
 
 /** Schema version of the documents in this file. */

@@ -5,7 +5,10 @@
  * @module
  */
 
-/** Once an agent is ready, its `blocked` text lists `CAUSE: MESSAGE` for each of these, separated by semicolons. */
+/**
+ * What can block an agent that is ready. Its `blocked` text lists `CAUSE: MESSAGE` for each cause that applies,
+ * separated by semicolons.
+ */
 export const BLOCKED_CAUSES = [
   "disk",
   "podman",
@@ -20,7 +23,10 @@ export const BLOCKED_CAUSES = [
 ] as const;
 export type BlockedCause = (typeof BLOCKED_CAUSES)[number];
 
-/** A message may have semicolons too, so it ends only where the next cause begins. */
+/**
+ * Splits a `blocked` text into its causes. A message may have semicolons too, so it ends only where the next cause
+ * begins.
+ */
 const CAUSE_SEPARATOR_REGEXP = new RegExp(`; (?=(?:${BLOCKED_CAUSES.join("|")}): )`);
 
 /** The message of one cause in an agent's `blocked` text. Undefined if that cause does not block the agent. */

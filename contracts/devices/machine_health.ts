@@ -6,14 +6,17 @@
 import { type Decoder, flag, integer, object, oneOf, optional } from "../core/codec.ts";
 import { described } from "../core/schema.ts";
 
-/** A disk that is fuller than this is a finding, and its device measures what takes the space. */
+/** Above this disk use, in percent, `fleetctl status` warns, and the device measures what takes the space. */
 export const DISK_NEARLY_FULL_PERCENT = 90;
-/** The finding ends at this share, so that a disk near the limit does not rewrite a status again and again. */
+/**
+ * The disk warning ends only at this lower percentage, so that a disk near the limit does not rewrite a status again
+ * and again.
+ */
 export const DISK_RECOVERED_PERCENT = 88;
 
 /**
- * The members of a heartbeat's `vitals` that only the updater can read.
- * Every heartbeat pays for their names, so a bad level changes the name of its figure instead of adding a flag.
+ * The members of a heartbeat's `vitals` that only the updater can read. To keep heartbeats small, a bad reading is sent
+ * under another name, `lowMiB` or `hotC`, instead of with an extra flag.
  */
 export const MACHINE_READINGS = {
   memMiB: optional(integer(0)),
@@ -21,7 +24,10 @@ export const MACHINE_READINGS = {
   lowMiB: optional(integer(0)),
   hotC: optional(integer(0)),
 };
-/** The agent may read neither `/proc/meminfo` nor `/sys`, so the updater adds these to its responses. */
+/**
+ * A machine's available memory and temperature. The agent may read neither `/proc/meminfo` nor `/sys`, so the updater
+ * adds these to its responses.
+ */
 export type MachineReadings = {
   /** The memory that programs can still get without swapping, in MiB. */
   readonly memMiB?: number;

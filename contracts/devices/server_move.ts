@@ -24,14 +24,20 @@ import { instant } from "../core/formats.ts";
 import { described } from "../core/schema.ts";
 import { serverUrl } from "./server_url.ts";
 
-/** Half of a connection's `NATS_SERVERS_MAX`, so that the earlier addresses fit beside them. */
+/**
+ * Maximum number of new addresses in a migration. It is half of `NATS_SERVERS_MAX`, so that the earlier addresses fit
+ * too.
+ */
 const MOVE_SERVERS_MAX = 8;
-/** Enough for a root, its successor and their intermediates. */
+/** Maximum number of CAs in a migration: enough for a root, its successor and their intermediates. */
 export const MOVE_AUTHORITIES_MAX = 4;
-/** Room for the CAs of four moves on a device, since only a withdrawal drops the earlier ones. */
+/**
+ * Maximum number of CAs that a device adopts. It covers four migrations, because only a withdrawal drops the earlier
+ * CAs.
+ */
 export const ADOPTED_AUTHORITIES_MAX = 4 * MOVE_AUTHORITIES_MAX;
 
-/** A move must not make a device send its login in clear. */
+/** Decodes a server URL that uses TLS. A migration must not make a device send its login unencrypted. */
 const securedUrl = refined(serverUrl, (url, path) => {
   if (!/^(?:tls|wss):/.test(url)) throw decodeError(path, "must begin with tls:// or wss://");
   return url;
@@ -65,14 +71,14 @@ export type ServerMove = Decoded<typeof serverMove>;
 
 const DIGEST_CHARS = 16;
 
-/** Names a PEM certificate, whatever its line ends. */
+/** A short digest that identifies a PEM certificate, regardless of its line endings. */
 export function authorityDigest(pem: string): string {
   return sha256Hex(pem.replace(/\s/g, "")).slice(0, DIGEST_CHARS);
 }
 
-/** The CAs that a device trusts for NATS after its moves, besides those of its system. */
+/** The CAs that a device trusts for NATS after its server migrations, besides those of its system. */
 export const serverTrust = object({
-  /** Whether it still trusts the file that it was installed with. */
+  /** Whether the device still trusts the CA file that it was installed with. */
   caFile: flag,
   /** The {@link authorityDigest} of each CA that it has adopted. */
   authorities: list(

@@ -83,7 +83,7 @@ export type RolloutHistoryRecord = {
   readonly uid: string;
   /** The resource's generation when the rollout was first recorded. */
   readonly generation: number;
-  /** Of a deployment, a short digest of its workload. */
+  /** The agent version of a release, or a short digest of a deployment's workload. */
   readonly version: string;
   readonly revision: number;
   readonly targets: number;
@@ -96,13 +96,16 @@ export type RolloutHistoryRecord = {
   readonly reasons: FailureReason[];
   readonly progress: ProgressPoint[];
   readonly startedAt: string;
-  /** `Replaced`, `Changed` or `Deleted`. Absent while the rollout has targets. */
+  /** When and why the rollout ended: `Replaced`, `Changed` or `Deleted`. Absent while the rollout has targets. */
   readonly end?: { readonly reason: string; readonly at: string };
-  /** Whether it passed its soak and reached its devices without being held. Earlier operators did not record it. */
+  /**
+   * Whether the version passed its soak and reached its devices without a rollout hold. Earlier operators did not
+   * record this.
+   */
   readonly good?: boolean;
   /**
-   * Some or all of the devices that last held the rollout by going offline or crashing, and when the last of them did.
-   * A `proceed` removes it.
+   * Some or all of the devices that caused the last rollout hold by going offline or crashing, and when the last of
+   * them did. The command `proceed` removes this field.
    */
   readonly died?: { readonly at: string; readonly devices: string[] };
   /** What a release rolled out. Earlier operators did not record it. */
@@ -161,13 +164,18 @@ export type ChangeRecord<Spec> = {
   readonly uid: string;
   readonly generation: number;
   readonly at: string;
-  /** Absent if only the operator recorded the change. `at` is then when it noticed. */
+  /**
+   * Who made the change. Absent if only the operator recorded it; `at` is then when the operator noticed the change.
+   */
   readonly author?: ChangeAuthor;
-  /** Absent for a new resource, if the writer had not seen it, or if there is no room for it. */
+  /**
+   * The spec before the change. Absent for a new resource, if the writer had not seen that spec, or if there is no room
+   * for it.
+   */
   readonly previous?: Spec;
-  /** Absent for a deletion. */
+  /** The spec after the change. Absent for a deletion. */
   readonly spec?: Spec;
-  /** Set in place of a `spec` that the record does not hold. */
+  /** Set if `spec` is left out although the change is not a deletion. */
   readonly tooLarge?: boolean;
 };
 
@@ -196,7 +204,10 @@ export type TickRecord = {
 /** The first token of the key of a record about a release or a schedule. */
 export type HistoryRecordType = "rollout" | "change" | "tick";
 
-/** A name may have dots and be too long for a key, so its digest stands in. */
+/**
+ * The key prefix of one resource's records. It uses the digest of the name, which may have dots and be too long for a
+ * key.
+ */
 function keyPrefix(type: Parameters<typeof historyFilter>[0], name: string): string {
   return `${type}.${canonicalDigest({ name })}`;
 }
@@ -228,11 +239,17 @@ export function changeKey(record: ChangeRecord<unknown>, type: "change" | "deplo
   return `${keyPrefix(type, name)}.${uid}.${spec === undefined && !tooLarge ? "deleted" : generation}`;
 }
 
-/** A day's skips with one reason share a key, so that a suspended schedule that ticks often cannot fill the bucket. */
+/**
+ * The key of a schedule's tick in `task-history`. A day's skips with one reason share a key, so that a suspended
+ * schedule that ticks often cannot fill the bucket.
+ */
 export function tickKey({ dueAt, manual, name, skipped, uid }: TickRecord): string {
   const when = skipped === undefined ? Date.parse(dueAt) : `${dueAt.slice(0, 10)}-${skipped.reason}`;
   return `${keyPrefix("tick", name)}.${uid}.${when}${manual ? "-manual" : ""}`;
 }
 
-/** Only the time of this entry matters. It is kept with the history, which survives a restart of NATS. */
+/**
+ * The key of the operator's heartbeat. Only the time of the entry matters. It is kept in `task-history`, which survives
+ * a restart of NATS.
+ */
 export const OPERATOR_HEARTBEAT_KEY = "operator.heartbeat";

@@ -21,14 +21,18 @@ export function workloadKey(digest: string): string {
 export type SpecReference = Omit<FleetDeploymentSpec, "podmanV0"> & { readonly workload: string };
 
 /**
- * A record with `specRef` also sets `tooLarge`. Otherwise an earlier client would mistake the record for a deletion.
+ * A deployment's change as it is stored, where specs may refer to their workloads. A record with `specRef` also sets
+ * `tooLarge`. Otherwise an earlier client would mistake the record for a deletion.
  */
 export type StoredDeploymentChange = DeploymentChangeRecord & {
   readonly previousRef?: SpecReference;
   readonly specRef?: SpecReference;
 };
 
-/** The decoders below are derived, so that a new field of a spec or a record needs no change here. */
+/**
+ * The decoders of an object's members. The decoders below are derived from them, so that a new field of a spec or a
+ * record needs no change here.
+ */
 function membersOf(decoder: Decoder<unknown>) {
   const structure = structureOf(decoder);
   if (structure?.kind !== "object") throw new TypeError("Expected the decoder of an object");

@@ -1,6 +1,6 @@
 /**
- * A request to restart containers, its answer, and its record in the history. A request holds names and a time only, so it
- * cannot make a device run anything but the containers that its deployments have given it.
+ * A request to restart containers, its answer, and its record in the history. A request contains names and a time only,
+ * so it cannot make a device run anything but the containers that its deployments have given it.
  *
  * @module
  */

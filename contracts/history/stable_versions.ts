@@ -1,8 +1,8 @@
 /**
  * The stable versions of a release or a deployment, which operators keep in `release-rollout`.
  *
- * The list holds whole versions, because the history may be full or expired. If a release's list is lost, the operator
- * rebuilds it from the history. For a deployment, it takes the workload from an entry that has the status's
+ * The list contains whole versions, because the history may be full or expired. If a release's list is lost, the
+ * operator rebuilds it from the history. For a deployment, it takes the workload from an entry that has the status's
  * `lastGoodGeneration`.
  *
  * @module
@@ -19,7 +19,10 @@ export const STABLE_VERSIONS_SCHEMA = 1;
 /** How many stable versions a resource keeps. */
 export const STABLE_VERSIONS_MAX = 5;
 
-/** Followed by a resource's name, the key of its list. No release's name starts with `_`, so no record has such a key. */
+/**
+ * The key prefix of a list, by kind. The resource's name follows it. No release's name starts with `_`, so these keys
+ * cannot collide with a release's rollout record.
+ */
 export const STABLE_VERSIONS_PREFIX = {
   AgentRelease: "_stable-release.",
   FleetDeployment: "_stable-deployment.",
@@ -37,14 +40,14 @@ const stableVersion = object({
 
 /** A version that has passed its soak and reached its devices. It has either `release` or `podmanV0`. */
 export type StableVersion = {
-  /** Of the workload, or of the agent's version and binaries. */
+  /** The digest of the workload, or of the agent's version and binaries. */
   readonly digest: string;
   /** The generation and revision of the spec that rolled it out. */
   readonly generation: number;
   readonly revision?: number;
-  /** Set until its observation period has passed. Until then it can still be removed from the list. */
+  /** Whether the version is still in its observation period, during which it can be removed from the list. */
   readonly isObserved?: boolean;
-  /** With the latest URLs that the release had for these binaries. */
+  /** The agent version and its binaries, with the latest URLs that the release had for them. */
   readonly release?: { readonly version: string; readonly artifacts: ReleaseArtifact[] };
   readonly podmanV0?: PodmanV0;
   readonly rollBack?: boolean;
@@ -59,8 +62,8 @@ export const stableVersions: Decoder<StableVersions> = object({
 
 export type StableVersions = {
   readonly schema: number;
-  /** The resource's. A list with another one is left over from an earlier resource of that name. */
+  /** The resource's UID. A list with another UID is left over from an earlier resource of that name. */
   readonly uid: string;
-  /** Newest first. No two have the same digest. */
+  /** The stable versions, newest first. No two have the same digest. */
   readonly versions: StableVersion[];
 };

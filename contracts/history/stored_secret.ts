@@ -17,30 +17,33 @@ import {
   secretVersion,
 } from "../containers/secrets.ts";
 
-/** The current value, and the earlier values that waiting devices get and that an undo restores. */
+/**
+ * How many values a record keeps: the current value, and the earlier values that waiting devices get and that an undo
+ * restores.
+ */
 export const SECRET_VERSIONS_MAX = 4;
 
 /** Identifies a record. It has either `group` or `device`. */
 export type SecretRef = {
   readonly type: "secret" | "login";
-  /** Of a login, the registry. */
+  /** The secret's name, or the registry of a login. */
   readonly name: string;
   readonly group?: string;
   readonly device?: string;
 };
 
-/** A secret has `base64`, and a login the other two. */
+/** A stored value. A secret has `base64`, and a login has `username` and `password`. */
 export type SecretValue = { readonly base64?: string; readonly username?: string; readonly password?: string };
 
 /** When a record was changed, and by whom. */
 export type SecretStamp = { readonly setAt: string; readonly author?: ChangeAuthor };
 
-/** `isRestored` means that an undo has made this version the current value again. */
+/** One version of a secret. `isRestored` means that an undo has made this version the current value again. */
 export type SecretVersion = SecretStamp & { readonly version: string; readonly isRestored?: boolean };
 
 /**
- * Versions are newest first. A deleted secret keeps its record, without versions, so that a lost secret can be told
- * from a deleted one.
+ * The record of a secret or a login. Versions are newest first. A deleted secret keeps its record, without versions, so
+ * that a lost secret can be told from a deleted one.
  */
 export type StoredSecret = SecretRef & {
   readonly schema: number;
@@ -49,7 +52,7 @@ export type StoredSecret = SecretRef & {
   readonly versionKey?: string;
   /** The version of a first value that was undone. Unlike a deleted value, it is removed from the devices. */
   readonly undone?: string;
-  /** The deletion or undo that has left it without a value, and the versions that it had until then. */
+  /** The deletion or undo that has left the secret without a value, and the versions that it had until then. */
   readonly removal?: SecretStamp & { readonly versions: readonly string[] };
 };
 
@@ -87,7 +90,10 @@ export const storedSecret: Decoder<StoredSecret> = refined(
   },
 );
 
-/** The names of secrets, registries and groups have characters that a key must not, so a digest stands in. */
+/**
+ * The key of a record in `fleet-secrets`. It uses a digest, because the names of secrets, registries and groups may
+ * have characters that keys do not allow.
+ */
 export function secretKey({ device = "", group = "", name, type }: SecretRef): string {
   return `${type}.${canonicalDigest({ name, group, device })}`;
 }

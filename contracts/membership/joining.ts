@@ -43,7 +43,10 @@ export const joinFile = object({
 });
 export type JoinFile = Decoded<typeof joinFile>;
 
-/** `join` and `ask` lead to an answer, and `device` to the device's own data. */
+/**
+ * What a device presents at a login. The purposes `join` and `ask` only get a {@link JoinAnswer}, and `device` gives
+ * access to the device's own data.
+ */
 export type Credential =
   & (
     | { readonly purpose: "join"; readonly token: string }
@@ -62,7 +65,10 @@ export function credentialText(credential: Credential): string {
   return `${login}:${btoa(String.fromCharCode(...bytes))}`;
 }
 
-/** Undefined if the login has none that can be read. It only informs whoever approves, so it never fails a login. */
+/**
+ * Reads the inventory in a login's token. Undefined if it is missing or unreadable: the inventory only informs the
+ * person who approves the device, so it never fails a login.
+ */
 export function claimedInventory(authToken: string): Inventory | undefined {
   const [, , base64] = authToken.split(":");
   if (base64 === undefined) return undefined;
@@ -81,8 +87,8 @@ export function parseCredential(authToken: string): Credential | null {
 }
 
 /**
- * The nonce arrives before TLS, so anyone on the path can choose it. The other fields keep a signature from being
- * reused elsewhere.
+ * The text that a device signs to log in. The nonce arrives before TLS, so anyone on the path can choose it. The other
+ * fields keep a signature from being reused elsewhere.
  */
 export function signedText(purpose: Credential["purpose"], fleet: string, nonce: string): string {
   return `harmony-fleet login 1\n${purpose}\n${fleet}\n${nonce}`;
@@ -94,19 +100,19 @@ export type JoinRefusal = (typeof JOIN_REFUSALS)[number];
 
 export type JoinAnswer =
   | { readonly state: "admitted"; readonly deviceId: string; readonly receipt: string }
-  /** Whoever approves the device may still give it another id. */
+  /** The device awaits approval. Whoever approves it may still give it another id. */
   | { readonly state: "waiting"; readonly deviceId: string }
   /** One of {@link JOIN_REFUSALS}, or a reason of a later release. */
   | { readonly state: "refused"; readonly reason: string };
 
-/** Stands in for the device id, and so names the inbox, of a connection that comes for an answer. */
+/** The stand-in device id of a connection that only asks for a {@link JoinAnswer}. It names that connection's inbox. */
 export function askerId(key: string): string {
   return key.toLowerCase();
 }
 
 const ANSWER_PREFIX = "fleet.join.";
 
-/** Lets a connection ask for its own permissions, which spell out the answer, and do nothing else. */
+/** Encodes an answer as permissions. They let the connection read its own permissions, and do nothing else. */
 export function answerPermissions(key: string, answer: JoinAnswer): SubjectPermissions {
   const details = answer.state === "refused"
     ? answer.reason
@@ -125,7 +131,10 @@ const userInfo = object({
   }),
 });
 
-/** @param reply The server's reply on {@link USER_INFO_SUBJECT} @throws {FleetError} `E_DECODE` if it holds no answer */
+/**
+ * Decodes the callout's answer from the server's reply on {@link USER_INFO_SUBJECT}. Throws `E_DECODE` if the reply
+ * contains no answer.
+ */
 export function readAnswer(reply: unknown): JoinAnswer {
   const subject = userInfo(reply, "").data.permissions.subscribe.allow.find((name) => name.startsWith(ANSWER_PREFIX));
   const [first, second, third] = subject?.slice(ANSWER_PREFIX.length).split(".") ?? [];

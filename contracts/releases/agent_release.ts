@@ -183,7 +183,7 @@ export interface ReleaseIdentityInput extends Pick<AgentReleaseSpec, "version" |
  */
 export function releaseIdentity(input: ReleaseIdentityInput): string {
   const { arch, form, url, sha256, maxBytes } = input.artifact;
-  // Listed explicitly, so that a field added later does not change the identities that devices remember.
+  // The fields are listed explicitly, so that a field added later does not change the identities that devices remember.
   return canonicalDigest({
     version: input.version,
     revision: input.revision,
@@ -193,7 +193,7 @@ export function releaseIdentity(input: ReleaseIdentityInput): string {
 
 /** The inputs of {@link candidateIdentity}. */
 export interface CandidateIdentityInput extends Pick<AgentReleaseSpec, "version" | "revision"> {
-  /** SHA-256 of its bytes. */
+  /** SHA-256 of the binary. */
   readonly sha256: string;
 }
 
@@ -260,7 +260,7 @@ export function artifactProblems(artifacts: readonly Pick<ReleaseArtifact, "url"
   });
 }
 
-/** Undefined for the scheme's default port. */
+/** The port of an artifact's URL. Undefined for the scheme's default port. */
 function portOf(url: string): number | undefined {
   if (!url.startsWith("oci:")) {
     const { port } = new URL(url);

@@ -11,7 +11,7 @@ import { isOciDigest } from "./oci_reference.ts";
 
 /** Artifact type of an image manifest that carries an agent. */
 export const AGENT_ARTIFACT_TYPE = "application/vnd.nationtech.harmony.fleet-agent.v1";
-/** Media type of its one layer. */
+/** Media type of the one layer of an agent's manifest. */
 export const AGENT_LAYER_TYPE = "application/vnd.nationtech.harmony.fleet-agent.binary.v1";
 /** Media type of an image manifest. */
 export const OCI_MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json";
@@ -69,7 +69,10 @@ export type OciIndexEntry = {
   readonly platform?: { readonly architecture: string; readonly os: string; readonly variant?: string };
 };
 
-/** Informational only: devices ignore annotations, and other tools may add their own. */
+/**
+ * Decodes a manifest's annotations. They are only informational: devices ignore annotations, and other tools may add
+ * their own.
+ */
 const annotations = optional(object({
   [OCI_VERSION_ANNOTATION]: optional(word),
   [OCI_ARCH_ANNOTATION]: optional(word),
@@ -150,7 +153,10 @@ export function archesOfIndex(entries: readonly OciIndexEntry[]): Architecture[]
   );
 }
 
-/** An index may list other artifacts too. An entry without a type may be an agent. */
+/**
+ * Whether an index entry may be an agent, which includes an entry without a type. An index may list other artifacts
+ * too.
+ */
 function isAgentEntry({ artifactType }: OciIndexEntry): boolean {
   return artifactType === undefined || artifactType === AGENT_ARTIFACT_TYPE;
 }

@@ -10,7 +10,7 @@ import { OCI_REPOSITORY_MAX_CHARS, OCI_TAG_MAX_CHARS } from "../core/limits.ts";
 export interface OciReference {
   /** Host in lower case, with a port if one was given; an IPv6 address in brackets. */
   readonly host: string;
-  /** Its name in the registry. */
+  /** The repository's name in the registry. */
   readonly repository: string;
   /** The tag or digest. */
   readonly target:
@@ -73,7 +73,10 @@ export function parseOciReference(text: string): OciReference | OciReferenceProb
   return parseRepositoryAndTarget(host, rest.slice(slash + 1));
 }
 
-/** Validated by the URL parser, because host and port are inserted into a URL verbatim. */
+/**
+ * Whether a host and its optional port are valid. The URL parser checks them too, because host and port are inserted
+ * into a URL verbatim.
+ */
 function isHost(host: string): boolean {
   if (!HOST_REGEXP.test(host)) return false;
   const port = /:(\d+)$/.exec(host)?.[1];
@@ -106,7 +109,7 @@ function buildReference(
   if (repository.length > OCI_REPOSITORY_MAX_CHARS) {
     return { problem: `has a repository of ${repository.length} characters, at most ${OCI_REPOSITORY_MAX_CHARS}` };
   }
-  // The length first: it bounds the work of the pattern.
+  // The length was checked first, because it bounds the work of the pattern.
   return REPOSITORY_REGEXP.test(repository)
     ? { host, repository, target }
     : { problem: "has a repository that is not lower-case names separated by slashes" };

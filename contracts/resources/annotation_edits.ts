@@ -8,7 +8,7 @@ import { defined } from "../core/defined.ts";
 import { labelKey } from "../core/formats.ts";
 import { type Annotations, annotations, IDENTITY_ANNOTATION } from "./resource.ts";
 
-/** Null removes an annotation. */
+/** The new values of annotations, by key. Null removes an annotation. */
 export type AnnotationEdits = Readonly<Record<string, string | null | undefined>>;
 
 /** Maximum size of a resource's annotations as JSON, in bytes. It leaves room for the largest spec and its status. */
@@ -16,13 +16,13 @@ export const ANNOTATIONS_MAX_BYTES = 64 * 1_024;
 
 const boundedAnnotations = boundedJson(annotations, ANNOTATIONS_MAX_BYTES);
 
-/** Kubernetes checks the key like a label's, but allows capital letters in its prefix. */
+/** Decodes an annotation's key. Kubernetes checks the key like a label's, but allows capital letters in its prefix. */
 function annotationKey(key: unknown, path: string): string {
   labelKey(String(key).toLowerCase(), path);
   return String(key);
 }
 
-/** YAML reads `floor: 3` as a number, and `[a, b]` as a list. */
+/** Converts an annotation's value to text. YAML reads `floor: 3` as a number, and `[a, b]` as a list. */
 function annotationValue(value: unknown): string | null {
   if (value === null) return null;
   return typeof value === "object" ? JSON.stringify(value) : String(value);
@@ -41,7 +41,10 @@ function editsDecoder(key: Decoder<string>, additions: Decoder<Annotations>): De
 /** Decodes the edits that a store takes. */
 export const annotationEdits: Decoder<AnnotationEdits> = editsDecoder(annotationKey, boundedAnnotations);
 
-/** Takes any key and any size, because earlier releases accepted such manifests. See {@link storableEdits}. */
+/**
+ * Decodes the annotations of a manifest. It takes any key and any size, because earlier releases accepted such
+ * manifests. See {@link storableEdits}.
+ */
 export const manifestAnnotations: Decoder<AnnotationEdits> = editsDecoder((key) => String(key), annotations);
 
 function applyEdits(stored: Annotations, edits: AnnotationEdits): Annotations {
@@ -57,7 +60,10 @@ function addsUserAnnotations(edits: AnnotationEdits): boolean {
   return Object.entries(edits).some(([key, text]) => typeof text === "string" && key !== IDENTITY_ANNOTATION);
 }
 
-/** @throws {FleetError} `E_DECODE` if an edit leaves too much */
+/**
+ * Applies edits to the stored annotations. Throws `E_DECODE` if the edits set a user's annotation and the result
+ * exceeds the size limit.
+ */
 export function withEdits(stored: Annotations = {}, edits: AnnotationEdits = {}): Annotations {
   const all = applyEdits(stored, edits);
   return addsUserAnnotations(edits) ? boundedAnnotations(all, "metadata.annotations") : all;

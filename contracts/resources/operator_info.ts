@@ -11,9 +11,9 @@ export const OPERATOR_INFO_KEY = "operator.info";
 export const operatorInfo = object({
   version: shortText,
   form: shortText,
-  /** What it can do that an operator of the same version number may lack. Earlier operators list nothing. */
+  /** What this operator can do that an operator of the same version number may lack. Earlier operators list nothing. */
   capabilities: optional(list(shortText, 64)),
-  /** Its setting `groups.source`. Earlier operators do not say. */
+  /** The operator's setting `groups.source`. Earlier operators omit it. */
   groupSource: optional(shortText),
 });
 export type OperatorInfo = Decoded<typeof operatorInfo>;

@@ -11,7 +11,10 @@ import { described, schemaOf, withRules, withSchema } from "../core/schema.ts";
 
 const anything: Decoder<unknown> = (value) => value;
 
-/** Unless values are nullable, the API server drops a label written as `site:`, and the selector matches too much. */
+/**
+ * Decodes `matchLabels`. Unless values are nullable, the API server drops a label written as `site:`, and the selector
+ * matches too much.
+ */
 const selectedLabels = withRules(
   withSchema({ additionalProperties: { ...schemaOf(labels).additionalProperties, nullable: true } }, labels),
   { rule: "self.all(key, type(self[key]) == string)", message: "each label must have a value" },

@@ -30,7 +30,10 @@ export type ResourceKind = (typeof RESOURCE_KINDS)[number];
 /** The annotation in which a resource keeps its identity when it moves to another store. */
 export const IDENTITY_ANNOTATION = "fleet.nationtech.io/identity";
 
-/** kubectl's copy of the whole manifest. It would double the size of a resource, and be stale after the next write. */
+/**
+ * The annotation with kubectl's copy of the whole manifest. It is dropped, because it would double the size of a
+ * resource and be stale after the next write.
+ */
 const LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration";
 
 const ownAnnotations = object({

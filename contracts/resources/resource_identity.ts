@@ -12,7 +12,10 @@ export interface ResourceIdentity {
   readonly generation: number;
 }
 
-/** The annotation counts only under the name that it holds, so a renamed copy of a manifest is a new resource. */
+/**
+ * The identity of a resource, from its annotation or else from its metadata. The annotation counts only if it contains
+ * the resource's own name, so a renamed copy of a manifest is a new resource.
+ */
 export function resourceIdentity(
   { annotations, generation, name, uid }: Pick<StoredMetadata, "annotations" | "generation" | "name" | "uid">,
 ): ResourceIdentity {

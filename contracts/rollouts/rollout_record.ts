@@ -110,7 +110,7 @@ export const AWAITED_REASONS = [
 export type AwaitedReason = (typeof AWAITED_REASONS)[number];
 /** How many devices a status names for each reason. */
 export const AWAITED_NAMES_MAX = 3;
-/** Leaves room for the reasons of a newer operator. */
+/** Maximum length of a status's `waitingFor`. It leaves room for the reasons of a newer operator. */
 const AWAITED_MAX = 16;
 
 const awaited = object({
@@ -164,7 +164,7 @@ export type Canary = {
   readonly id: string;
   /** The agent process that was first seen running the version, and since when, by the broker's clock. */
   readonly soak?: {
-    /** Another process in the same `boot` is a restart. */
+    /** Identifies the process. Another process in the same `boot` is a restart. */
     readonly process: number;
     readonly since: string;
     readonly boot?: number;
@@ -204,7 +204,7 @@ export type Cohort = {
   readonly succeeded: string[];
   /** The soaks that have begun in the first wave. */
   readonly soaks: Canary[];
-  /** When a wave after the first passed. It widens one soak later. */
+  /** When the current wave passed, unless it is the first wave. The next wave starts one soak period later. */
   readonly passedAt?: string;
   /** Whether its canaries have soaked. In a fleet of at most ten targets, the other devices then need not soak. */
   readonly hasSoaked?: boolean;
@@ -263,7 +263,7 @@ export type RolloutRecord = {
   readonly releaseUid: string;
   /** The canaries that must pass. Empty once the rollout is open. */
   readonly members: Canary[];
-  /** The devices that hold one of the `maxInFlight` slots. */
+  /** The devices that occupy one of the `maxInFlight` slots. */
   readonly inFlight: string[];
   /** Absent if an operator without waves opened the rollout, which then stays open to all. */
   readonly cohorts?: Cohort[];
@@ -273,7 +273,10 @@ export type RolloutRecord = {
   readonly proceededAt?: string;
   /** Only earlier operators use it: how many attempts had ended when the brake was last judged to apply. */
   readonly brakedAfter?: number;
-  /** Only earlier operators use it: how many of those had not failed, and when the latest was reported. */
+  /**
+   * Only earlier operators use it: how many of the `brakedAfter` attempts had not failed, and when the latest was
+   * reported.
+   */
   readonly brakedOn?: { readonly succeeded: number; readonly latest: string };
   /**
    * Since when it is unclear whether the change or an outage has silenced devices. Nothing starts until that is clear.
@@ -283,21 +286,27 @@ export type RolloutRecord = {
   readonly content?: { readonly name: string; readonly since?: string };
   /** The id of a hold that an earlier operator, which recorded no phases, has left. */
   readonly inheritedHold?: string;
-  /** When its observation period began. */
+  /** When the rollout's observation period began. */
   readonly stableAt?: string;
   /** The devices whose containers have crashed since they took the change, until the observation ends. */
   readonly crashes?: { readonly id: string; readonly at: string }[];
-  /** When devices last crashed with and without the change alike, to the minute. It stays while they may be recovering. */
+  /**
+   * When devices last crashed whether or not they had the change, to the minute. The field stays while they may be
+   * recovering.
+   */
   readonly outageAt?: string;
-  /** Only earlier operators use it: how many of the targets had fallen silent in the hour before it began. */
+  /**
+   * Only earlier operators use it: the percentage of targets that had fallen silent in the hour before the rollout
+   * began.
+   */
   readonly churnPercent?: number;
   /** Set in the record of a deployment's secrets and labels: the edit that it rolls out. */
   readonly round?: {
-    /** When it began, in ms. The entries that it gives out carry this number. */
+    /** When this round began, in ms. The entries that are written for the round carry this number. */
     readonly id: number;
     /** The first round after the last stable one. The devices of all rounds since have yet to prove their values. */
     readonly since: number;
-    /** The deployment's, because a retry begins another round. */
+    /** The deployment's revision. A retry raises it, and so begins another round. */
     readonly revision: number;
     readonly change: ValueChange;
     /** The versions of the groups' secrets that it rolls out, and those that were stable before. */

@@ -1,5 +1,5 @@
 /**
- * What statuses and the history say about secrets and labels. They hold names, never values.
+ * What statuses and the history say about secrets and labels. They contain names, never values.
  *
  * @module
  */

@@ -4,11 +4,14 @@
  * @module
  */
 
-/** Devices of one architecture that get a change before any has proved it. */
+/** How many devices of one architecture get a change before it has succeeded on any of them. */
 export const FIRST_WAVE_SIZE = 10;
 /** Largest wave whose devices a rollout record lists. The wave after it has no limit. */
 export const WAVE_SIZE_MAX = 1_000;
-/** Most crashed devices that a rollout record lists. As a sample, so many give the share of a fleet to about 6%. */
+/**
+ * Maximum number of crashed devices that a rollout record lists. A sample of this size estimates a share of the fleet
+ * to within about 6%.
+ */
 export const CRASHES_MAX = 250;
 /** Most cohorts of one rollout: each architecture and build type, with room for more. */
 export const COHORTS_MAX = 16;

@@ -22,7 +22,7 @@ const FIELDS: readonly CronField[] = [
   { what: "hour", min: 0, max: 23 },
   { what: "day of month", min: 1, max: 31 },
   { what: "month", min: 1, max: 12, names: MONTHS },
-  // Not 7: it is Sunday to some programs, Saturday to others, and an error to Kubernetes.
+  // 7 is refused, because it is Sunday to some programs, Saturday to others, and an error to Kubernetes.
   { what: "day of week", min: 0, max: 6, names: SHORT_WEEKDAYS.map((day) => day.toUpperCase()) },
 ];
 

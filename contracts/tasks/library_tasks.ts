@@ -114,7 +114,7 @@ export type TaskHistoryRecord = {
   /** When it ended, or was found deleted. */
   readonly completedAt: string;
   readonly lastError?: string;
-  /** Both are absent for a run without a plan, and in the records of older operators. */
+  /** `reasons` and `progress` are absent for a run without a plan, and in the records of older operators. */
   readonly reasons?: FailureReason[];
   readonly progress?: ProgressPoint[];
 };

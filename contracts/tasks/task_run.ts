@@ -66,7 +66,7 @@ function requireNoMembers(value: unknown, path: string, workload: string): Reado
   );
 }
 
-// Unless they are preserved, the API server drops members before it counts them.
+// Unknown fields must be preserved, or the API server drops them before it checks `maxProperties`.
 const EMPTY = { type: "object", maxProperties: 0, "x-kubernetes-preserve-unknown-fields": true } as const;
 const ONE_WORKLOAD = "must have exactly one of systemUpgradeV1 and rebootV1";
 

@@ -38,7 +38,9 @@ const BOTH_DAYS =
   "restricts both day of month and day of week, which cron programs read differently; set one of them to *";
 const ONE_FORM = "must have exactly one of daily, weekly, yearly and cron";
 
-/** Checks only what an API server can check too. Readers check each field's grammar. */
+/**
+ * Decodes a cron expression. It checks only what an API server can check too; `cronValues` checks each field's grammar.
+ */
 const cronExpression = text({
   what: "a cron expression",
   maxChars: CRON_MAX_CHARS,

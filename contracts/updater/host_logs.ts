@@ -28,7 +28,10 @@ export const hostLogRequest = object({
 });
 export type HostLogRequest = Decoded<typeof hostLogRequest>;
 
-/** The text is whole, because the agent must find the values of secrets in it before it cuts the line. */
+/**
+ * Decodes a log line that has not been truncated. The agent must find the values of secrets in a line before it cuts
+ * the line.
+ */
 const wholeLine = object({
   atUs: integer(0),
   text: text({ what: "text", maxChars: SOCKET_MESSAGE_MAX_BYTES, minChars: 0 }),

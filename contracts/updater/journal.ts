@@ -33,7 +33,7 @@ import type { UpgradeReason } from "../releases/upgrade_reasons.ts";
 
 /** Maximum size of the journal, in bytes. The updater neither writes nor reads a larger one. */
 export const JOURNAL_MAX_BYTES = 65_536;
-/** Remembered outcomes, so that a repeated old attempt never runs again. */
+/** How many outcomes the journal remembers, so that a repeated old attempt never runs again. */
 export const JOURNAL_HISTORY_MAX = 64;
 
 /** Version of the journal's body. A reader refuses a newer one. */
@@ -80,7 +80,7 @@ export interface Transaction {
 export interface Commit {
   readonly path: string;
   readonly sha256: string;
-  /** Has no digest unless an upgrade installed it too. */
+  /** The replaced agent. It has a digest only if an upgrade installed it too. */
   readonly previous?: { readonly path: string; readonly sha256?: string };
 }
 
@@ -88,7 +88,7 @@ export interface UpdaterRecord {
   readonly transaction: Transaction | null;
   /** The last commit before the transaction. An older updater ignores it, and drops it when it writes. */
   readonly earlierCommit?: Commit;
-  /** Oldest first. */
+  /** The outcomes of finished attempts, oldest first. */
   readonly history: readonly AttemptOutcome[];
 }
 

@@ -81,8 +81,9 @@ export function upgradeFailure(reason: FailureReason, error: string, failedComma
 }
 
 /**
- * The end of a run that has upgraded from the other sources. Earlier updaters refuse a ledger with a reason that they do
- * not know, so this is stored as a failed refresh, and {@link reasonOfRun} tells the two apart.
+ * The failure of a run that has skipped some apt sources and upgraded from the others. Earlier updaters refuse a ledger
+ * with a reason that they do not know, so this is stored as a failed refresh, and {@link reasonOfRun} tells the two
+ * apart.
  */
 export function skippedSourcesFailure(skippedSources: string): UpgradeFailure {
   return upgradeFailure("IndexRefreshFailed", `upgraded without ${skippedSources}`);
@@ -150,10 +151,10 @@ export interface Ledger {
   readonly clockMs: number;
   /** When the ledger was last renewed, in ms since the epoch. Older attempts may have run, so they are refused. */
   readonly lostUntilMs: number;
-  /** The boot in which packages were changed. A reboot is due for as long as it lasts. */
+  /** The boot in which packages were changed. A reboot is due for as long as that boot lasts. */
   readonly rebootOwedBootId?: string;
   readonly run: LedgerRun | null;
-  /** Oldest first. Includes the last run once it has ended. */
+  /** The finished attempts, oldest first. They include the last run once it has ended. */
   readonly entries: readonly LedgerEntry[];
 }
 

@@ -12,7 +12,10 @@ import { UPDATER_PROTOCOL } from "./updater_protocol.ts";
 
 /** The operation, and the capability that an agent reports if both it and its updater can perform it. */
 export const REBOOT_V1 = "RebootV1";
-/** The updater's own capability. It has another name, because older agents pass on whatever their updater reports. */
+/**
+ * The updater's own capability to reboot. It differs from {@link REBOOT_V1}, because older agents pass on whatever
+ * their updater reports.
+ */
 export const REBOOT_REQUEST = "system-reboot";
 /** Stands for a boot id that could not be read. */
 export const UNKNOWN_BOOT = "unknown";
@@ -47,7 +50,10 @@ export function isReboot(document: unknown): boolean {
 export const taskAttempt: Decoder<TaskAttempt> = (value, path) =>
   isReboot(value) ? rebootAttempt(value, path) : systemUpgradeAttempt(value, path);
 
-/** The agent judges the attempt's times by the broker's clock, so the updater gets none. */
+/**
+ * Decodes the agent's request to the updater for a reboot. It has no times, because the agent checks those by the
+ * broker's clock.
+ */
 export const rebootRequest = object({
   protocol: integer(UPDATER_PROTOCOL, UPDATER_PROTOCOL),
   request: oneOf([REBOOT_REQUEST] as const),

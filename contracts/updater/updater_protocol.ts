@@ -176,7 +176,10 @@ function attemptDocument(request: unknown): unknown {
   return (request as { attempt: unknown }).attempt;
 }
 
-/** Adding members needs no new schema, so a newer schema means that this reader would misread the document. */
+/**
+ * Refuses an attempt with a newer schema. Adding members needs no new schema, so a newer schema means that this reader
+ * would misread the document.
+ */
 function checkSchema(schema: number, newest: number): void {
   if (schema > newest) throw decodeError("attempt.schema", `is ${schema}, this updater reads up to ${newest}`);
 }
