@@ -25,7 +25,7 @@ const copyDocument = object({
   value: text({ what: "base64", minChars: 0, maxChars: COPY_MAX_BYTES }),
 });
 
-/** Whether a key holds something that must outlast compaction: a heartbeat, the mark of a clock step, or a copy of one. */
+/** Whether a key must outlast compaction: it stores a heartbeat, the mark of a clock step, or a copy of one. */
 export function mustOutlastCompaction(key: string): boolean {
   const original = key.startsWith(COPY_PREFIX) ? key.slice(COPY_PREFIX.length) : key;
   return original === CLOCK_STEP_KEY || accepts(deviceId, original);

@@ -1,5 +1,5 @@
 /**
- * Opens the resource store, and records in NATS which store holds the fleet. Operators on different stores would
+ * Opens the resource store, and records in NATS which store contains the fleet. Operators on different stores would
  * overwrite each other's desired state, so only those on the active store work.
  *
  * @module
@@ -68,7 +68,7 @@ export function storeName({ namespace }: StoreId): string {
 }
 
 /**
- * Reads which store is on record as holding the fleet. Undefined for a fleet that is new, or has never left the
+ * Reads which store is on record as containing the fleet. Undefined for a fleet that is new, or has never left the
  * embedded store.
  */
 export async function readActiveStore(bus: Buckets): Promise<StoreId | undefined> {
@@ -81,7 +81,7 @@ export async function readActiveStore(bus: Buckets): Promise<StoreId | undefined
   }
 }
 
-/** The store that holds the fleet, or `own` if none does yet. */
+/** The store that contains the fleet, or `own` if none does yet. */
 export async function holderOfFleet(bus: Buckets, own: StoreId): Promise<StoreId> {
   return await readActiveStore(bus) ?? (own.namespace === undefined || await hasEmbeddedFleet(bus) ? {} : own);
 }

@@ -2,7 +2,7 @@
  * Makes a device's entry. It is the device's *turn* in a rollout if the record lets it start (`gateOf`). The first of
  * these *moves* that applies gives the entry:
  *
- * 1. `takeBack` withdraws a change from an offline device that has lost its turn.
+ * 1. `withdrawChange` withdraws a change from an offline device that has lost its turn.
  * 2. `presentWorkload` sends the spec's workload on the device's turn.
  * 3. `stableWorkload` sends the newest stable workload to a device that waits with an older one, or with none.
  * 4. `latestValues` sends edited secrets and labels on the device's turn.
@@ -14,7 +14,7 @@
  * may not read the data that this one has written.
  *
  * Two kinds of new device get no entry yet: one that has not said whether it supports the secrets, and one whose entry
- * would name a held secret.
+ * would name a secret whose rollout is held.
  *
  * @module
  */

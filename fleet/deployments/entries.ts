@@ -50,7 +50,7 @@ export function entryContent(stored: StagedEntry): EntryContent {
 }
 
 /**
- * Decodes a stored entry. Returns undefined if the bytes hold no workload that this version can read.
+ * Decodes a stored entry. Returns undefined if the bytes contain no workload that this version can read.
  *
  * @param share Deduplicates workloads, which may be large. Whole entries cannot be shared if their values differ
  */

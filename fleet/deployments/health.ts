@@ -15,7 +15,7 @@ type Entry = Pick<EntryContent, "ranWell" | "wasUnhealthy">;
 /** The health of all of a device's deployments together. `Installing` means that none of them has run yet. */
 export type WorkloadHealth = "Healthy" | "Installing" | "Unhealthy";
 
-/** The reasons in a device's `status.applications` that hold for all of its deployments, whatever their reports say. */
+/** The reasons in a device's `status.applications` that apply to all of its deployments, whatever their reports say. */
 const DEVICE_FAULTS: Readonly<Record<string, string>> = {
   PodmanUnreachable: "the agent cannot reach Podman",
   InstallOverdue: "the device has been installing its first deployment for over an hour",

@@ -3,7 +3,7 @@
  *
  * One wrong letter in a group or label matches no device. So an edit that takes containers off devices and looks like
  * such a typo waits for an hour, unless somebody confirms it, and a spec that is not accepted never takes effect.
- * Meanwhile the devices of the earlier placement *retain* their containers. The status holds that placement and the
+ * Meanwhile the devices of the earlier placement *retain* their containers. The status stores that placement and the
  * deadline, so that any operator can carry on.
  *
  * The wait has an end, because a spec must come true without a person's help.

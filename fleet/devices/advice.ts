@@ -354,7 +354,7 @@ function blockedReleaseAdvice(status: DeviceStatus, details: DeviceDetails): Adv
         "or give the release an https URL",
       ]);
     case "UpdaterUnavailable":
-      // If the agent is waiting at the `updater` step, `startup()` has already reported the problem in more detail.
+      // If the agent is waiting at the `updater` step, `startupAdvice()` has reported the problem in more detail.
       return status.step === "updater" ? undefined : advise(code, "The agent cannot reach its updater", CHECK_UPDATER);
     case "Paused":
       return advise(code, `Release ${desiredRelease} is paused`, [

@@ -1,5 +1,5 @@
 /**
- * The `Device` kind. Devices report far more than their resource holds, so the description continues in
+ * The `Device` kind. Devices report far more than their resource stores, so the description continues in
  * `sections.ts` and `advice.ts`.
  *
  * @module

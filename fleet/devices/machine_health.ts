@@ -2,7 +2,7 @@
  * Shows the health of a device's machine, and advises on it. The figures come from the last heartbeat, and the verdicts
  * from the status, which outlives a heartbeat.
  *
- * The status holds facts that rarely change: which disk is full, and not how many bytes are free. These facts are
+ * The status stores facts that rarely change: which disk is full, and not how many bytes are free. These facts are
  * fields, because an earlier operator would remove a condition that it does not know.
  *
  * @module

@@ -116,7 +116,7 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
  * Corrects a stored liveness that the operator should have updated by now, because it is down or cannot write. Times
  * are the broker's.
  *
- * @returns undefined if the stored value still holds
+ * @returns undefined if the stored value is still right
  */
 export function overdueLiveness(
   { liveness, livenessSince }: Pick<DeviceStatus, "liveness" | "livenessSince">,

@@ -17,7 +17,7 @@ export type TokenTerms = Pick<
 
 const randomHex = (bytes: number) => randomBytes(bytes).toString("hex");
 
-/** Creates a join token. Only its digest is stored, so the result holds the only copy of the secret. */
+/** Creates a join token. Only its digest is stored, so the result has the only copy of the secret. */
 export async function createToken(
   bucket: KvBucket,
   terms: TokenTerms,

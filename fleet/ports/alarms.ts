@@ -91,7 +91,7 @@ type Store = Pick<ResourceStore, "namespace">;
 
 /** The alarms, and what a client sees for itself. */
 export interface ControlPlane extends Alarms {
-  /** Present if the client reads another store than the one that holds the fleet. */
+  /** Present if the client reads another store than the one that contains the fleet. */
   readonly wrongStore?: { readonly own: Store; readonly active: Store } | undefined;
   /** The devices that have reported to NATS, if the store has no device at all. */
   readonly unregistered?: Missing | undefined;

@@ -70,7 +70,7 @@ export interface DeploymentOnDevice {
   /** The deployment's UID. */
   readonly deploymentId: string;
   readonly desired: Reported<DesiredEntry>;
-  /** What `desired` holds, if its workload can be read. */
+  /** What `desired` contains, if its workload can be read. */
   readonly entry?: DeviceEntry | undefined;
   readonly status: Reported<DeploymentStatus>;
 }

@@ -160,7 +160,7 @@ export interface AttemptDecision {
   readonly recheckAtMs: number | null;
 }
 
-/** Holds back a decision's attempt. Like a pause, it withdraws an intent that the device has not picked up. */
+/** Blocks a decision's attempt. Like a pause, it withdraws an intent that the device has not picked up. */
 export function blockAtGate(decision: AttemptDecision, facts: AttemptFacts, gate: ClosedGate): AttemptDecision {
   // A device that has lost its place in a wave while it deferred the attempt must not start later, so its intent is
   // withdrawn.

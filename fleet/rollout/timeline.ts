@@ -11,7 +11,7 @@ export interface Burst {
   readonly lastMs: number;
 }
 
-/** Changes a count, and drops it at zero so that the map holds only what exists. */
+/** Changes a count, and drops it at zero so that the map contains only what exists. */
 export function addCount<K>(counts: Map<K, number>, key: K, by: number): void {
   const count = (counts.get(key) ?? 0) + by;
   if (count === 0) counts.delete(key);

@@ -1,5 +1,5 @@
 /**
- * Reads and writes `fleet-secrets` for an administrator, and decides what a record holds after a change.
+ * Reads and writes `fleet-secrets` for an administrator, and decides what a record contains after a change.
  *
  * @module
  */

@@ -230,7 +230,7 @@ export class EmbeddedStore implements ResourceStore {
   ): AsyncIterable<StoreEvent<K>> {
     const filter = kindFilter(kind);
     const watched = progress && this.#watched;
-    // After an interrupted watch the bucket may have been replaced, so a cached revision may now hold something else.
+    // After an interrupted watch the bucket may have been replaced, so a cached revision may now mean something else.
     const forget = () => watched?.clear();
     const events = progress?.watch(this.#bucket, filter, signal, forget) ?? this.#bucket.watch(filter, signal);
     try {

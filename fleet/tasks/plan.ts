@@ -27,7 +27,7 @@ import type { LeftOutDevice, TaskPlan } from "../ports/fleet_access.ts";
 import { workloadOf } from "./registry.ts";
 import type { RunTargets } from "./targets.ts";
 
-/** Chunks of a plan that are read or written at a time: enough to hide round trips, few enough to hold in memory. */
+/** Chunks of a plan that are read or written at a time: enough to hide round trips, few enough to keep in memory. */
 export const PLAN_CHUNKS_AT_ONCE = 8;
 
 interface PlanInput {

@@ -13,7 +13,7 @@ import { SCHEDULE_UID_LABEL } from "../../contracts/tasks/task_schedule.ts";
 
 /**
  * The label that Velero, and the tools built on it, put on everything that they restore. The label alone is enough to
- * refuse a run, because the history that would prove an earlier run may be lost as well. A backup holds a run that
+ * refuse a run, because the history that would prove an earlier run may be lost as well. A backup has a run that
  * never started only if it was taken in the few seconds between the run's creation and its start.
  */
 const RESTORE_LABEL = "velero.io/restore-name";

@@ -14,7 +14,7 @@ import { KubernetesLogin } from "./login.ts";
 
 /** How long a request may take, retries included, in ms: the API server's own limit. */
 const KUBE_REQUEST_TIMEOUT_MS = 60_000;
-/** Resources per page of a list: about 1 MB of devices, which is all that a listing holds undecoded. */
+/** Resources per page of a list: about 1 MB of devices, which is all that a listing keeps undecoded. */
 export const KUBE_PAGE_ITEMS = 500;
 /** Silence after which a watch is given up for a new list, in ms. A live watch gets a bookmark every minute. */
 const KUBE_WATCH_STALL_MS = 150_000;

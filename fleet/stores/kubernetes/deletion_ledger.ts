@@ -4,7 +4,7 @@
  * are still the same. The record then becomes a NATS delete marker, like those of the embedded store.
  * See docs/design/kubernetes.md#telling-a-deletion-from-a-loss.
  *
- * Resource versions are compared as numbers, which holds for custom resources in etcd.
+ * Resource versions are compared as numbers, which works for custom resources in etcd.
  *
  * @module
  */
