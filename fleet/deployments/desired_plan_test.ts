@@ -32,7 +32,10 @@ function facts(deployments: readonly PlacedDeployment[], deleted: readonly strin
   };
 }
 
-function held(entries: Record<string, Partial<EntryFacts>>, generation: GenerationFacts | null = null): HeldDesired {
+function storedState(
+  entries: Record<string, Partial<EntryFacts>>,
+  generation: GenerationFacts | null = null,
+): HeldDesired {
   return {
     entries: new Map(
       Object.entries(entries).map(([name, changes]) => [
@@ -67,7 +70,7 @@ function planned(subject: PlacementSubject | null, all: DeploymentFacts, present
 Deno.test("a device's plan covers new, changed and no longer matching deployments", () => {
   const elsewhere = deployment("elsewhere", { spec: { allowedGroups: ["core"], targetSelector: {} } });
   const all = facts([deployment("new"), deployment("same"), deployment("changed"), elsewhere]);
-  assertEquals(planned(EDGE, all, held({ same: {}, changed: { revision: 7 }, elsewhere: { revision: 9 } })), [
+  assertEquals(planned(EDGE, all, storedState({ same: {}, changed: { revision: 7 }, elsewhere: { revision: 9 } })), [
     "+new",
     "~changed@7",
     "-uid-of-elsewhere@9",
@@ -82,27 +85,30 @@ Deno.test("labels and matchExpressions decide as they do for every placed kind",
     spec: { allowedGroups: ["edge"], targetSelector: { matchLabels: { site: "hall" } } },
   });
   const closed = deployment("closed", { spec: { allowedGroups: ["edge"], targetSelector: { matchExpressions: [] } } });
-  assertEquals(planned(EDGE, facts([inLab, inHall, closed]), held({ closed: {} })), ["+lab", "-uid-of-closed@1"]);
+  assertEquals(planned(EDGE, facts([inLab, inHall, closed]), storedState({ closed: {} })), [
+    "+lab",
+    "-uid-of-closed@1",
+  ]);
 });
 
 Deno.test("an entry is removed only if its deployment was deleted or another took its name", () => {
-  const present = held({ deleted: {}, reused: {}, lost: {}, unreadable: { name: null } });
+  const present = storedState({ deleted: {}, reused: {}, lost: {}, unreadable: { name: null } });
   const all = facts([deployment("reused", { uid: "another" })], ["deleted"]);
   assertEquals(planned(EDGE, all, present), ["+reused", "-uid-of-deleted@1", "-uid-of-reused@1"]);
   assertEquals(planAtOnce(EDGE, all, present).unknown, 2);
   // A store that was lost looks as if there were no deployments.
-  assertEquals(planned(EDGE, facts([]), held({ web: {}, db: {} })), []);
-  assertEquals(planned({ groups: [], labels: {} }, facts([]), held({ web: {} })), []);
+  assertEquals(planned(EDGE, facts([]), storedState({ web: {}, db: {} })), []);
+  assertEquals(planned({ groups: [], labels: {} }, facts([]), storedState({ web: {} })), []);
 });
 
 Deno.test("an unreadable entry is rewritten if it is wanted, and deleted if it is known not to be", () => {
   const core = deployment("core", { spec: { allowedGroups: ["core"], targetSelector: {} } });
-  const present = held({ web: { name: null, revision: 4 }, core: { name: null } });
+  const present = storedState({ web: { name: null, revision: 4 }, core: { name: null } });
   assertEquals(planned(EDGE, facts([deployment("web"), core]), present), ["~web@4", "-uid-of-core@1"]);
 });
 
 Deno.test("a deleted device loses all its entries, including unknown ones", () => {
-  assertEquals(planned(null, facts([deployment("web")]), held({ web: {}, unknown: { revision: 3 } })), [
+  assertEquals(planned(null, facts([deployment("web")]), storedState({ web: {}, unknown: { revision: 3 } })), [
     "-uid-of-web@1",
     "-uid-of-unknown@3",
   ]);
@@ -114,12 +120,12 @@ for (const count of [DESIRED_ENTRIES_MAX - 1, DESIRED_ENTRIES_MAX, DESIRED_ENTRI
       { length: count },
       (_, index) => deployment(`d${index}`, { creationTimestamp: new Date((count - index) * 1_000).toISOString() }),
     );
-    const plan = planAtOnce(EDGE, facts(all), held({}));
+    const plan = planAtOnce(EDGE, facts(all), storedState({}));
     assertEquals(plan.puts.length, Math.min(count, DESIRED_ENTRIES_MAX));
     assertEquals(plan.refused, Math.max(0, count - DESIRED_ENTRIES_MAX));
     assertEquals(plan.puts.some(({ deployment: { name } }) => name === "d0"), count <= DESIRED_ENTRIES_MAX);
     // Entries that stay because their deployment is unknown take their room.
-    const full = planAtOnce(EDGE, facts(all), held({ unknown: {} }));
+    const full = planAtOnce(EDGE, facts(all), storedState({ unknown: {} }));
     assertEquals(full.puts.length, Math.min(count, DESIRED_ENTRIES_MAX - 1));
   });
 }
@@ -131,11 +137,11 @@ function generation(revision: number, value: GenerationFacts["value"]): Generati
 Deno.test("a generation is valid if it counts the entries and is newer than all of them", () => {
   const entries = { a: { revision: 3 }, b: { revision: 5 } };
   const right = generation(6, { generation: 100, entries: 2 });
-  assertEquals(nextGeneration(held(entries, right), false, 50), null);
-  assertEquals(nextGeneration(held(entries, right), true, 50), { generation: 101, entries: 2 });
+  assertEquals(nextGeneration(storedState(entries, right), false, 50), null);
+  assertEquals(nextGeneration(storedState(entries, right), true, 50), { generation: 101, entries: 2 });
   // Cut off before the generation: by the count, or by the revision alone where the count is the same.
-  assertEquals(nextGeneration(held({ a: {} }, right), false, 50), { generation: 101, entries: 1 });
-  assertEquals(nextGeneration(held({ ...entries, b: { revision: 7 } }, right), false, 50), {
+  assertEquals(nextGeneration(storedState({ a: {} }, right), false, 50), { generation: 101, entries: 1 });
+  assertEquals(nextGeneration(storedState({ ...entries, b: { revision: 7 } }, right), false, 50), {
     generation: 101,
     entries: 2,
   });
@@ -145,27 +151,27 @@ Deno.test("a device gets its first generation once it has work to do and all of 
   const all = facts([deployment("web")], ["deleted"]);
   const reports = (...uids: [string, string?][]) =>
     new Map(uids.map(([uid, name]) => [uid, name === undefined ? {} : { name }]));
-  assertEquals(firstGeneration(held({}), reports(), all), "needless");
-  assertEquals(firstGeneration(held({ web: {} }), reports(), all), "due");
-  assertEquals(firstGeneration(held({ web: {} }), reports(["uid-of-web", "web"]), all), "due");
+  assertEquals(firstGeneration(storedState({}), reports(), all), "needless");
+  assertEquals(firstGeneration(storedState({ web: {} }), reports(), all), "due");
+  assertEquals(firstGeneration(storedState({ web: {} }), reports(["uid-of-web", "web"]), all), "due");
   // Out of its group, deleted, or replaced by another one of its name.
-  assertEquals(firstGeneration(held({}), reports(["uid-of-web", "web"]), all), "due");
-  assertEquals(firstGeneration(held({}), reports(["uid-of-deleted", "deleted"], ["old", "web"]), all), "due");
+  assertEquals(firstGeneration(storedState({}), reports(["uid-of-web", "web"]), all), "due");
+  assertEquals(firstGeneration(storedState({}), reports(["uid-of-deleted", "deleted"], ["old", "web"]), all), "due");
   // Nobody knows it, or it does not say what it is.
-  assertEquals(firstGeneration(held({ web: {} }), reports(["lost", "lost"]), all), "wait");
-  assertEquals(firstGeneration(held({}), reports(["uid-of-deleted", "deleted"], ["nameless"]), all), "wait");
+  assertEquals(firstGeneration(storedState({ web: {} }), reports(["lost", "lost"]), all), "wait");
+  assertEquals(firstGeneration(storedState({}), reports(["uid-of-deleted", "deleted"], ["nameless"]), all), "wait");
 });
 
 Deno.test("a generation continues above the highest that devices have seen", () => {
-  assertEquals(nextGeneration(held({}), false, 1_000.5), { generation: 1_000, entries: 0 });
-  assertEquals(nextGeneration(held({}, generation(1, null)), false, 2_000), { generation: 2_000, entries: 0 });
+  assertEquals(nextGeneration(storedState({}), false, 1_000.5), { generation: 1_000, entries: 0 });
+  assertEquals(nextGeneration(storedState({}, generation(1, null)), false, 2_000), { generation: 2_000, entries: 0 });
   const ahead = generation(1, { generation: 5_000, entries: 3 });
-  assertEquals(nextGeneration(held({}, ahead), false, 2_000), { generation: 5_001, entries: 0 });
-  assertEquals(nextGeneration(held({}), false, 0), { generation: 1, entries: 0 });
+  assertEquals(nextGeneration(storedState({}, ahead), false, 2_000), { generation: 5_001, entries: 0 });
+  assertEquals(nextGeneration(storedState({}), false, 0), { generation: 1, entries: 0 });
 });
 
 Deno.test("a device gets no first generation while it may run a deployment for which it has no entry yet", () => {
-  const [all, present] = [facts([deployment("web"), deployment("db")]), held({ db: {} })];
+  const [all, present] = [facts([deployment("web"), deployment("db")]), storedState({ db: {} })];
   const { withheld } = planEntries(EDGE, all, present, () => ({}));
   const first = (...names: string[]) =>
     firstGeneration(present, new Map(names.map((name) => [`uid-of-${name}`, { name }])), all, withheld);
