@@ -30,7 +30,7 @@ import { Joining, memberAuth } from "./lifecycle/joining.ts";
 import { JoiningFiles, type Member } from "./lifecycle/joining_files.ts";
 import { type AgentOptions, runAgent } from "./lifecycle/run_agent.ts";
 import { storedRoute } from "./lifecycle/last_route.ts";
-import { selfTestRun } from "./lifecycle/self_test_run.ts";
+import { runSelfTestChecks } from "./lifecycle/self_test_run.ts";
 import type { AgentPorts } from "./lifecycle/session.ts";
 import { TokenKeeper } from "./lifecycle/token_keeper.ts";
 import { watchdogIntervalMs } from "./lifecycle/watchdog.ts";
@@ -41,7 +41,7 @@ import { PodmanEngine } from "./podman/engine/podman_engine.ts";
 import { systemdFreezer } from "./podman/disk/container_freezer.ts";
 import { DiskReserve } from "./podman/disk/disk_reserve.ts";
 import { ReserveLoans } from "./podman/disk/reserve_loans.ts";
-import { podmanSpace } from "./podman/disk/podman_space.ts";
+import { measurePodmanSpace } from "./podman/disk/podman_space.ts";
 import { podmanUserFiles } from "./podman/registry/podman_user_files.ts";
 import type { ContainerEngine } from "./podman/port.ts";
 import { type DeviceFacts, readDeviceFacts } from "./reporting/device_info.ts";
@@ -186,7 +186,7 @@ async function runSelfTest(
 ): Promise<number> {
   let member: Member | null = null;
   let config: Settings;
-  const report = await selfTestRun({
+  const report = await runSelfTestChecks({
     facts,
     ...kind === "test-login" ? { isLoginOnly: true, log: startLog } : {},
     clock: systemClock,
@@ -285,7 +285,7 @@ async function runWithId(
     engine: engineOf(config, log, { lastWords: logs.lastWords, loans }),
     podmanSpace: socket === null
       ? undefined
-      : () => loans.retryWithRoom(() => podmanSpace(socket), { isRoutine: true }),
+      : () => loans.retryWithRoom(() => measurePodmanSpace(socket), { isRoutine: true }),
     formerIds,
     logs: logs.service,
     random: Math.random,

@@ -40,7 +40,7 @@ async function run(
   const paths = managedPaths(root);
   const log = createLogger();
   const onUnknown = (problem: string) => log.warn("ignoring part of the configuration", { problem });
-  const configured = () => readConfig(config ?? paths.updaterConfig, updaterConfig, { onUnknown });
+  const loadConfig = () => readConfig(config ?? paths.updaterConfig, updaterConfig, { onUnknown });
   switch (command) {
     case "help":
       print(HELP_TEXT);
@@ -53,7 +53,7 @@ async function run(
     case "idle":
       return await idleCommand(paths, osFileSystem, print, signal);
     case "check":
-      return await checkCommand(paths, osFileSystem, await configured(), print);
+      return await checkCommand(paths, osFileSystem, await loadConfig(), print);
     case "hold":
     case "unhold": {
       const context = { paths, fs: osFileSystem, clock: systemClock, log, print, signal };
@@ -65,7 +65,7 @@ async function run(
         paths,
         fs: osFileSystem,
         clock: systemClock,
-        deviceId: (await configured()).deviceId,
+        deviceId: (await loadConfig()).deviceId,
         arch: Deno.build.arch,
         output,
         print,
@@ -75,7 +75,7 @@ async function run(
       });
     case "serve":
       void keepMemoryTrimmed(systemClock, signal);
-      return await serveCommand({ openSystem: linuxSystem, paths, config: await configured(), log, signal });
+      return await serveCommand({ openSystem: linuxSystem, paths, config: await loadConfig(), log, signal });
   }
 }
 

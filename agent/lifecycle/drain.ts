@@ -61,7 +61,7 @@ async function attempt<T>(
 }
 
 /** Returns the upgrade transaction that the updater is activating, if that is why this agent is being stopped. */
-async function activation(options: DrainOptions): Promise<TransactionView | undefined> {
+async function findActivatingUpgrade(options: DrainOptions): Promise<TransactionView | undefined> {
   const { client, deviceId } = options;
   const state = await attempt(
     options,
@@ -90,7 +90,7 @@ export async function drain(options: DrainOptions): Promise<void> {
   const startedMs = clock.monotonicMs();
   gate.close();
   await attempt(options, mutationTimeoutMs, "wait for the mutation", () => gate.idle());
-  const transaction = await activation(options);
+  const transaction = await findActivatingUpgrade(options);
   if (transaction !== undefined) {
     if (bus.connected) {
       await attempt(options, DRAIN_PUBLISH_TIMEOUT_MS, "publish stopping", () => publishStopping(options, transaction));

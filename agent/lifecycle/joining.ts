@@ -44,23 +44,23 @@ const REFUSALS: Readonly<Record<string, string>> = {
 } satisfies Record<JoinRefusal, string>;
 
 /** Why the device was not admitted, and the longest pause before it asks again. */
-interface Setback {
+interface JoinFailure {
   readonly error: FleetError;
   readonly pauseMaxMs: number;
 }
 
-function keptOut(message: string): BusConnectError {
+function notAdmittedError(message: string): BusConnectError {
   return new BusConnectError("nats", message, { code: "E_BUS_AUTH" });
 }
 
-/** Turns a "waiting" or "refused" answer into a setback. install.sh recognises the messages by their first words. */
-function setbackOf(answer: Exclude<JoinAnswer, { state: "admitted" }>): Setback {
+/** Turns a "waiting" or "refused" answer into a {@link JoinFailure}. install.sh recognises the messages by their first words. */
+function joinFailureOf(answer: Exclude<JoinAnswer, { state: "admitted" }>): JoinFailure {
   if (answer.state === "waiting") {
-    const error = keptOut(`Cannot join yet: run '${shell`fleetctl device approve ${answer.deviceId}`}'`);
+    const error = notAdmittedError(`Cannot join yet: run '${shell`fleetctl device approve ${answer.deviceId}`}'`);
     return { error, pauseMaxMs: WAITING_PAUSE_MAX_MS };
   }
   const pauseMaxMs = answer.reason === "TooManyWaiting" ? WAITING_PAUSE_MAX_MS : REFUSED_PAUSE_MAX_MS;
-  return { error: keptOut(`Cannot join: ${REFUSALS[answer.reason] ?? answer.reason}`), pauseMaxMs };
+  return { error: notAdmittedError(`Cannot join: ${REFUSALS[answer.reason] ?? answer.reason}`), pauseMaxMs };
 }
 
 /** The login of a device that has joined, which gives access to the device's own data. */
@@ -118,7 +118,7 @@ export class Joining implements LoginHooks, Disposable {
     const { clock, files } = this.#options;
     while (true) {
       signal.throwIfAborted();
-      const outcome = await this.#tryToJoin(signal).catch((error) => this.#setbackFrom(error));
+      const outcome = await this.#tryToJoin(signal).catch((error) => this.#joinFailureFrom(error));
       if ("key" in outcome) {
         this.#member = outcome;
         this.#pauseMs = 0;
@@ -142,7 +142,7 @@ export class Joining implements LoginHooks, Disposable {
 
   async beforeLogin(): Promise<void> {
     if (this.#refusalsLeft <= 0) await (this.#asking ??= this.#askWhy().finally(() => this.#asking = null));
-    if (this.#options.clock.monotonicMs() < this.#quiet.untilMs) throw keptOut(this.#quiet.problem);
+    if (this.#options.clock.monotonicMs() < this.#quiet.untilMs) throw notAdmittedError(this.#quiet.problem);
   }
 
   onRefusal(): void {
@@ -153,13 +153,13 @@ export class Joining implements LoginHooks, Disposable {
     this.#closing.abort();
   }
 
-  async #tryToJoin(signal: AbortSignal): Promise<Member | Setback> {
+  async #tryToJoin(signal: AbortSignal): Promise<Member | JoinFailure> {
     const { files, fleetId, log } = this.#options;
     const known = await files.readMember(fleetId);
     if (known !== null) return known;
     const key = await files.durableKey();
     const answer = await this.#askToJoin(key, await files.readToken(), signal);
-    if (answer.state !== "admitted") return setbackOf(answer);
+    if (answer.state !== "admitted") return joinFailureOf(answer);
     const member = { key, fleetId, deviceId: answer.deviceId, receipt: answer.receipt };
     await files.writeMembership(member);
     log.info("joined the fleet", { deviceId: member.deviceId });
@@ -177,17 +177,17 @@ export class Joining implements LoginHooks, Disposable {
       return await ask({ kind: "key", key, fleetId, credential }, signal);
     } catch (error) {
       if (token !== null || !isFleetError(error, "E_BUS_AUTH")) throw error;
-      throw keptOut("Cannot join: this device has no token; run install.sh --join");
+      throw notAdmittedError("Cannot join: this device has no token; run install.sh --join");
     }
   }
 
-  #setbackFrom(error: unknown): Setback {
+  #joinFailureFrom(error: unknown): JoinFailure {
     if (!isFleetError(error)) throw error;
     const isRefused = error.code === "E_BUS_AUTH";
     return { error, pauseMaxMs: isRefused ? WAITING_PAUSE_MAX_MS : this.#options.bounds.natsReconnectMaxMs };
   }
 
-  #nextPauseMs({ pauseMaxMs }: Setback): number {
+  #nextPauseMs({ pauseMaxMs }: JoinFailure): number {
     const { bounds, random } = this.#options;
     const grownMs = Math.max(FIRST_PAUSE_FACTOR * bounds.natsReconnectMinMs, this.#pauseMs * PAUSE_GROWTH);
     this.#pauseMs = Math.ceil(Math.min(grownMs, pauseMaxMs));
@@ -200,7 +200,7 @@ export class Joining implements LoginHooks, Disposable {
     try {
       const answer = await this.#options.ask(question, this.#closing.signal);
       this.#refusalsLeft = answer.state === "admitted" ? REFUSALS_BEFORE_ASKING : 1;
-      if (answer.state !== "admitted") return await this.#pause(setbackOf(answer));
+      if (answer.state !== "admitted") return await this.#pause(joinFailureOf(answer));
       this.#pauseMs = 0;
       if (answer.deviceId !== member.deviceId) await this.#rename({ ...member, ...answer });
     } catch (error) {
@@ -210,9 +210,9 @@ export class Joining implements LoginHooks, Disposable {
     }
   }
 
-  async #pause(setback: Setback): Promise<void> {
+  async #pause(failure: JoinFailure): Promise<void> {
     const { bootId, clock, files, onKeptOut } = this.#options;
-    const [waitMs, problem] = [this.#nextPauseMs(setback), bounded(setback.error.message)];
+    const [waitMs, problem] = [this.#nextPauseMs(failure), bounded(failure.error.message)];
     this.#quiet = { untilMs: clock.monotonicMs() + waitMs, problem };
     onKeptOut(problem);
     await files.writePause({ bootId, problem, lengthMs: this.#pauseMs, endMs: Math.ceil(clock.nowMs() + waitMs) })
@@ -235,7 +235,7 @@ export class Joining implements LoginHooks, Disposable {
     await this.#options.files.writeMembership(member);
     const problem = `Cannot continue as ${this.member.deviceId}: the device was approved as ${member.deviceId}`;
     this.#quiet = { untilMs: Infinity, problem };
-    this.#renamed.resolve(keptOut(problem));
+    this.#renamed.resolve(notAdmittedError(problem));
   }
 
   #warn(message: string, error: unknown): void {

@@ -61,7 +61,7 @@ class Loops {
     this.#ending.abort();
   }
 
-  async ended(): Promise<void> {
+  async waitForAll(): Promise<void> {
     await Promise.all(this.#running.values());
   }
 }
@@ -77,7 +77,7 @@ export async function runAgent(options: AgentOptions, signal: AbortSignal): Prom
   const loops = new Loops();
   let bus: Bus | undefined;
   await reporter.enter("lock", "taking the lock");
-  const lock = await takeLock(ports, config.paths).catch((error) => failed(reporter, signal, error));
+  const lock = await takeLock(ports, config.paths).catch((error) => reportStartupFailure(reporter, signal, error));
   let starts: Starts | undefined;
   let hasCrashed = false;
   try {
@@ -95,7 +95,7 @@ export async function runAgent(options: AgentOptions, signal: AbortSignal): Prom
         loops.start({ run: async (ending) => await ports.logs?.serve(started.bus, ending) });
       },
       onPodmanWait: ({ upgrades }) => loops.start(upgrades),
-    }, signal).catch((error) => failed(reporter, signal, error, visible));
+    }, signal).catch((error) => reportStartupFailure(reporter, signal, error, visible));
     await serve(options, session, reporter, loops, signal);
   } catch (error) {
     // An exit that is caused by the environment, such as an outage, does not count as a crash of this binary.
@@ -111,7 +111,7 @@ export async function runAgent(options: AgentOptions, signal: AbortSignal): Prom
 }
 
 /** Reports a failed startup step to the service manager and, if connected, to NATS. */
-async function failed(
+async function reportStartupFailure(
   reporter: ReadinessReporter,
   signal: AbortSignal,
   error: unknown,
@@ -176,7 +176,7 @@ async function closeAll({ ports }: AgentOptions, loops: Loops, bus: Bus | undefi
   const { clock, log } = ports;
   try {
     await withDeadline(DRAIN_CLOSE_TIMEOUT_MS, "close connections", async () => {
-      await loops.ended();
+      await loops.waitForAll();
       await bus?.close();
     }, { clock });
   } catch (error) {

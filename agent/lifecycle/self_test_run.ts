@@ -194,7 +194,7 @@ async function runCheck(
 }
 
 /** Runs the checks, skipping those whose prerequisites failed. */
-export async function selfTestRun(ports: SelfTestPorts, signal: AbortSignal): Promise<SelfTestReport> {
+export async function runSelfTestChecks(ports: SelfTestPorts, signal: AbortSignal): Promise<SelfTestReport> {
   const context: Context = {};
   const checks: SelfTestCheck[] = [];
   const missing = new Set<string>();

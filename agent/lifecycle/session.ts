@@ -99,7 +99,7 @@ interface SessionOptions {
   readonly starts: number | undefined;
 }
 
-function givenUp(): FleetError {
+function reconnectsEndedError(): FleetError {
   return new FleetError("Cannot continue: the NATS client has stopped reconnecting", {
     code: "E_BUS_CLOSED",
     retry: "transient",
@@ -180,7 +180,7 @@ export class Session {
       onProgress: () => this.progress.record("desired-state"),
       onChange: () => {
         this.#onNewOrders();
-        this.#desiredChanged();
+        this.#onDesiredStateChange();
       },
     });
     this.statuses = new StatusPublisher({
@@ -237,7 +237,7 @@ export class Session {
     await this.#deviceInfo.publish({
       workloads: this.#support,
       step: this.#options.reporter.state.step,
-      blocked: this.#blocked(),
+      blocked: this.#blockedReason(),
       binarySha256: this.#binarySha256,
       updater: this.updater.summary,
       hold: this.updater.hold,
@@ -288,7 +288,7 @@ export class Session {
 
   onBusStatus(status: BusStatus): void {
     this.#outage.onStatus(status);
-    if (status.kind === "closed") this.#closed.reject(givenUp());
+    if (status.kind === "closed") this.#closed.reject(reconnectsEndedError());
     if (status.kind === "disconnected") this.#rereads.onDisconnected();
     if (status.kind !== "connected") return;
     // The server may have lost this device's documents during the outage. The device info is read again at once, and
@@ -308,7 +308,7 @@ export class Session {
     this.upgrades.wake();
   }
 
-  #blocked(): string | undefined {
+  #blockedReason(): string | undefined {
     return this.#options.reporter.state.blocked ?? this.#blockers.text();
   }
 
@@ -316,10 +316,10 @@ export class Session {
     const support = await this.#probe.read();
     if (JSON.stringify(support) === JSON.stringify(this.#support)) return;
     this.#support = support;
-    if (this.desired.held !== NOTHING_HELD) this.#desiredChanged();
+    if (this.desired.held !== NOTHING_HELD) this.#onDesiredStateChange();
   }
 
-  #desiredChanged(): void {
+  #onDesiredStateChange(): void {
     this.#plain = plainState(this.desired.held, this.#options.config.deviceId, this.#support);
     if (this.workloads === null) this.statuses.show(viewsWithoutEngine(this.desired.held), this.desired.held.whole);
     else this.workloads.wake();
@@ -377,12 +377,12 @@ export class Session {
           restarts: ports.restarts ?? starts,
           credentialsExpireAt: await credentialsExpireAt(config, ports.tokens?.lockoutMs, ports.moves?.book.endpoints),
           loginInClear: bus.loginInClear,
-          machine: { ...this.updater.machine, ...disk.next() },
+          machine: { ...this.updater.machine, ...disk.takeVitals() },
           uptimeMs: readUptimeMs(root),
         });
       },
       deferred: () => this.upgrades.deferred,
-      blocked: () => this.#blocked(),
+      blocked: () => this.#blockedReason(),
       publishInfo: async () => {
         await this.publishInfo();
         // On a slow link, the heartbeat must not wait for the package list.

@@ -50,20 +50,20 @@ export async function countStart(
   { bootId, version }: Pick<DeviceFacts, "bootId" | "version">,
   log: Logger,
 ): Promise<Starts> {
-  const failed = (error: unknown) => {
+  const logFailure = (error: unknown) => {
     if (!isFleetError(error)) throw error;
     log.state("starts", "cannot count the agent's starts", { path, error: errorText(error) }, "warn");
     return null;
   };
-  const last = await read(fs, path).catch(failed);
+  const last = await read(fs, path).catch(logFailure);
   const crashes = last?.version === version ? last.crashes : 0;
   const now = { bootId, version, starts: (last?.bootId === bootId ? last.starts : 0) + 1, crashes: crashes + 1 };
-  const isKept = await write(fs, path, now).catch(failed) !== null;
+  const isKept = await write(fs, path, now).catch(logFailure) !== null;
   if (crashes >= CRASH_LOOP_MIN) log.warn("the agent keeps crashing", { crashes });
   return {
     sinceBoot: isKept ? now.starts : undefined,
     mayBeCrashing: crashes >= CRASH_LOOP_MIN || !isKept,
-    endInOrder: async () => void await write(fs, path, { ...now, crashes: 0 }).catch(failed),
+    endInOrder: async () => void await write(fs, path, { ...now, crashes: 0 }).catch(logFailure),
   };
 }
 

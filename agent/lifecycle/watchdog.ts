@@ -34,7 +34,7 @@ export class LoopProgress {
     this.#lastProgressMs.set(loop, this.#clock.monotonicMs());
   }
 
-  stalled(): string[] {
+  findStalledLoops(): string[] {
     const nowMs = this.#clock.monotonicMs();
     // A backlog excuses only the time since the last check. So a hung loop is still detected on a link that is often
     // slow.
@@ -71,7 +71,7 @@ interface WatchdogOptions {
 export async function feedWatchdog(options: WatchdogOptions, signal: AbortSignal): Promise<void> {
   const { intervalMs, notifier, progress, clock, log } = options;
   while (!signal.aborted) {
-    const stalled = progress.stalled();
+    const stalled = progress.findStalledLoops();
     if (stalled.length === 0) await notifier.notify({ watchdog: true });
     else {log.state(
         "watchdog",

@@ -22,9 +22,9 @@ for (const extra of [-1, 0, 1]) {
     const progress = new LoopProgress(clock, STALL_MS);
     progress.record("a");
     await clock.advance(STALL_MS + extra);
-    assertEquals(progress.stalled(), extra > 0 ? ["a"] : []);
+    assertEquals(progress.findStalledLoops(), extra > 0 ? ["a"] : []);
     progress.record("a");
-    assertEquals(progress.stalled(), []);
+    assertEquals(progress.findStalledLoops(), []);
   });
 }
 
@@ -34,11 +34,11 @@ Deno.test("LoopProgress does not count the time in which answers are queued on a
   const progress = new LoopProgress(clock, STALL_MS, () => isBacklogged);
   progress.record("a");
   await clock.advance(10 * STALL_MS);
-  assertEquals(progress.stalled(), []);
+  assertEquals(progress.findStalledLoops(), []);
   for (const expected of [[], [], ["a"]]) {
     for (isBacklogged of [false, true]) {
       await clock.advance(STALL_MS / 2);
-      assertEquals(progress.stalled(), expected);
+      assertEquals(progress.findStalledLoops(), expected);
     }
   }
 });

@@ -22,7 +22,7 @@ export class AgentLines {
   }
 
   /** A logger that writes to `log`, and keeps the lines from `level` up. */
-  recording(log: Logger, level: LogLevel): Logger {
+  wrapLogger(log: Logger, level: LogLevel): Logger {
     const sink = (line: string) => {
       // The clock has no microseconds. A count in their place lets a cursor tell the lines of one millisecond apart.
       const nowUs = 1_000 * this.#clock.nowMs();
@@ -30,11 +30,11 @@ export class AgentLines {
       this.#lastUs = atUs;
       this.#kept.add({ atUs, text: line.replace(/^\S+ /, "") });
     };
-    return both(log, createLogger({ sink, level, format: "human" }));
+    return combineLoggers(log, createLogger({ sink, level, format: "human" }));
   }
 }
 
-function both(first: Logger, second: Logger): Logger {
+function combineLoggers(first: Logger, second: Logger): Logger {
   const at = (level: LogLevel): Logger[LogLevel] => (...line) => {
     first[level](...line);
     second[level](...line);
@@ -44,7 +44,7 @@ function both(first: Logger, second: Logger): Logger {
     info: at("info"),
     warn: at("warn"),
     error: at("error"),
-    child: (fields) => both(first.child(fields), second.child(fields)),
+    child: (fields) => combineLoggers(first.child(fields), second.child(fields)),
     state(...state) {
       first.state(...state);
       second.state(...state);

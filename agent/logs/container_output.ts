@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { type Decoded, integer, map, nullable, object, optional } from "../../contracts/core/codec.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { anyString } from "../podman/api/podman_answers.ts";
-import { containerPath, decoded, PodmanApi } from "../podman/api/podman_api.ts";
+import { containerPath, decodeAnswer, PodmanApi } from "../podman/api/podman_api.ts";
 import { type Ownership, ownershipOf } from "../workloads/container_labels.ts";
 import type { FormerIds } from "../workloads/former_ids.ts";
 import { type LogBounds, type LogEnd, readLogFile } from "./log_file.ts";
@@ -68,10 +68,10 @@ export class PodmanOutput implements ContainerOutput {
     const path = `${containerPath(nameOrId)}/json`;
     const answer = await this.#api.expect({ what, method: "GET", path }, [200, 404], signal);
     if (answer.status === 404) return null;
-    const found = decoded(what, inspected, answer);
+    const found = decodeAnswer(what, inspected, answer);
     const { deviceId, formerIds } = this.#options;
     const labelled = { name: found.Name, labels: found.Config.Labels ?? {} };
-    const owner = ownershipOf(deviceId, formerIds?.relabelled(labelled) ?? labelled);
+    const owner = ownershipOf(deviceId, formerIds?.relabel(labelled) ?? labelled);
     return owner && {
       id: found.Id,
       owner,

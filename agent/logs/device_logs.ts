@@ -39,7 +39,7 @@ export function deviceLogs(
   if (!logs.enabled) return { log: ports.log };
   const { clock, fileSystem } = ports;
   const agent = new AgentLines(clock);
-  const log = agent.recording(ports.log, logLevel);
+  const log = agent.wrapLogger(ports.log, logLevel);
   const fromUpdater = hostOutput(paths.updaterSocket);
   const host: HostOutput = async (query, signal) => {
     const found = await fromUpdater(query, signal);

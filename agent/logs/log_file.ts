@@ -82,7 +82,7 @@ async function readLines(path: string, maxBytes: number, tail: number, { after, 
   // When a line is left out, so are the lines before it, so that the next read returns them all in order.
   const shown = wanted.slice(wanted.findLastIndex((line) => line.endsLine && !isShown(line)) + 1).filter(isShown);
   const lines = shown.slice(-tail).map((line) => (
-    { ...printed(line, lacksStart(line)), position: positionAt(line.endsLine ? line.offset : bytes.length) }
+    { ...toPrintedLine(line, lacksStart(line)), position: positionAt(line.endsLine ? line.offset : bytes.length) }
   ));
   // A cursor that is not in the window may lie further back, even if the times suggest otherwise.
   const hasCursor = from > 0 && (isFar || records[from - 1]?.atUs === after?.afterUs);
@@ -173,7 +173,7 @@ function linesOf(records: readonly LogRecord[]): JoinedLine[] {
   return [...lines, ...unfinished.values()];
 }
 
-function printed({ atUs, bytes, endsLine }: JoinedLine, lacksStart: boolean): PrintedLine {
+function toPrintedLine({ atUs, bytes, endsLine }: JoinedLine, lacksStart: boolean): PrintedLine {
   const text = Buffer.from(bytes, "latin1").toString().replace(/\r$/, "");
   return { atUs, text, isPartial: lacksStart || !endsLine };
 }

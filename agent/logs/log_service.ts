@@ -72,13 +72,13 @@ export class LogService {
   /** Serves logs until the signal aborts. Never fails, because a device works without the log service. */
   async serve(bus: Pick<Bus, "flush" | "serve">, signal: AbortSignal): Promise<void> {
     const { deviceId, log } = this.#options;
-    const onRequest = (request: IncomingRequest) => this.#take(request, bus, signal);
+    const onRequest = (request: IncomingRequest) => this.#handleRequest(request, bus, signal);
     await bus.serve?.({ subject: logsSubject(deviceId), onRequest }, signal)
       .catch((error) => log.warn("cannot serve logs", { error: errorText(error) }));
     await this.#answers.settled();
   }
 
-  #take(request: IncomingRequest, bus: Pick<Bus, "flush">, signal: AbortSignal): void {
+  #handleRequest(request: IncomingRequest, bus: Pick<Bus, "flush">, signal: AbortSignal): void {
     const { deviceId, log } = this.#options;
     // Another device can make the server deliver a message here, but cannot choose its reply subject.
     if (!request.reply.startsWith(`${answerPrefix(deviceId)}.`)) return;

@@ -20,7 +20,7 @@ function device() {
   const clock = { ...systemClock, nowMs: () => time.ms };
   const time = { ms: 1_000_000 };
   const agent = new AgentLines(clock);
-  const log = agent.recording(silentLogger, "info");
+  const log = agent.wrapLogger(silentLogger, "info");
   const containers = new Map<string, OwnContainer>();
   const output: ContainerOutput = { open: (name) => Promise.resolve(containers.get(name) ?? null) };
   const fileSystem = new MemoryFileSystem();

@@ -45,7 +45,7 @@ export async function withoutSecrets<Line extends { readonly text: string }>(
   if (secrets.problem !== undefined) {
     throw engineError("E_ENGINE_ANSWER", `Cannot hide the values of secrets: ${secrets.problem}`);
   }
-  return lines.map((line) => ({ ...line, text: hidden(line.text, secrets) }));
+  return lines.map((line) => ({ ...line, text: redactSecrets(line.text, secrets) }));
 }
 
 /**
@@ -61,13 +61,16 @@ export async function hostLinesWithoutSecrets<Line extends LogLine>(
 ): Promise<Line[]> {
   if (lines.length === 0) return [];
   const secrets = await readSecrets(storage, fileSystem);
-  const mayHoldSecret = (text: string) =>
+  const mayContainSecret = (text: string) =>
     secrets.problem !== undefined && log === "agent" && !SAFE_AGENT_LINE_REGEXP.test(text);
   const withheld = `${REDACTED} (this line cannot be checked for secrets: ${secrets.problem})`;
-  return lines.map((line) => ({ ...line, text: mayHoldSecret(line.text) ? withheld : hidden(line.text, secrets) }));
+  return lines.map((line) => ({
+    ...line,
+    text: mayContainSecret(line.text) ? withheld : redactSecrets(line.text, secrets),
+  }));
 }
 
-function hidden(text: string, { lines }: Secrets): string {
+function redactSecrets(text: string, { lines }: Secrets): string {
   return lines.reduce((shown, secret) => shown.replaceAll(secret, REDACTED), text);
 }
 

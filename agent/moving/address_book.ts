@@ -67,12 +67,12 @@ export function afterMove(
   before: Adopted,
   { authorities, generation, servers, withdraw = false }: ServerMove,
 ): Adopted {
-  const merged = (added: string[] | undefined, earlier: string[], max: number) =>
+  const merge = (added: string[] | undefined, earlier: string[], max: number) =>
     withdraw && added !== undefined ? added : distinct([...added ?? [], ...earlier], max);
   return {
     generation,
-    servers: merged(servers, before.servers, NATS_SERVERS_MAX),
-    authorities: merged(authorities, before.authorities, ADOPTED_AUTHORITIES_MAX),
+    servers: merge(servers, before.servers, NATS_SERVERS_MAX),
+    authorities: merge(authorities, before.authorities, ADOPTED_AUTHORITIES_MAX),
     keepsServers: before.keepsServers && !(withdraw && servers !== undefined),
     keepsCaFile: before.keepsCaFile && !(withdraw && authorities !== undefined),
   };

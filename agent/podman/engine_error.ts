@@ -29,7 +29,7 @@ const ENVIRONMENT: ReadonlySet<EngineErrorCode> = new Set([
 
 export function engineError(code: EngineErrorCode, message: string, cause?: unknown): FleetError {
   const failureClass = ENVIRONMENT.has(code) ? "environment" : code === "E_ENGINE_ANSWER" ? "internal" : "policy";
-  return new FleetError(shown(message), { code, retry: "transient", failureClass, cause });
+  return new FleetError(toBoundedLine(message), { code, retry: "transient", failureClass, cause });
 }
 
 /** Throws unless Podman has refused or timed out. Such a failure concerns one request, so others may still succeed. */
@@ -37,7 +37,7 @@ export function ignoreRefusal(error: unknown): asserts error is FleetError {
   if (!isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
 }
 
-function shown(message: string): string {
+function toBoundedLine(message: string): string {
   // Truncate before matching: a response can be megabytes long.
   return bounded(message.slice(0, 4 * DETAIL_MAX_CHARS).replaceAll(/\s+/g, " ").trim());
 }
@@ -45,7 +45,7 @@ function shown(message: string): string {
 /** A failed pull whose downloaded bytes are lost, so that the next pull must download them again. */
 export class LostDownloadError extends FleetError {
   constructor(message: string, cause?: unknown) {
-    super(shown(message), { code: "E_ENGINE_PULL", retry: "transient", failureClass: "environment", cause });
+    super(toBoundedLine(message), { code: "E_ENGINE_PULL", retry: "transient", failureClass: "environment", cause });
   }
 }
 
@@ -58,7 +58,7 @@ export class RegistryLimitError extends FleetError {
   readonly registry: string | undefined;
 
   constructor(message: string, registry?: string) {
-    super(shown(message), { code: "E_ENGINE_PULL", retry: "transient", failureClass: "environment" });
+    super(toBoundedLine(message), { code: "E_ENGINE_PULL", retry: "transient", failureClass: "environment" });
     this.registry = registry;
   }
 }
@@ -66,7 +66,7 @@ export class RegistryLimitError extends FleetError {
 /** A pull in which Podman has reported nothing. The link may be dead, or Podman may be waiting out a limit. */
 export class SilentPullError extends FleetError {
   constructor(message: string) {
-    super(shown(message), { code: "E_ENGINE_PULL", retry: "transient", failureClass: "environment" });
+    super(toBoundedLine(message), { code: "E_ENGINE_PULL", retry: "transient", failureClass: "environment" });
   }
 }
 
@@ -75,7 +75,7 @@ export class DiskFullError extends FleetError {
   readonly missingBytes: number;
 
   constructor(message: string, missingBytes = 0) {
-    super(shown(message), { code: "E_ENGINE_DISK_FULL", retry: "transient", failureClass: "environment" });
+    super(toBoundedLine(message), { code: "E_ENGINE_DISK_FULL", retry: "transient", failureClass: "environment" });
     this.missingBytes = missingBytes;
   }
 }

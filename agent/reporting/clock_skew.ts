@@ -50,8 +50,8 @@ export class ClockSkew {
     if (this.#last !== null) {
       const { skewMs } = this.#last;
       const ageMs = monotonicMs - this.#last.monotonicMs;
-      const holdsMs = rereads.intervalMs * (Math.abs(skewMs) < NOTABLE_SKEW_MS ? SMALL_SKEW_INTERVALS : 1);
-      if (ageMs < holdsMs && Math.abs(nowMs - this.#last.nowMs - ageMs) < CLOCK_JUMP_MS) return skewMs;
+      const validForMs = rereads.intervalMs * (Math.abs(skewMs) < NOTABLE_SKEW_MS ? SMALL_SKEW_INTERVALS : 1);
+      if (ageMs < validForMs && Math.abs(nowMs - this.#last.nowMs - ageMs) < CLOCK_JUMP_MS) return skewMs;
     }
     const skewMs = await bus.clockSkewMs();
     // If the server does not answer, the last measurement is kept: it is still better than the device's clock alone.

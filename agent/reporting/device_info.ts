@@ -153,12 +153,12 @@ export class DeviceInfoPublisher {
     // Such an agent also keeps the machine's inventory. Otherwise each start would rewrite the Device's status twice.
     const { hostName: _hostName, timeZone: _timeZone, ...earlier } = present?.inventory ?? {};
     const inventory = { ...state.updater === undefined && earlier, ...machine, ...state.inventory };
-    const info = this.#info({ ...state, hold, inventory }, present?.updatedAt ?? "");
+    const info = this.#buildInfo({ ...state, hold, inventory }, present?.updatedAt ?? "");
     if (present !== null && canonicalJson(present) === canonicalJson(info)) return;
     await this.#document.write({ ...info, updatedAt: new Date(this.#options.clock.nowMs()).toISOString() });
   }
 
-  #info({ step, ...optional }: DeviceInfoState, updatedAt: string): DeviceInfo {
+  #buildInfo({ step, ...optional }: DeviceInfoState, updatedAt: string): DeviceInfo {
     const { deviceId, facts } = this.#options;
     return {
       schema: DEVICE_SCHEMA,

@@ -49,7 +49,7 @@ export class DiskWatch {
   }
 
   /** Returns the disk's vitals for the next heartbeat. Call it once per heartbeat. */
-  next(): Pick<Heartbeat["vitals"], "diskPct" | "diskUse"> {
+  takeVitals(): Pick<Heartbeat["vitals"], "diskPct" | "diskUse"> {
     const disk = this.#options.read();
     if (disk === null) return {};
     // The operator drops `diskUse` when the disk recovers, so it is resent as soon as the disk refills.

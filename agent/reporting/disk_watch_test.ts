@@ -32,7 +32,7 @@ function watched(measure = () => Promise.resolve(USE)) {
     device.percent = percent;
     const sent = [];
     for (let beat = 0; beat < count; beat++) {
-      sent.push(watch.next());
+      sent.push(watch.takeVitals());
       await Promise.resolve().then(() => {}).then(() => {});
       device.nowMs += intervalMs;
     }

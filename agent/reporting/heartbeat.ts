@@ -142,7 +142,7 @@ export class HeartbeatLoop {
       if (this.#lastVitals === undefined) continue;
       // This heartbeat announces no long interval, so the next one is due at the usual time.
       this.#quietUntilMs = null;
-      bus.sendHeartbeat?.(deviceKey(deviceId), encode(this.#next(this.#lastVitals)));
+      bus.sendHeartbeat?.(deviceKey(deviceId), encode(this.#buildHeartbeat(this.#lastVitals)));
     }
   }
 
@@ -195,7 +195,10 @@ export class HeartbeatLoop {
     this.#isUrgent = false;
     this.#bucket ??= await bind();
     this.#lastVitals = await vitals();
-    const beat = this.#next(this.#lastVitals, this.#mayBeQuiet() ? METERED_INTERVALS * intervalMs : undefined);
+    const beat = this.#buildHeartbeat(
+      this.#lastVitals,
+      this.#mayBeQuiet() ? METERED_INTERVALS * intervalMs : undefined,
+    );
     const { at, bootId, intervalMs: announcedMs, sequence } = beat;
     const [key, bytes] = [deviceKey(deviceId), encode(beat)];
     const isSampled = sequence <= ACKNOWLEDGED_FIRST || sequence % ACKNOWLEDGED_ONE_IN === 0;
@@ -213,7 +216,7 @@ export class HeartbeatLoop {
    *
    * @param announcedMs The time until the next heartbeat, if it is longer than usual
    */
-  #next(vitals: Vitals, announcedMs?: number): Heartbeat {
+  #buildHeartbeat(vitals: Vitals, announcedMs?: number): Heartbeat {
     const { blocked, clock, deferred, deviceId, facts } = this.#options;
     return {
       schema: DEVICE_SCHEMA,

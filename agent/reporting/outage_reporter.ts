@@ -43,7 +43,7 @@ export class OutageReporter {
         return this.#log.error("the NATS client has stopped reconnecting, restarting the agent");
       case "auth-error":
       case "error":
-        return this.#error(status.kind, status.message);
+        return this.#reportError(status.kind, status.message);
     }
   }
 
@@ -54,7 +54,7 @@ export class OutageReporter {
     this.#setStatus("disconnected from NATS, workloads keep running");
   }
 
-  #error(kind: "auth-error" | "error", message: string): void {
+  #reportError(kind: "auth-error" | "error", message: string): void {
     const reported = this.#reported;
     const summary = kind === "auth-error" ? "NATS refused the login" : "NATS reported an error";
     // Outside an outage, only immediate repeats are suppressed.

@@ -178,7 +178,7 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
   async #settle(intent: ValidAgentIntent, answer: UpdaterAnswer, state: UpdaterState | null): Promise<boolean> {
     if (answer.kind === "accepted" || this.intents.all[0]?.identity !== intent.identity) return true;
     if (answer.kind === "defer") {
-      this.holdOff(intent, answer);
+      this.postpone(intent, answer);
       return true;
     }
     // The status key belongs to the active transaction until that ends.

@@ -58,7 +58,7 @@ export class IntentCache<I extends IntentHeader> {
     this.bucket = source.bucket;
     this.#source = source;
     this.#log = log;
-    const changed = () => {
+    const onChange = () => {
       this.#events++;
       wake();
     };
@@ -68,14 +68,14 @@ export class IntentCache<I extends IntentHeader> {
         if (source.divert?.(entry)) return;
         if (this.#intents.get(entry.key)?.revision !== entry.revision) onIntent?.();
         this.#put(entry);
-        changed();
+        onChange();
       },
       onDelete: (key, how) => {
         if (how === "vanished") onIntent?.();
         this.#delete(key);
-        changed();
+        onChange();
       },
-      onCurrent: changed,
+      onCurrent: onChange,
     }, { retry: NATS_RETRY, clock, log });
   }
 

@@ -178,7 +178,7 @@ export abstract class IntentReconciler<Attempt, Reason> {
   /** Why each intent was last deferred, keyed by the intent's identity. */
   readonly #deferrals = new Map<string, Deferral>();
   /** The attempts that the updater has refused for now, keyed by identity, with the time of their next try. */
-  readonly #holdOffs = new Map<string, Deferral & { readonly untilMs: number }>();
+  readonly #postponements = new Map<string, Deferral & { readonly untilMs: number }>();
   #deferred: DeferredIntent | undefined;
   #pausedUntilMs = -Infinity;
 
@@ -199,7 +199,7 @@ export abstract class IntentReconciler<Attempt, Reason> {
     lastDeferral: Deferral | undefined,
   ): Promise<Decision<Attempt, Reason>>;
   protected abstract reject(intent: Intent<Attempt, Reason>, rejection: Rejection<Reason>): Promise<unknown>;
-  /** Sends the attempt, and calls {@link holdOff} if the updater turns it down for now. */
+  /** Sends the attempt, and calls {@link postpone} if the updater turns it down for now. */
   protected abstract send(intent: ValidIntent<Attempt>, signal: AbortSignal): Promise<void>;
 
   /** The oldest deferred intent, which is the next to run. */
@@ -213,7 +213,7 @@ export abstract class IntentReconciler<Attempt, Reason> {
 
   /** Called when the updater has finished an attempt. The attempts that the updater refused may then be sent again. */
   onUpdaterIdle(): void {
-    this.#holdOffs.clear();
+    this.#postponements.clear();
   }
 
   /**
@@ -239,14 +239,16 @@ export abstract class IntentReconciler<Attempt, Reason> {
     }
   }
 
-  protected holdOff({ identity }: IntentHeader, deferral: Deferral): void {
+  protected postpone({ identity }: IntentHeader, deferral: Deferral): void {
     const { bounds, clock } = this.#options;
-    this.#holdOffs.set(identity, { ...deferral, untilMs: clock.monotonicMs() + bounds.intentRecheckMs });
+    this.#postponements.set(identity, { ...deferral, untilMs: clock.monotonicMs() + bounds.intentRecheckMs });
   }
 
-  #heldOff({ identity }: IntentHeader): Deferral | undefined {
-    const holdOff = this.#holdOffs.get(identity);
-    return holdOff !== undefined && this.#options.clock.monotonicMs() < holdOff.untilMs ? holdOff : undefined;
+  #postponementOf({ identity }: IntentHeader): Deferral | undefined {
+    const postponement = this.#postponements.get(identity);
+    return postponement !== undefined && this.#options.clock.monotonicMs() < postponement.untilMs
+      ? postponement
+      : undefined;
   }
 
   /**
@@ -257,7 +259,7 @@ export abstract class IntentReconciler<Attempt, Reason> {
   async #handleIntents(state: UpdaterState | null, signal: AbortSignal): Promise<boolean> {
     const intents = this.intents.all;
     const present = new Set(intents.map(({ identity }) => identity));
-    for (const map of [this.#deferrals, this.#holdOffs]) {
+    for (const map of [this.#deferrals, this.#postponements]) {
       for (const identity of map.keys()) if (!present.has(identity)) map.delete(identity);
     }
     let hasSent = false;
@@ -270,11 +272,11 @@ export abstract class IntentReconciler<Attempt, Reason> {
       if (decision.kind === "reject") await this.reject(intent, decision.rejection);
       if (decision.kind === "forward") {
         // One request per pass: `state` is stale after it.
-        deferral = this.#heldOff(intent) ?? (hasSent ? DEFERRALS.busy : undefined);
+        deferral = this.#postponementOf(intent) ?? (hasSent ? DEFERRALS.busy : undefined);
         if (deferral === undefined && await this.intents.confirm(intent)) {
           hasSent = true;
           await this.send(decision.intent, signal);
-          deferral = this.#heldOff(intent);
+          deferral = this.#postponementOf(intent);
         }
       }
       if (deferral === undefined) continue;

@@ -149,14 +149,14 @@ export function rebootingStatus(
  */
 export function rebootedStatus(rebooting: SystemUpgradeStatus, { bootId, nowMs }: Moment): SystemUpgradeStatus {
   const summary = { ...rebooting.summary, bootIdAfter: bootId };
-  return { ...ended(rebooting, "succeeded", "Rebooted", nowMs), summary };
+  return { ...endedStatus(rebooting, "succeeded", "Rebooted", nowMs), summary };
 }
 
 /** Builds the success status for a device that has booted without first reporting `rebooting`. */
 export function bootedSinceStatus(attempt: RebootAttempt, { bootId, nowMs }: Moment): SystemUpgradeStatus {
   const unreported = { ...rebootingStatus(attempt, { bootId, nowMs }), transitions: [] };
   const summary = { bootIdBefore: attempt.bootId, bootIdAfter: bootId };
-  return { ...ended(unreported, "succeeded", "BootedSince", nowMs), summary };
+  return { ...endedStatus(unreported, "succeeded", "BootedSince", nowMs), summary };
 }
 
 export function failedRebootStatus(
@@ -164,10 +164,10 @@ export function failedRebootStatus(
   { error, failureClass, reason }: SystemRejection,
   nowMs: number,
 ): SystemUpgradeStatus {
-  return { ...ended(rebooting, "failed", reason, nowMs), failureClass, error: bounded(error) };
+  return { ...endedStatus(rebooting, "failed", reason, nowMs), failureClass, error: bounded(error) };
 }
 
-function ended(
+function endedStatus(
   status: SystemUpgradeStatus,
   phase: "succeeded" | "failed",
   reason: string,

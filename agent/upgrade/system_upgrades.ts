@@ -259,7 +259,7 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     const message = isReboot(intent.attempt) ? "reboot sent to the updater" : "system attempt sent to the updater";
     log.info(message, { runId: intent.identity });
     const answer = await this.#ask(intent, signal);
-    if (answer.kind === "defer") return this.holdOff(intent, answer);
+    if (answer.kind === "defer") return this.postpone(intent, answer);
     wake();
     if (answer.kind === "status") await this.#write(answer.status);
     else await this.reject(intent, answer.rejection);

@@ -175,13 +175,16 @@ type DesiredWorkload =
 export function readWorkload(document: unknown): DesiredWorkload {
   const { schema, podmanV0 } = document as { schema: number; podmanV0?: unknown };
   if (schema > DESIRED_ENTRY_SCHEMA_NEWEST) {
-    return unusable(
+    return unusableWorkload(
       "UnknownWorkload",
       `the entry has schema ${schema}, this agent supports up to ${DESIRED_ENTRY_SCHEMA_NEWEST}`,
     );
   }
   if (podmanV0 === undefined) {
-    return unusable("UnknownWorkload", "the entry has no podmanV0, the only workload type that this agent supports");
+    return unusableWorkload(
+      "UnknownWorkload",
+      "the entry has no podmanV0, the only workload type that this agent supports",
+    );
   }
   try {
     const { podmanV0 } = desiredDeployment(document, "");
@@ -190,10 +193,10 @@ export function readWorkload(document: unknown): DesiredWorkload {
     return { kind: "containers", containers: podmanV0.containers };
   } catch (error) {
     if (!isFleetError(error, "E_DECODE")) throw error;
-    return unusable("InvalidWorkload", errorText(error));
+    return unusableWorkload("InvalidWorkload", errorText(error));
   }
 }
 
-function unusable(reason: DeploymentReason, error: string): DesiredWorkload {
+function unusableWorkload(reason: DeploymentReason, error: string): DesiredWorkload {
   return { kind: "unusable", reason, error: bounded(error) };
 }

@@ -66,7 +66,7 @@ export class FormerIds {
   }
 
   /** The container with the current ID in place of a former ID. Other containers are returned unchanged. */
-  relabelled<T extends Labelled>(found: T): T {
+  relabel<T extends Labelled>(found: T): T {
     if (!this.#ids.has(found.labels[LABELS.device] ?? "")) return found;
     return { ...found, labels: { ...found.labels, [LABELS.device]: this.#options.deviceId } };
   }
@@ -104,6 +104,6 @@ export async function listOwn(options: ListingOptions, signal?: AbortSignal): Pr
   const { deviceId, engine, formerIds } = options;
   const containers = await engine.list({ [LABELS.deploymentId]: null }, signal);
   await formerIds?.notice(containers);
-  return containers.map((found) => formerIds?.relabelled(found) ?? found)
+  return containers.map((found) => formerIds?.relabel(found) ?? found)
     .filter(({ labels }) => labels[LABELS.device] === deviceId);
 }

@@ -278,7 +278,7 @@ export class KeptWorkloadsFile implements KeptWorkloadsStore {
       this.#written = canonicalJson(kept);
       return kept;
     } catch (error) {
-      this.#failed("cannot read the saved workload state", error);
+      this.#logFailure("cannot read the saved workload state", error);
       return NOTHING_KEPT;
     }
   }
@@ -290,12 +290,12 @@ export class KeptWorkloadsFile implements KeptWorkloadsStore {
       await replaceFile(this.#fs, this.#path, new TextEncoder().encode(`${text}\n`), { mode: 0o640 });
       this.#written = text;
     } catch (error) {
-      this.#failed("cannot save the workload state", error);
+      this.#logFailure("cannot save the workload state", error);
     }
     return text === this.#written;
   }
 
-  #failed(message: string, error: unknown): void {
+  #logFailure(message: string, error: unknown): void {
     if (!isFleetError(error)) throw error;
     this.#log.state("kept-workloads", message, { path: this.#path, error: errorText(error) }, "warn");
   }

@@ -8,7 +8,7 @@ import { type AgentConfig, agentConfig } from "../../agent/config.ts";
 import type { DeviceFacts } from "../../agent/reporting/device_info.ts";
 import { runAgent } from "../../agent/lifecycle/run_agent.ts";
 import type { AgentPorts } from "../../agent/lifecycle/session.ts";
-import { selfTestRun } from "../../agent/lifecycle/self_test_run.ts";
+import { runSelfTestChecks } from "../../agent/lifecycle/self_test_run.ts";
 import type { ContainerEngine } from "../../agent/podman/port.ts";
 import { updaterClient } from "../../agent/upgrade/updater_client.ts";
 import { defined } from "../../contracts/core/defined.ts";
@@ -110,7 +110,7 @@ export class SimulatedDevice {
 
   async #selfTest(version: string): Promise<void> {
     const { client, clock, connect, engine } = this.#ports(version);
-    const { checks } = await selfTestRun({
+    const { checks } = await runSelfTestChecks({
       facts: deviceFacts(version),
       clock,
       loadConfig: () => Promise.resolve(this.#config),

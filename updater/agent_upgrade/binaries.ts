@@ -24,27 +24,27 @@ export type SelectedBinary =
  */
 export async function selectedBinary(fs: LinkedFileSystem, paths: ManagedPaths): Promise<SelectedBinary> {
   const { agentLink, binariesDirectory } = paths;
-  const wrong = (what: string) => ({
+  const linkProblem = (what: string) => ({
     problem: bounded(
       `${agentLink} ${what}: point it at an installed ${binariesDirectory}/fleet-agent-v<version>, or run install.sh again`,
     ),
   });
   try {
     const target = await fs.readLink(agentLink);
-    if (target === null) return { ...wrong("does not exist"), isMissing: true };
+    if (target === null) return { ...linkProblem("does not exist"), isMissing: true };
     const file = await fs.realPath(agentLink);
-    if (file === null) return wrong(`selects ${target}, which does not exist`);
+    if (file === null) return linkProblem(`selects ${target}, which does not exist`);
     // The directory's own path may contain a link, such as /lib to /usr/lib.
     const { directory, name } = splitPath(file);
     const path = joinPath(binariesDirectory, name);
     if (directory !== await fs.realPath(binariesDirectory) || managedVersion(paths, path) === undefined) {
-      return wrong(`selects ${file}, which is not a managed binary`);
+      return linkProblem(`selects ${file}, which is not a managed binary`);
     }
     return { path };
   } catch (error) {
     if (!isFleetError(error)) throw error;
-    if (error.code === "E_FS_EINVAL") return wrong("is not a symbolic link");
-    return wrong(`cannot be followed (${errorText(error)})`);
+    if (error.code === "E_FS_EINVAL") return linkProblem("is not a symbolic link");
+    return linkProblem(`cannot be followed (${errorText(error)})`);
   }
 }
 

@@ -16,7 +16,7 @@ export class LinkLog {
     this.#log = log;
   }
 
-  see(selection: SelectedBinary, { history, transaction }: UpdaterRecord): void {
+  logSelection(selection: SelectedBinary, { history, transaction }: UpdaterRecord): void {
     if (selection.problem === undefined) {
       this.#hasSeenAgent = true;
       if (this.#hasBlocked) this.#log.state("link", "the link no longer blocks upgrades");

@@ -24,7 +24,7 @@ async function logged(targets: readonly (string | null)[], record = EMPTY_RECORD
   for (const target of targets) {
     if (target === null) await disk.remove(PATHS.agentLink);
     else await selectLink(disk, PATHS.agentLink, target);
-    link.see(await selectedBinary(disk, PATHS), record);
+    link.logSelection(await selectedBinary(disk, PATHS), record);
   }
   return lines.map(({ level, message }) => `${level} ${message}`);
 }

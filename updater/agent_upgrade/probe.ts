@@ -133,11 +133,11 @@ interface ProbeTarget {
 export function judgeProbe(run: RunOutcome, target: ProbeTarget): ProbeOutcome {
   switch (run.end) {
     case "canceled":
-      return failed(run, "internal", "ProbeCanceled", "the updater is stopping");
+      return failedProbe(run, "internal", "ProbeCanceled", "the updater is stopping");
     case "timeout":
-      return failed(run, "version", "ProbeTimeout", `the self-test timed out after ${run.durationMs} ms`);
+      return failedProbe(run, "version", "ProbeTimeout", `the self-test timed out after ${run.durationMs} ms`);
     case "output":
-      return failed(
+      return failedProbe(
         run,
         "version",
         "ProbeOutputTooLarge",
@@ -146,9 +146,14 @@ export function judgeProbe(run: RunOutcome, target: ProbeTarget): ProbeOutcome {
     case "signal":
       // Almost always the OOM killer: the candidate needs memory alongside the running agent.
       if (run.signal === "SIGKILL") {
-        return failed(run, "environment", "EnvironmentUnavailable", "the self-test was killed, probably out of memory");
+        return failedProbe(
+          run,
+          "environment",
+          "EnvironmentUnavailable",
+          "the self-test was killed, probably out of memory",
+        );
       }
-      return failed(run, "version", "ProbeKilled", `the self-test was killed by ${run.signal ?? "a signal"}`);
+      return failedProbe(run, "version", "ProbeKilled", `the self-test was killed by ${run.signal ?? "a signal"}`);
     case "exit":
       return judgeExit(run, target);
   }
@@ -161,10 +166,10 @@ function judgeExit(run: RunOutcome, target: ProbeTarget): ProbeOutcome {
   } catch (error) {
     if (run.exitCode === EXIT_ENVIRONMENT) {
       const message = `the self-test exited with ${EXIT_ENVIRONMENT}: its environment is unavailable`;
-      return failed(run, "environment", "EnvironmentUnavailable", message);
+      return failedProbe(run, "environment", "EnvironmentUnavailable", message);
     }
     const problem = run.stdout.byteLength === 0 ? "no output" : errorText(error);
-    return failed(
+    return failedProbe(
       run,
       "version",
       "ReportInvalid",
@@ -177,11 +182,11 @@ function judgeExit(run: RunOutcome, target: ProbeTarget): ProbeOutcome {
 function judgeReport(run: RunOutcome, report: SelfTestReport, target: ProbeTarget): ProbeOutcome {
   if (report.version !== target.version) {
     const error = `the candidate is version ${report.version}, expected ${target.version}`;
-    return failed(run, "version", "VersionMismatch", error);
+    return failedProbe(run, "version", "VersionMismatch", error);
   }
   if (report.arch !== target.arch) {
     const error = `the candidate is built for ${report.arch}, but this device is ${target.arch}`;
-    return failed(run, "version", "ArchMismatch", error);
+    return failedProbe(run, "version", "ArchMismatch", error);
   }
   const bad = report.checks.filter(({ result }) => result === "failed");
   // If both kinds of check failed, report the one that is the binary's fault.
@@ -189,14 +194,14 @@ function judgeReport(run: RunOutcome, report: SelfTestReport, target: ProbeTarge
   if (worst !== undefined) {
     const error = `self-test check ${worst.name} failed: ${worst.reason ?? "no reason given"}`;
     return isEnvironment(worst)
-      ? failed(run, "environment", "EnvironmentUnavailable", error, worst)
-      : failed(run, "version", "SelfTestFailed", error, worst);
+      ? failedProbe(run, "environment", "EnvironmentUnavailable", error, worst)
+      : failedProbe(run, "version", "SelfTestFailed", error, worst);
   }
   if (!report.passed) {
-    return failed(run, "version", "SelfTestFailed", "the self-test did not pass and names no failed check");
+    return failedProbe(run, "version", "SelfTestFailed", "the self-test did not pass and names no failed check");
   }
   if (run.exitCode !== 0) {
-    return failed(run, "version", "SelfTestFailed", `the self-test passed and then exited with ${run.exitCode}`);
+    return failedProbe(run, "version", "SelfTestFailed", `the self-test passed and then exited with ${run.exitCode}`);
   }
   return { kind: "passed" };
 }
@@ -207,7 +212,7 @@ function isEnvironment({ name, failureClass }: SelfTestCheck): boolean {
   return step !== undefined && ENVIRONMENT_STEPS.has(step);
 }
 
-function failed(
+function failedProbe(
   run: RunOutcome,
   failureClass: FailureClass,
   reason: UpgradeReason,

@@ -103,8 +103,8 @@ const LEAVE: AgentEffect = { kind: "LeaveService" };
 const START_PREVIOUS: AgentEffect = { kind: "StartService", role: "previous" };
 const START_CANDIDATE: AgentEffect = { kind: "StartService", role: "candidate" };
 
-const PREPARATION_INTERRUPTED = environmental("Interrupted", "the updater stopped during the preparation");
-const ACTIVATION_INTERRUPTED = environmental("Interrupted", "the updater stopped during the activation");
+const PREPARATION_INTERRUPTED = environmentFailure("Interrupted", "the updater stopped during the preparation");
+const ACTIVATION_INTERRUPTED = environmentFailure("Interrupted", "the updater stopped during the activation");
 
 const PREPARING: State = {
   CandidatePrepared: (now) => [now, probe(now)],
@@ -114,7 +114,7 @@ const PREPARING: State = {
     STOP,
   ],
   ProbeFailed: (now, event) => fail(withDownload(now, event), event.atMs, event.failure),
-  JournalRefused: (now, { atMs, error }) => fail(now, atMs, environmental("JournalUnwritable", error)),
+  JournalRefused: (now, { atMs, error }) => fail(now, atMs, environmentFailure("JournalUnwritable", error)),
   // Recovery: an interrupted preparation is not resumed. The link is restored first, then the failure is recorded.
   PreviousRestored: (now, { atMs }) => [
     moveTo(now, atMs, { phase: "failed", step: "restart", failure: PREPARATION_INTERRUPTED }),
@@ -129,17 +129,17 @@ const STOPPING: State = {
     select(now.targetPath),
   ],
   // The old process may still be changing workloads, so the candidate must not start next to it.
-  StopFailed: (now, { atMs, error }) => rollBack(now, atMs, environmental("StopTimedOut", error)),
+  StopFailed: (now, { atMs, error }) => rollBack(now, atMs, environmentFailure("StopTimedOut", error)),
   JobInconclusive: retry,
   // The agent is already down, and a switch that cannot be recorded is not made.
-  JournalRefused: (now, { atMs, error }) => rollBack(now, atMs, environmental("JournalUnwritable", error)),
+  JournalRefused: (now, { atMs, error }) => rollBack(now, atMs, environmentFailure("JournalUnwritable", error)),
   RetryDue: (now) => [now, STOP],
   RepairRequested: rollBackToChosen,
 };
 
 const STARTING: State = {
   BinarySelected: (now) => [now, START_CANDIDATE],
-  SelectionFailed: (now, { atMs, error }) => rollBack(now, atMs, environmental("SwitchFailed", error)),
+  SelectionFailed: (now, { atMs, error }) => rollBack(now, atMs, environmentFailure("SwitchFailed", error)),
   ServiceStarted: (now, event) => finish(now, event, "committed"),
   StartFailed: (now, { atMs, failure }) => rollBack(now, atMs, failure),
   JobInconclusive: retry,
@@ -159,7 +159,7 @@ const ROLLING_BACK: State = {
   BinarySelected: (now) => [now, START_PREVIOUS],
   SelectionFailed: (now, { atMs, error }) => [quarantine(now, atMs, error), LEAVE],
   ServiceStarted: (now, event) => finish(now, event, "failed"),
-  StartFailed: previousFailed,
+  StartFailed: handlePreviousAgentFailure,
   JobInconclusive: retry,
   RetryDue: (now) => [now, STOP],
   RepairRequested: rollBackToChosen,
@@ -168,7 +168,7 @@ const ROLLING_BACK: State = {
 /** `failed`, but the previous agent has yet to be started. */
 const RESTARTING: State = {
   ServiceStarted: (now, event) => finish(now, event, "failed"),
-  StartFailed: previousFailed,
+  StartFailed: handlePreviousAgentFailure,
   JobInconclusive: retry,
   RetryDue: (now) => [now, STOP],
   ServiceStopped: (now) => [now, START_PREVIOUS],
@@ -214,13 +214,15 @@ export function transition(record: UpdaterRecord, event: Timed<AgentEvent>): Age
   // Admission has already checked this; the table does not rely on it.
   const isAtRest = now === null || stateOf(now) === AT_REST;
   if (event.kind === "AttemptAccepted") return isAtRest ? begin(record, event) : { record };
-  if (event.kind === "AgentAbandoned") return isAtRest ? abandon(record, event, chosenByRoot(event)) : { record };
-  if (event.kind === "AgentDamaged" && isAtRest) return abandon(record, event, damage(event));
+  if (event.kind === "AgentAbandoned") {
+    return isAtRest ? abandon(record, event, replacedByRootFailure(event)) : { record };
+  }
+  if (event.kind === "AgentDamaged" && isAtRest) return abandon(record, event, damagedFileFailure(event));
   if (now === null) return { record };
   const [next, effect] = applyRow<Transaction, AgentEvent, Next>(stateOf(now), now, event) ?? [now];
   if (next === now) return { record, effect };
   const hasEnded = publicPhase(next) !== publicPhase(now) && isTerminalPhase(publicPhase(next));
-  return { record: hasEnded ? ended(record, next) : { ...record, transaction: next }, effect };
+  return { record: hasEnded ? addToHistory(record, next) : { ...record, transaction: next }, effect };
 }
 
 /** How a starting updater continues from the journal. An unfinished upgrade is always rolled back. */
@@ -262,7 +264,7 @@ function begin(record: UpdaterRecord, event: EventOf<"AttemptAccepted">): AgentO
     bootId,
   });
   const begun = defined({ ...record, transaction, earlierCommit: lastCommit(record) });
-  if (event.alreadySelected) return { record: ended(begun, moveTo(transaction, atMs, { phase: "committed" })) };
+  if (event.alreadySelected) return { record: addToHistory(begun, moveTo(transaction, atMs, { phase: "committed" })) };
   return { record: begun, effect: { kind: "PrepareCandidate", attempt, targetPath } };
 }
 
@@ -292,20 +294,20 @@ function abandon(
 }
 
 /** Blames the version, so that the operator does not send it again. */
-function chosenByRoot({ installedBy, path }: Replacement): Failure {
+function replacedByRootFailure({ installedBy, path }: Replacement): Failure {
   const error = `version ${installedBy.attempt.targetVersion} no longer ran, and root selected ${path}`;
   return { reason: "RepairRequested", failureClass: "version", error };
 }
 
 /** Blames the disk, so that the release may install again. */
-function damage({ installedBy }: Replacement): Failure {
+function damagedFileFailure({ installedBy }: Replacement): Failure {
   const error = `the file of version ${installedBy.attempt.targetVersion} was damaged on the disk`;
-  return environmental("AgentDamaged", error);
+  return environmentFailure("AgentDamaged", error);
 }
 
 /** Keeps the text of the failure that led to the rollback. */
 function damageAfter({ finding }: Transaction, replacement: Replacement): Failure {
-  const found = damage(replacement);
+  const found = damagedFileFailure(replacement);
   if (finding === undefined || finding.reason === found.reason) return found;
   return { ...found, error: bounded(`${found.error}, which showed in the rollback after: ${finding.error}`) };
 }
@@ -326,7 +328,7 @@ function rollBack(now: Transaction, atMs: number, failure: Failure): Next {
 
 /** The binary that root chose takes the place of the previous one. */
 function rollBackToChosen(now: Transaction, { atMs, path }: EventOf<"RepairRequested">): Next {
-  return rollBack({ ...now, previousPath: path }, atMs, environmental("RepairRequested", `root selected ${path}`));
+  return rollBack({ ...now, previousPath: path }, atMs, environmentFailure("RepairRequested", `root selected ${path}`));
 }
 
 /** An outage is not a bad binary, so the phase stays. Only a new error is written, which spares the disk. */
@@ -336,7 +338,7 @@ function retry(now: Transaction, { error }: { readonly error: string }): Next {
 }
 
 /** A previous agent that crashes quarantines the device. One that is merely slow, or cut off, is retried. */
-function previousFailed(now: Transaction, { atMs, failure }: EventOf<"StartFailed">): Next {
+function handlePreviousAgentFailure(now: Transaction, { atMs, failure }: EventOf<"StartFailed">): Next {
   if (failure.failureClass === "environment" || failure.postMortem?.result === "timeout") return retry(now, failure);
   return [quarantine(now, atMs, failure.error)];
 }
@@ -370,7 +372,7 @@ function moveTo(now: Transaction, atMs: number, { phase, step = "none", failure 
 }
 
 /** Adds the outcome to the history. An attempt has one entry, so a repair replaces its `rollback-failed`. */
-function ended(record: UpdaterRecord, transaction: Transaction): UpdaterRecord {
+function addToHistory(record: UpdaterRecord, transaction: Transaction): UpdaterRecord {
   const outcome: AttemptOutcome = defined({
     attemptId: transaction.attempt.attemptId,
     attemptDigest: transaction.digest,
@@ -390,6 +392,6 @@ function select(path: string): AgentEffect {
   return { kind: "SelectBinary", path };
 }
 
-function environmental(reason: UpgradeReason, error: string): Failure {
+function environmentFailure(reason: UpgradeReason, error: string): Failure {
   return { reason, failureClass: "environment", error };
 }

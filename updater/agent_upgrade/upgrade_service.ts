@@ -70,7 +70,7 @@ export class UpgradeService implements UpdaterHandlers {
     const { fs, paths, machine, journal, lock, updaterVersion, schemes, systemUpgrades, journalUnit } = this.#options;
     // Not cached, so that a fix to the link shows at once.
     const selection = await selectedBinary(fs, paths);
-    this.#linkLog.see(selection, machine.record);
+    this.#linkLog.logSelection(selection, machine.record);
     const hold = await this.#options.readHold?.();
     const packageProblem = await this.#options.readPackageProblem?.();
     const { reboots } = this.#options;

@@ -49,7 +49,7 @@ import { openSystemUpgrades, type SystemUpgrades } from "../system_upgrade/syste
 import type { BootFacts } from "../system_upgrade/transitions.ts";
 import { readHold } from "./hold.ts";
 import { isInstallerRunning, keepDeletingOldAgents } from "./old_agents.ts";
-import { readPackageProblem, trialEnded } from "./takeover.ts";
+import { readPackageProblem, waitForTrialEnd } from "./takeover.ts";
 
 /** Least time between checks of the journal and the reserves, in ms. A request on the socket triggers the next. */
 const STORE_CHECK_MIN_MS = 10_000;
@@ -327,7 +327,7 @@ function beginTrial(marker: string, { admissionLock, systemUpgrades }: Updater, 
     const why = systemUpgrades.ledgerProblem ?? "system upgrades are unavailable";
     throw new FleetError(`Cannot take over: ${why}`, { code: "E_UNSUPPORTED_OPERATION" });
   }
-  void admissionLock.runExclusive(() => trialEnded(marker, osFileSystem, systemClock, signal));
+  void admissionLock.runExclusive(() => waitForTrialEnd(marker, osFileSystem, systemClock, signal));
 }
 
 /**

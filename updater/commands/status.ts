@@ -28,14 +28,17 @@ export async function statusCommand(
   signal: AbortSignal,
 ): Promise<number> {
   const state = await readUpdaterStatus(paths.updaterSocket, { signal });
-  print(output === "json" ? printableJsonLine(state) : renderState(state, await agentService(paths, signal)));
+  print(output === "json" ? printableJsonLine(state) : renderState(state, await readAgentService(paths, signal)));
   return needsRoot(state) ? EXIT_QUARANTINED : EXIT_CODES.ok;
 }
 
 type AgentService = RepairReport["service"];
 
 /** Undefined for anyone but root, who alone may use the repair socket. */
-async function agentService({ repairSocket }: ManagedPaths, signal: AbortSignal): Promise<AgentService | undefined> {
+async function readAgentService(
+  { repairSocket }: ManagedPaths,
+  signal: AbortSignal,
+): Promise<AgentService | undefined> {
   try {
     return (await askRepair(repairSocket, { request: "show" }, signal)).service;
   } catch (error) {
@@ -50,13 +53,13 @@ export function needsRoot({ quarantined, ledgerProblem, linkProblem, journalProb
 }
 
 export function renderState(state: UpdaterState, service?: AgentService): string {
-  return rendered(stateLines(state, service));
+  return renderLines(stateLines(state, service));
 }
 
 /** The state, plus what root needs to know to choose a binary. */
 export function renderReport(report: RepairReport): string {
   const { selectedPath, binaries, moreBinaries, service, state } = report;
-  return rendered([
+  return renderLines([
     ...stateLines(state, service),
     `selected   ${selectedPath ?? "no managed binary"}`,
     `service    ${serviceText(service)}`,
@@ -67,7 +70,7 @@ export function renderReport(report: RepairReport): string {
 }
 
 /** Escapes every line, so that text from an agent or candidate cannot control root's terminal. */
-function rendered(lines: readonly string[]): string {
+function renderLines(lines: readonly string[]): string {
   return lines.map(printable).join("\n");
 }
 

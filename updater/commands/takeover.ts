@@ -46,7 +46,12 @@ export async function checkCommand(
 }
 
 /** Resolves when the file that marks this updater's trial is gone, or the signal aborts. */
-export async function trialEnded(marker: string, fs: FileSystem, clock: Clock, signal: AbortSignal): Promise<void> {
+export async function waitForTrialEnd(
+  marker: string,
+  fs: FileSystem,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<void> {
   while (!signal.aborted && await fs.stat(marker).catch(() => null) !== null) await pause(clock, TRIAL_POLL_MS, signal);
 }
 

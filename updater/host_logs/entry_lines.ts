@@ -26,8 +26,9 @@ export function proxyPasswords(environment: Environment): string[] {
 }
 
 export function entryLines(message: string, passwords: readonly string[]): string[] {
-  const hidden = (text: string) => passwords.reduce((shown, password) => shown.replaceAll(password, REDACTED), text);
-  const text = hidden(readable(message)).replace(AUTHORIZATION_REGEXP, `$1${REDACTED}`);
+  const redactPasswords = (text: string) =>
+    passwords.reduce((shown, password) => shown.replaceAll(password, REDACTED), text);
+  const text = redactPasswords(formatMessage(message)).replace(AUTHORIZATION_REGEXP, `$1${REDACTED}`);
   return withoutUrlSecrets(text).trimEnd().split("\n").map(lastDrawn);
 }
 
@@ -37,7 +38,7 @@ function lastDrawn(line: string): string {
 }
 
 /** The agent and the updater write JSON to the journal. Any other message stays as it is. */
-function readable(message: string): string {
+function formatMessage(message: string): string {
   if (!message.startsWith('{"time":')) return message;
   try {
     const { time, level, message: text, program: _, ...fields } = JSON.parse(message);

@@ -36,16 +36,16 @@ const PROCESSOR_MONITOR_REGEXP = /^(?:k10temp|coretemp)$/m;
 type Level = "bad" | "between" | "good";
 
 /** Since when every reading was bad, and whether that has lasted. */
-interface Spell {
+interface BadPeriod {
   readonly sinceMs: number;
   readonly hasLasted: boolean;
 }
 
-/** A spell that has lasted ends only at a good level, so that a value near the limit does not come and go. */
-function nextSpell(spell: Spell | null, level: Level, nowMs: number): Spell | null {
-  if (spell?.hasLasted && level !== "good") return spell;
+/** A bad period that has lasted ends only at a good level, so that a value near the limit does not come and go. */
+function nextBadPeriod(period: BadPeriod | null, level: Level, nowMs: number): BadPeriod | null {
+  if (period?.hasLasted && level !== "good") return period;
   if (level !== "bad") return null;
-  const sinceMs = spell?.sinceMs ?? nowMs;
+  const sinceMs = period?.sinceMs ?? nowMs;
   return { sinceMs, hasLasted: nowMs - sinceMs >= STAYS_MS };
 }
 
@@ -68,15 +68,15 @@ function heatLevel(sensor: Sensor | undefined): Level {
 
 /** @param root Prefix of `/proc` and `/sys` */
 export function machineReadings(clock: Pick<Clock, "monotonicMs">, root = ""): () => MachineReadings {
-  let shortage: Spell | null = null;
-  let heat: Spell | null = null;
+  let shortage: BadPeriod | null = null;
+  let heat: BadPeriod | null = null;
   return () => {
     const meminfo = readSystemFile(`${root}/proc/meminfo`);
     const memMiB = mebibytesOf(meminfo, "MemAvailable");
     const sensor = readSensor(root);
     const tempC = sensor?.tempC;
-    shortage = nextSpell(shortage, memoryLevel(memMiB, mebibytesOf(meminfo, "MemTotal")), clock.monotonicMs());
-    heat = nextSpell(heat, heatLevel(sensor), clock.monotonicMs());
+    shortage = nextBadPeriod(shortage, memoryLevel(memMiB, mebibytesOf(meminfo, "MemTotal")), clock.monotonicMs());
+    heat = nextBadPeriod(heat, heatLevel(sensor), clock.monotonicMs());
     return defined({
       ...shortage?.hasLasted ? { lowMiB: memMiB } : { memMiB },
       ...heat?.hasLasted ? { hotC: tempC } : { tempC },

@@ -49,7 +49,7 @@ export async function replaceDamagedAgent(context: DamageContext, signal: AbortS
     log.error("the agent is damaged, and there is no intact previous agent", { path: commit.path, next });
     return;
   }
-  const installedBy = transaction.phase === "committed" ? transaction : standIn(paths, transaction, commit);
+  const installedBy = transaction.phase === "committed" ? transaction : standInTransaction(paths, transaction, commit);
   await lock.runExclusive(async () => {
     // Reading the files takes seconds, in which an upgrade or install.sh may have chosen another agent.
     if (await selectedPath(context) !== commit.path || machine.record !== record) return;
@@ -73,7 +73,7 @@ async function isDamaged(
 }
 
 /** For an upgrade that a later, failed attempt has replaced in the journal. */
-function standIn(
+function standInTransaction(
   paths: ManagedPaths,
   { attempt: { arch, deviceId } }: Transaction,
   { path, sha256 }: { readonly path: string; readonly sha256: string },

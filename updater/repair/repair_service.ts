@@ -109,7 +109,7 @@ export class RepairService {
 
   async handle(request: RepairRequest): Promise<RepairResponse> {
     if (request.request === "show") return { ok: true, report: await this.#report() };
-    if (this.#repairing) return refused("another repair is under way");
+    if (this.#repairing) return refusalResponse("another repair is under way");
     this.#repairing = true;
     try {
       return await this.#select(request);
@@ -122,11 +122,11 @@ export class RepairService {
     const { machine, fs, paths } = this.#options;
     const path = binaryPath(paths, version);
     if ((await fs.stat(path))?.kind !== "file") {
-      return refused(`version ${version} is not installed: ${path} does not exist`);
+      return refusalResponse(`version ${version} is not installed: ${path} does not exist`);
     }
     if (!await machine.repair({ kind: "RepairRequested", path })) {
       const refusal = await this.#abandonAgent(path, joinedAs ?? this.#options.deviceId);
-      if (refusal !== undefined) return refused(refusal);
+      if (refusal !== undefined) return refusalResponse(refusal);
     }
     const waiting = new AbortController();
     // During an outage the start is retried indefinitely, so answer at the first retry.
@@ -137,8 +137,8 @@ export class RepairService {
       return { ok: true, report: await this.#report() };
     }
     const why = transaction?.detail ?? "the updater is stopping";
-    if (!isRetryingStart(machine.record)) return refused(`version ${version} did not start: ${why}`);
-    return refused(
+    if (!isRetryingStart(machine.record)) return refusalResponse(`version ${version} did not start: ${why}`);
+    return refusalResponse(
       `version ${version} is not ready yet; retrying until it is, or until another is selected: ${why}`,
     );
   }
@@ -200,7 +200,7 @@ function isRetryingStart({ transaction }: UpdaterRecord): boolean {
   return transaction !== null && isRetrying(statusOf(transaction));
 }
 
-function refused(message: string): RepairResponse {
+function refusalResponse(message: string): RepairResponse {
   return { ok: false, error: refuse("E_REQUEST_INVALID", message, "internal") };
 }
 

@@ -69,7 +69,7 @@ export async function replaceCorruptJournal(
     });
   }
   const archive = await archiveFile(fs, paths.journal, choice.nowMs) ?? paths.journal;
-  await JournalStore.overwrite(fs, paths, replacement(choice, path, installed, archive));
+  await JournalStore.overwrite(fs, paths, buildReplacementRecord(choice, path, installed, archive));
   return archive;
 }
 
@@ -92,7 +92,7 @@ export function standInAttempt(
   };
 }
 
-function replacement(
+function buildReplacementRecord(
   choice: ReplacementChoice,
   path: string,
   installed: InstalledDigest,
@@ -137,11 +137,11 @@ interface RenewLedgerCommand {
  */
 export async function renewLedgerCommand({ paths, fs, clock, progress }: RenewLedgerCommand): Promise<number> {
   const nowMs = clock.nowMs();
-  if (nowMs < CLOCK_EARLIEST_MS) throw refused("the clock was never set; set it first", "E_CLOCK_INSANE");
+  if (nowMs < CLOCK_EARLIEST_MS) throw renewalError("the clock was never set; set it first", "E_CLOCK_INSANE");
   await makeDirectoryDurably(fs, paths.stateDirectory, 0o700);
   const lock = await acquireLock(paths.updaterLock);
   if (lock === null) {
-    throw refused("the updater is running; stop it first: systemctl stop fleet-updater", "E_REPAIR_BUSY");
+    throw renewalError("the updater is running; stop it first: systemctl stop fleet-updater", "E_REPAIR_BUSY");
   }
   try {
     const archive = await archiveFile(fs, paths.ledger, nowMs);
@@ -154,7 +154,7 @@ export async function renewLedgerCommand({ paths, fs, clock, progress }: RenewLe
   }
 }
 
-function refused(message: string, code: string): FleetError {
+function renewalError(message: string, code: string): FleetError {
   return new FleetError(`Cannot renew the ledger: ${message}`, { code, failureClass: "environment" });
 }
 

@@ -83,7 +83,7 @@ export class LinuxHost implements UpgradeHost {
     const endMs = clock.monotonicMs() + loweredBound(REBOOT_RETRY_WINDOW_MS, bounds?.rebootRetryWindowMs);
     for (;;) {
       if (await this.#isStopping(signal)) return await this.#waitToBeStopped(signal);
-      let problem = await this.#obstacle(signal);
+      let problem = await this.#findShutdownObstacle(signal);
       if (problem === undefined) {
         const run = await command(REBOOT, APT_LOOK_TIMEOUT_MS, signal);
         if (await this.#waitForShutdown(signal)) return await this.#waitToBeStopped(signal);
@@ -99,7 +99,7 @@ export class LinuxHost implements UpgradeHost {
   }
 
   /** What a shutdown would interrupt now. */
-  async #obstacle(signal: AbortSignal): Promise<string | undefined> {
+  async #findShutdownObstacle(signal: AbortSignal): Promise<string | undefined> {
     const [inhibitor] = parseInhibitors(await this.#askLogind("call", "ListInhibitors", signal));
     if (inhibitor !== undefined) return `inhibited by ${inhibitor}`;
     const holder = await dpkgLockHolder(this.#options.tool, signal);

@@ -120,7 +120,7 @@ async function runEffect(context: StepContext, effect: SystemEffect, signal: Abo
       return await audit(context, signal).catch(diskFailure);
     case "Reboot":
       // A successful reboot does not return.
-      return eventOf(await host.reboot(signal), failed("RebootRefused", "the reboot did not start"));
+      return eventOf(await host.reboot(signal), failureEvent("RebootRefused", "the reboot did not start"));
     case "RemoveOldKernels":
       await packages.removeOldKernels(effect.attemptId, signal);
       return { kind: "OldKernelsRemoved" };
@@ -132,14 +132,14 @@ async function checkHost(context: StepContext, attemptId: string, signal: AbortS
   const result = await packages.inspect(signal);
   if (!result.ok) return { kind: "StepFailed", failure: result.failure };
   const { readOnly, unfinished } = result.value;
-  if (readOnly.length > 0) return failed("ReadOnlyFileSystem", `not writable: ${shortList(readOnly)}`);
+  if (readOnly.length > 0) return failureEvent("ReadOnlyFileSystem", `not writable: ${shortList(readOnly)}`);
   const isOnFallback = await fallback.isActive();
   // Old kernels may be what fills the boot partition, and the running one is known to boot. But a fallback may need
   // the modules of any of them.
   if (!isOnFallback) await packages.removeOldKernels(attemptId, signal);
   if (await mustRemoveSpareKernel(context)) await packages.removeOldKernels(attemptId, signal, { includesSpare: true });
   const problem = spaceProblem(await host.spaces());
-  if (problem !== undefined) return failed("DiskFull", problem);
+  if (problem !== undefined) return failureEvent("DiskFull", problem);
   // Someone may have finished the packages by hand. If the fallback is still active, the run must continue anyway, to
   // release it.
   if (unfinished.length === 0 && !isOnFallback) return { kind: "HostChecked", pending: false };
@@ -177,10 +177,10 @@ async function simulate(
   const { plan, downloadBytes } = result.value;
   const removals = protectedRemovals(plan);
   if (removals.length > 0) {
-    return failed("ProtectedRemoval", `the upgrade would remove ${shortList(removals)}: nothing was changed`);
+    return failureEvent("ProtectedRemoval", `the upgrade would remove ${shortList(removals)}: nothing was changed`);
   }
   const problem = spaceProblem(await host.spaces(), loadOf(result.value));
-  if (problem !== undefined) return failed("DiskFull", problem);
+  if (problem !== undefined) return failureEvent("DiskFull", problem);
   return {
     kind: "UpgradeSimulated",
     upgraded: group(plan.upgraded.map(({ name }) => name)),
@@ -210,7 +210,7 @@ async function audit({ packages, fallback }: StepContext, signal: AbortSignal): 
   await packages.tidy(signal);
   const { unfinished } = result.value;
   if (unfinished.length > 0) {
-    return failed("AuditFailed", `packages are not in a final state: ${shortList(unfinished)}`);
+    return failureEvent("AuditFailed", `packages are not in a final state: ${shortList(unfinished)}`);
   }
   await fallback.release(signal);
   return { kind: "PackagesAudited" };
@@ -223,14 +223,14 @@ function isDiskError(error: unknown): error is FleetError {
 /** A damaged boot partition must fail the run. If it ended the updater, each restart would run into it again. */
 function diskFailure(error: unknown): SystemEvent {
   if (!isDiskError(error)) throw error;
-  return failed(error.code === "E_FS_EINTR" ? "Interrupted" : "ReadOnlyFileSystem", error.message);
+  return failureEvent(error.code === "E_FS_EINTR" ? "Interrupted" : "ReadOnlyFileSystem", error.message);
 }
 
 function eventOf(result: StepResult, success: SystemEvent): SystemEvent {
   return result.ok ? success : { kind: "StepFailed", failure: result.failure };
 }
 
-function failed(reason: FailureReason, error: string): SystemEvent {
+function failureEvent(reason: FailureReason, error: string): SystemEvent {
   return { kind: "StepFailed", failure: upgradeFailure(reason, error) };
 }
 

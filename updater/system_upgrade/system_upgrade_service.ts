@@ -140,21 +140,21 @@ export class SystemUpgradeService implements SystemUpgrades {
 }
 
 /** Reports no capability and refuses every request. */
-function disabled(refusal: UpdaterRefusal, ledgerProblem?: string): SystemUpgrades {
-  const nothing = () => Promise.resolve();
+function disabledSystemUpgrades(refusal: UpdaterRefusal, ledgerProblem?: string): SystemUpgrades {
+  const doNothing = () => Promise.resolve();
   return {
     capabilities: [],
     active: false,
     ledgerProblem,
     request: () => Promise.resolve({ ok: false, refusal }),
     proceed: () => {},
-    refillReserve: nothing,
-    settled: nothing,
-    stop: nothing,
+    refillReserve: doNothing,
+    settled: doNothing,
+    stop: doNothing,
   };
 }
 
-export const NO_SYSTEM_UPGRADES: SystemUpgrades = disabled(
+export const NO_SYSTEM_UPGRADES: SystemUpgrades = disabledSystemUpgrades(
   refuse("E_UNSUPPORTED_OPERATION", "system upgrades need apt, systemd and an updater that runs as root"),
 );
 
@@ -188,6 +188,9 @@ export async function openSystemUpgrades(options: OpenOptions): Promise<SystemUp
       : "restart the updater to try again";
     const message = isCorrupt ? "ledger corrupt: no system upgrades" : "ledger unusable: no system upgrades";
     log.error(message, { ledger: paths.ledger, error: problem, next });
-    return disabled(refuse(isCorrupt ? "E_LEDGER_CORRUPT" : "E_INTERNAL", problem, "environment"), problem);
+    return disabledSystemUpgrades(
+      refuse(isCorrupt ? "E_LEDGER_CORRUPT" : "E_INTERNAL", problem, "environment"),
+      problem,
+    );
   }
 }

@@ -9,7 +9,7 @@ import { existsSync } from "node:fs";
 import { object } from "../../../contracts/core/codec.ts";
 import { engineError } from "../engine_error.ts";
 import { anyString } from "./podman_answers.ts";
-import { decoded, type PodmanApi } from "./podman_api.ts";
+import { decodeAnswer, type PodmanApi } from "./podman_api.ts";
 import { ScratchContainer } from "./scratch_container.ts";
 
 /** The name of the container, and of the empty volume that is its root. */
@@ -48,7 +48,7 @@ export class FileEditor {
       this.#api.expect({ what, method: "POST", path, body }, [status]);
     return this.#container.use(what, async (path) => {
       const root = await post("/libpod/volumes/create", 201, { Name: EDITOR });
-      const { Mountpoint } = decoded(what, object({ Mountpoint: anyString }), root);
+      const { Mountpoint } = decodeAnswer(what, object({ Mountpoint: anyString }), root);
       await post("/libpod/containers/create", 201, this.#spec(Mountpoint, edit));
       await post(`${path}/start`, 204);
       const code = (await post(`${path}/wait`, 200)).body.trim();

@@ -158,15 +158,15 @@ export interface PullLine {
 }
 
 export function pullLine(line: string): PullLine {
-  const said = (value: unknown) => typeof value === "string" && value !== "" ? value : undefined;
+  const nonEmptyText = (value: unknown) => typeof value === "string" && value !== "" ? value : undefined;
   try {
     const { error, id, message, progressDetail, status, stream } = JSON.parse(line);
     return {
       // An error response instead of a stream has only a message.
-      error: said(error) ?? said(message),
-      id: said(id),
-      stream: said(stream),
-      status: said(status),
+      error: nonEmptyText(error) ?? nonEmptyText(message),
+      id: nonEmptyText(id),
+      stream: nonEmptyText(stream),
+      status: nonEmptyText(status),
       receivedBytes: Number.isSafeInteger(progressDetail?.current) ? progressDetail.current : undefined,
     };
   } catch {

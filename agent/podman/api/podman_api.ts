@@ -22,11 +22,11 @@ export class PodmanApi extends PodmanHttp {
   }
 
   async get<T>(request: Omit<PodmanRequest, "method">, decoder: Decoder<T>, signal?: AbortSignal): Promise<T> {
-    return decoded(request.what, decoder, await this.expect({ ...request, method: "GET" }, [200], signal));
+    return decodeAnswer(request.what, decoder, await this.expect({ ...request, method: "GET" }, [200], signal));
   }
 }
 
-export function decoded<T>(what: string, decoder: Decoder<T>, { body }: PodmanAnswer): T {
+export function decodeAnswer<T>(what: string, decoder: Decoder<T>, { body }: PodmanAnswer): T {
   try {
     return decoder(JSON.parse(body), "");
   } catch (error) {
@@ -41,7 +41,7 @@ export function readVersions(api: Pick<PodmanApi, "get">, signal?: AbortSignal):
 }
 
 /** The request for everything that Podman knows about a container. */
-export function inspection(id: string): Omit<PodmanRequest, "method"> {
+export function inspectRequest(id: string): Omit<PodmanRequest, "method"> {
   return { what: `inspect ${id.slice(0, 12)}`, path: `${containerPath(id)}/json` };
 }
 
@@ -52,9 +52,9 @@ export async function inspectContainer<T>(
   decoder: Decoder<T>,
   signal?: AbortSignal,
 ): Promise<T | null> {
-  const request = inspection(id);
+  const request = inspectRequest(id);
   const answer = await api.ask({ ...request, method: "GET", signal });
-  return answer.status === 200 ? decoded(request.what, decoder, answer) : null;
+  return answer.status === 200 ? decodeAnswer(request.what, decoder, answer) : null;
 }
 
 export function containerPath(id: string): string {

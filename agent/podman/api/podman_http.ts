@@ -60,7 +60,7 @@ export class PodmanHttp {
 
   /** Reads the whole response. @throws {FleetError} `E_ENGINE_UNREACHABLE`, `E_ENGINE_TIMEOUT`, `E_ENGINE_ANSWER` */
   async ask(request: PodmanRequest): Promise<PodmanAnswer> {
-    return await this.#within(request, async (signal) => {
+    return await this.#runWithTimeout(request, async (signal) => {
       const answer = await this.#send(request, signal);
       const parts: string[] = [];
       let bytes = 0;
@@ -86,7 +86,7 @@ export class PodmanHttp {
    * @returns the HTTP status
    */
   async lines(request: PodmanRequest, onLine: (line: string) => void, maxLineBytes: number): Promise<number> {
-    return await this.#within(request, async (signal) => {
+    return await this.#runWithTimeout(request, async (signal) => {
       const answer = await this.#send(request, signal);
       const decoder = new TextDecoder();
       const line = new BoundedLine(maxLineBytes);
@@ -104,7 +104,7 @@ export class PodmanHttp {
     });
   }
 
-  async #within<T>(request: PodmanRequest, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  async #runWithTimeout<T>(request: PodmanRequest, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { signal, timeoutMs = this.#timeoutMs, what } = request;
     try {
       return await withDeadline(timeoutMs, what, work, defined({ code: "E_ENGINE_TIMEOUT", signal }));

@@ -54,7 +54,10 @@ export class DeadContainers {
    * Lists containers with `list`, after making Podman record the exits that it has missed. A dead container whose exit
    * Podman still has not recorded is marked with `death`.
    */
-  async corrected(list: () => Promise<Listed[]>, signal?: AbortSignal): Promise<(Listed & { death?: Death })[]> {
+  async listAndRecordExits(
+    list: () => Promise<Listed[]>,
+    signal?: AbortSignal,
+  ): Promise<(Listed & { death?: Death })[]> {
     const containers = await list();
     const suspects = containers.filter(seemsDead);
     if (suspects.length === 0) return containers;

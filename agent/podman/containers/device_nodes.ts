@@ -7,7 +7,7 @@
 import { Buffer } from "node:buffer";
 import { type Decoded, flag, integer, object } from "../../../contracts/core/codec.ts";
 import { anyString } from "../api/podman_answers.ts";
-import { containerPath, decoded, type PodmanApi } from "../api/podman_api.ts";
+import { containerPath, decodeAnswer, type PodmanApi } from "../api/podman_api.ts";
 import type { EngineContainer } from "../port.ts";
 
 /** The size that the kernel gives an empty folder in `/dev`, in bytes. */
@@ -42,6 +42,6 @@ export async function isNodeRemoved(
   });
   const header = headers?.["x-docker-container-path-stat"];
   if (status !== 200 || typeof header !== "string") return false;
-  const stat = decoded(what, pathStat, { status, body: Buffer.from(header, "base64url").toString() });
+  const stat = decodeAnswer(what, pathStat, { status, body: Buffer.from(header, "base64url").toString() });
   return wasRemoved(stat, startedAtS, Date.now());
 }

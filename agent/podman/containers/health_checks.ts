@@ -104,7 +104,7 @@ export class HealthChecks {
   }
 
   /** The health of a listed container. @throws `E_ENGINE_*` */
-  async of({ health, id, phase }: EngineContainer, signal?: AbortSignal): Promise<ContainerHealth | null> {
+  async readHealth({ health, id, phase }: EngineContainer, signal?: AbortSignal): Promise<ContainerHealth | null> {
     if (health === null || phase !== "running") return health;
     const found = await inspectContainer(this.#api, id, inspectedChecks, signal);
     if (found === null) return health;

@@ -38,7 +38,7 @@ class Checked {
     const seen: (ContainerHealth | null)[] = [];
     for (const nowS of times) {
       this.nowS = nowS;
-      seen.push(await this.#checks.of({ id: "app", phase: "running", health: this.health } as EngineContainer));
+      seen.push(await this.#checks.readHealth({ id: "app", phase: "running", health: this.health } as EngineContainer));
     }
     return seen;
   }

@@ -47,7 +47,7 @@ export class PastRuns {
    *
    * @param found The container as Podman has listed it
    */
-  async of(container: EngineContainer, found: Listed, signal?: AbortSignal): Promise<Runs> {
+  async readRuns(container: EngineContainer, found: Listed, signal?: AbortSignal): Promise<Runs> {
     const { exitedAtS, id, phase, startedAtS } = container;
     // The listed exit code is used, because `container` has a made-up code if it was stopped between two runs.
     if (found.ExitCode > 0 && !this.#stopped.has(id)) this.#failedWith.set(id, found.ExitCode);

@@ -1,5 +1,5 @@
 /**
- * Holds disk space and inodes back for the day on which the disk is full. Podman writes to the disk in order to start,
+ * Reserves disk space and inodes for the day on which the disk is full. Podman writes to the disk in order to start,
  * and for every change to a container, so nothing could free the disk otherwise. `reserve_loans.ts` decides when the
  * reserve is used.
  *
@@ -39,7 +39,7 @@ export class DiskReserve {
    * Creates or refills the reserve, if its disk has room and also holds Podman's storage. Cheap once the reserve is
    * full.
    */
-  async keep(storageRoot: string): Promise<void> {
+  async refill(storageRoot: string): Promise<void> {
     if (this.#isSettled) return;
     const own = this.#readSpace(dirname(this.#file));
     const storage = this.#readSpace(storageRoot);
@@ -47,7 +47,7 @@ export class DiskReserve {
     this.#isSettled = !isSameDisk(own, storage);
     if (this.#isSettled) return;
     await this.grow(LEFT_FREE);
-    const { bytes, inodes } = await this.held();
+    const { bytes, inodes } = await this.measure();
     this.#isSettled = bytes >= RESERVE.bytes && inodes >= RESERVE.inodes;
   }
 
@@ -56,7 +56,7 @@ export class DiskReserve {
     return this.#readSpace(dirname(this.#file))?.free ?? { bytes: Infinity, inodes: Infinity };
   }
 
-  async held(): Promise<Room> {
+  async measure(): Promise<Room> {
     return {
       bytes: await stat(this.#file).then(({ size }) => size, () => 0),
       inodes: await readdir(this.#folder).then(({ length }) => length, () => 0),
@@ -65,11 +65,11 @@ export class DiskReserve {
 
   /** Takes free space and inodes until the reserve is whole, or only `leftFree` is free. */
   async grow(leftFree: Room): Promise<void> {
-    const held = await this.held();
+    const reserved = await this.measure();
     const free = this.free();
-    const bytes = Math.min(RESERVE.bytes - held.bytes, free.bytes - leftFree.bytes);
-    const inodes = Math.min(RESERVE.inodes - held.inodes, free.inodes - leftFree.inodes);
-    await this.#addInodes(held.inodes, inodes).catch(() => {});
+    const bytes = Math.min(RESERVE.bytes - reserved.bytes, free.bytes - leftFree.bytes);
+    const inodes = Math.min(RESERVE.inodes - reserved.inodes, free.inodes - leftFree.inodes);
+    await this.#addInodes(reserved.inodes, inodes).catch(() => {});
     await this.#addBytes(bytes).catch(() => {});
   }
 
@@ -92,7 +92,7 @@ export class DiskReserve {
   /** Gives up space and inodes until `wantedFree` is free, or only `kept` is left of the reserve. */
   async shrink(wantedFree: Room, kept: Room): Promise<void> {
     this.#isSettled = false;
-    let { bytes, inodes } = await this.held();
+    let { bytes, inodes } = await this.measure();
     const inodesLeft = Math.max(kept.inodes, inodes - (wantedFree.inodes - this.free().inodes));
     while (inodes > inodesLeft) await rm(`${this.#folder}/${--inodes}`).catch(() => {});
     let freeBytes = this.free().bytes;

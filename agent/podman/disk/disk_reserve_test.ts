@@ -8,16 +8,16 @@ Deno.test("the reserve is made again after its release, and after a power cut ha
     await Deno.writeTextFile(path, "short");
     const reserve = new DiskReserve(path);
     for (const _ of ["short", "released"]) {
-      await reserve.keep(dir);
-      assertEquals([await reserve.held(), (await Deno.stat(path)).size], [RESERVE, RESERVE.bytes]);
+      await reserve.refill(dir);
+      assertEquals([await reserve.measure(), (await Deno.stat(path)).size], [RESERVE, RESERVE.bytes]);
       await reserve.shrink({ bytes: Infinity, inodes: Infinity }, NO_ROOM);
-      assertEquals((await reserve.held()).bytes, 0);
+      assertEquals((await reserve.measure()).bytes, 0);
     }
   }));
 
 Deno.test("no reserve is made on another disk than Podman's", () =>
   inTempDir(async (dir) => {
     const reserve = new DiskReserve(`${dir}/reserve`);
-    await reserve.keep("/proc");
-    assertEquals(await reserve.held(), NO_ROOM);
+    await reserve.refill("/proc");
+    assertEquals(await reserve.measure(), NO_ROOM);
   }));

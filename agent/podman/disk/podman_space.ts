@@ -33,7 +33,7 @@ export interface PodmanSpace {
  *
  * @throws {FleetError} `E_ENGINE_*`
  */
-export async function podmanSpace(socket: string): Promise<PodmanSpace> {
+export async function measurePodmanSpace(socket: string): Promise<PodmanSpace> {
   const api = new PodmanApi(socket);
   const { store } = await api.get({ what: "find Podman's storage", path: "/libpod/info" }, info);
   const { graphDriverName: driver, graphRoot: root } = store;

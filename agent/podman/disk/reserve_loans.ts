@@ -71,12 +71,12 @@ export class ReserveLoans implements AsyncDisposable {
 
   /** Whether the disk is full, and the reserve holds more than it has to keep. */
   async wouldLend(kept = NO_ROOM): Promise<boolean> {
-    return this.isDiskFull && (await this.#options.reserve.held()).bytes > kept.bytes;
+    return this.isDiskFull && (await this.#options.reserve.measure()).bytes > kept.bytes;
   }
 
   /** Creates or refills the reserve, if there is room. */
-  keep(storageRoot: string): Promise<void> {
-    return this.#mutex.runExclusive(() => this.#options.reserve.keep(storageRoot));
+  refill(storageRoot: string): Promise<void> {
+    return this.#mutex.runExclusive(() => this.#options.reserve.refill(storageRoot));
   }
 
   /** Repeats a thaw that has failed. It does nothing during a loan, or if the last thaw has worked. */

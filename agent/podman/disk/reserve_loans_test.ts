@@ -40,9 +40,11 @@ class Disk {
 
   free(): Room {
     const file = this.#file;
-    const held = existsSync(file) ? { bytes: statSync(file).size, inodes: readdirSync(`${file}.d`).length } : NO_ROOM;
-    if (this.fills && !this.isFrozen) this.left[this.fills] = Math.min(this.left[this.fills], held[this.fills]);
-    return { bytes: Math.max(0, this.left.bytes - held.bytes), inodes: this.left.inodes - held.inodes };
+    const reserved = existsSync(file)
+      ? { bytes: statSync(file).size, inodes: readdirSync(`${file}.d`).length }
+      : NO_ROOM;
+    if (this.fills && !this.isFrozen) this.left[this.fills] = Math.min(this.left[this.fills], reserved[this.fills]);
+    return { bytes: Math.max(0, this.left.bytes - reserved.bytes), inodes: this.left.inodes - reserved.inodes };
   }
 }
 
@@ -50,7 +52,7 @@ function diskTest(name: string, story: (disk: Disk) => Promise<void>): void {
   Deno.test(name, () =>
     inTempDir(async (folder) => {
       const disk = new Disk(folder);
-      await disk.loans.keep(folder);
+      await disk.loans.refill(folder);
       disk.fills = "bytes";
       await story(disk);
       assert(!disk.isFrozen, "the containers are left frozen");
@@ -64,11 +66,11 @@ for (const kind of ["bytes", "inodes"] as const) {
       assertEquals(disk.free()[kind], STEP_ROOM[kind]);
       disk.left[kind] -= 10;
     });
-    assertEquals(await disk.reserve.held(), { ...RESERVE, [kind]: RESERVE[kind] - 10 });
+    assertEquals(await disk.reserve.measure(), { ...RESERVE, [kind]: RESERVE[kind] - 10 });
     disk.fills = null;
     disk.left[kind] = 1e9;
-    await disk.loans.keep("/");
-    assertEquals(await disk.reserve.held(), RESERVE);
+    await disk.loans.refill("/");
+    assertEquals(await disk.reserve.measure(), RESERVE);
   });
 }
 
@@ -77,7 +79,9 @@ diskTest(
   async (disk) => {
     disk.fills = null;
     disk.isFrozen = true;
-    await disk.loans.withRoom(async () => assertEquals([disk.isFrozen, await disk.reserve.held()], [false, RESERVE]));
+    await disk.loans.withRoom(async () =>
+      assertEquals([disk.isFrozen, await disk.reserve.measure()], [false, RESERVE])
+    );
   },
 );
 
@@ -92,16 +96,16 @@ diskTest("a crash loop that takes all room at each start leaves half of the rese
     disk.left.bytes -= bytes;
   };
   for (let starts = 0; starts < 20; starts++) await disk.loans.withRoom(start, { isRoutine: true });
-  assertEquals((await disk.reserve.held()).bytes, RESERVE.bytes / 2);
+  assertEquals((await disk.reserve.measure()).bytes, RESERVE.bytes / 2);
   assertEquals(await disk.loans.withRoom(async () => disk.free().bytes), STEP_ROOM.bytes);
 });
 
 diskTest("the room of a failed step is taken back, unless its terms leave it free", async ({ loans, reserve }) => {
   const fail = () => Promise.reject(new Error("refused"));
   await assertRejects(() => loans.withRoom(fail), Error, "refused");
-  assertEquals(await reserve.held(), RESERVE);
+  assertEquals(await reserve.measure(), RESERVE);
   await assertRejects(() => loans.withRoom(fail, { leavesRoom: "on-failure" }), Error, "refused");
-  assertEquals((await reserve.held()).bytes, RESERVE.bytes - STEP_ROOM.bytes);
+  assertEquals((await reserve.measure()).bytes, RESERVE.bytes - STEP_ROOM.bytes);
 });
 
 diskTest(

@@ -40,7 +40,14 @@ import {
   listed,
   listedVolumes,
 } from "../api/podman_answers.ts";
-import { containerPath, decoded, inspectContainer, inspection, PodmanApi, readVersions } from "../api/podman_api.ts";
+import {
+  containerPath,
+  decodeAnswer,
+  inspectContainer,
+  inspectRequest,
+  PodmanApi,
+  readVersions,
+} from "../api/podman_api.ts";
 import { PODMAN_REQUEST_TIMEOUT_MS } from "../api/podman_http.ts";
 import { PodmanNetworking } from "../network/podman_networking.ts";
 import { pullImage } from "../pull/podman_pull.ts";
@@ -209,17 +216,17 @@ export class PodmanEngine implements ContainerEngine {
     await this.#loans?.retryThaw();
     const label = Object.entries(labels).map(([key, value]) => value === null ? key : `${key}=${value}`);
     const containers: EngineContainer[] = [];
-    const listAll = () => this.#reach(() => this.#listed({ label }, signal));
-    for (const found of await this.#dead.corrected(listAll, signal)) {
+    const listAll = () => this.#reach(() => this.#listContainers({ label }, signal));
+    for (const found of await this.#dead.listAndRecordExits(listAll, signal)) {
       const asListed = found.death ? asKilled(containerOf(found), found.death) : containerOf(found);
-      const one = { ...asListed, health: await this.#health.of(asListed, signal) };
-      const { outOfMemory, restarts } = await this.#pastRuns.of(one, found, signal);
+      const one = { ...asListed, health: await this.#health.readHealth(asListed, signal) };
+      const { outOfMemory, restarts } = await this.#pastRuns.readRuns(one, found, signal);
       containers.push({ ...one, ...restarts > 0 && { restarts }, ...outOfMemory && { outOfMemory } });
     }
     return containers;
   }
 
-  #listed(filters: Readonly<Record<string, readonly string[]>>, signal?: AbortSignal) {
+  #listContainers(filters: Readonly<Record<string, readonly string[]>>, signal?: AbortSignal) {
     const query = { all: "true", filters: JSON.stringify(filters) };
     const request = { what: "list containers", path: "/libpod/containers/json", query };
     return this.#api.get(request, list(listed, Number.MAX_SAFE_INTEGER), signal);
@@ -227,7 +234,7 @@ export class PodmanEngine implements ContainerEngine {
 
   async inspect(id: string, signal?: AbortSignal): Promise<ContainerDetails> {
     try {
-      const mounts = (await this.#api.get(inspection(id), inspectedContainer, signal)).Mounts ?? [];
+      const mounts = (await this.#api.get(inspectRequest(id), inspectedContainer, signal)).Mounts ?? [];
       const volumes = mounts.flatMap(({ Destination: target, Name: name }) => name ? [{ name, target }] : []);
       const anonymous = volumes.length === 0 ? [] : await this.#anonymousVolumes(signal);
       return { volumes: volumes.filter(({ name }) => anonymous.includes(name)), isDamaged: false };
@@ -239,7 +246,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async layerBytes(id: string): Promise<number> {
-    return (await this.#api.get({ ...inspection(id), query: { size: "true" } }, inspectedSize)).SizeRw ?? 0;
+    return (await this.#api.get({ ...inspectRequest(id), query: { size: "true" } }, inspectedSize)).SizeRw ?? 0;
   }
 
   async hasLostHardware(container: EngineContainer, paths: readonly string[]): Promise<boolean> {
@@ -265,11 +272,11 @@ export class PodmanEngine implements ContainerEngine {
    * still tells whether the container has a given volume at a given path.
    */
   async #searchVolumes(id: string, signal?: AbortSignal): Promise<AnonymousVolume[]> {
-    const targets = (await this.#listed({ id: [id] }, signal))[0]?.Mounts ?? [];
+    const targets = (await this.#listContainers({ id: [id] }, signal))[0]?.Mounts ?? [];
     const anonymous = targets.length === 0 ? [] : await this.#anonymousVolumes(signal);
     const search = async (names: readonly string[], target: string): Promise<AnonymousVolume[]> => {
       const volume = names.map((name) => `${name}:${target}`);
-      if (names.length === 0 || (await this.#listed({ id: [id], volume }, signal)).length === 0) return [];
+      if (names.length === 0 || (await this.#listContainers({ id: [id], volume }, signal)).length === 0) return [];
       if (names.length === 1) return names.map((name) => ({ name, target }));
       const half = names.length >> 1;
       return [...await search(names.slice(0, half), target), ...await search(names.slice(half), target)];
@@ -281,7 +288,7 @@ export class PodmanEngine implements ContainerEngine {
 
   async imageId(image: string, signal?: AbortSignal): Promise<string | null> {
     try {
-      const found = await this.#image(image, signal);
+      const found = await this.#inspectImage(image, signal);
       return found === null || await this.#isTruncated(found.Id, signal) ? null : found.Id;
     } catch (error) {
       if (!isOtherRefusal(error)) throw error;
@@ -294,7 +301,7 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async imageDigest(id: string, signal?: AbortSignal): Promise<string | null> {
-    const { Digest = "" } = await this.#image(id, signal) ?? {};
+    const { Digest = "" } = await this.#inspectImage(id, signal) ?? {};
     return /^sha256:[0-9a-f]{64}$/.test(Digest) ? Digest : null;
   }
 
@@ -311,14 +318,14 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   /** Inspects an image. Returns null if Podman does not have the image or cannot read it. */
-  async #image(image: string, signal?: AbortSignal): Promise<Decoded<typeof inspectedImage> | null> {
+  async #inspectImage(image: string, signal?: AbortSignal): Promise<Decoded<typeof inspectedImage> | null> {
     const what = `look for ${image}`;
     const path = `/libpod/images/${encodeURIComponent(engineReference(image))}/json`;
     try {
       const inspect = () => this.#api.expect({ what, method: "GET", path }, [200, 404], signal);
       // Podman 4 writes a temporary file in order to inspect an image.
       const answer = await (this.#loans?.retryWithRoom(inspect) ?? inspect());
-      return answer.status === 404 ? null : decoded(what, inspectedImage, answer);
+      return answer.status === 404 ? null : decodeAnswer(what, inspectedImage, answer);
     } catch (error) {
       if (isFleetError(error, "E_ENGINE_DAMAGED")) return null;
       throw error;
@@ -377,7 +384,7 @@ export class PodmanEngine implements ContainerEngine {
   /** Returns the ID of an image. Null if the image is missing, or too damaged for Podman to describe. */
   async #lookUp(image: string): Promise<string | null> {
     try {
-      return (await this.#image(image))?.Id ?? null;
+      return (await this.#inspectImage(image))?.Id ?? null;
     } catch (error) {
       if (!isOtherRefusal(error)) throw error;
       return null;
@@ -424,7 +431,7 @@ export class PodmanEngine implements ContainerEngine {
     // Exit codes of podman rmi: 1 if there is no such image, 2 if it is in use, 125 if it has several names.
     const remove = async () => {
       const answer = await this.#api.expect({ what, method: "DELETE", path: "/libpod/images/remove", query }, [200]);
-      return decoded(what, object({ ExitCode: integer(0) }), answer).ExitCode;
+      return decodeAnswer(what, object({ ExitCode: integer(0) }), answer).ExitCode;
     };
     const code = await remove();
     if (code <= 2 || await this.imageId(id) !== null) return code <= 1;
@@ -439,10 +446,10 @@ export class PodmanEngine implements ContainerEngine {
 
   async #create(given: ContainerSpec): Promise<string> {
     const what = `create ${given.name}`;
-    const image = given.inheritedVolumes?.length ? await this.#image(given.image) : null;
+    const image = given.inheritedVolumes?.length ? await this.#inspectImage(given.image) : null;
     const versions = await readVersions(this.#api);
     const labels = { ...given.labels, [VERSION_LABEL]: versions.Version };
-    const spec = await this.networking.adapted({ ...given, labels }, versions);
+    const spec = await this.networking.adaptSpec({ ...given, labels }, versions);
     // If a power failure has lost the container's network, the container would never start. So a new network is synced
     // to disk.
     if (spec.network !== undefined && await this.networking.ensure(spec.network)) await this.#trySync();
@@ -456,7 +463,7 @@ export class PodmanEngine implements ContainerEngine {
       if (!isHostNetworkRefusal(error)) throw error;
       return send(spec);
     });
-    const { Id } = decoded(what, object({ Id: anyString }), answer);
+    const { Id } = decodeAnswer(what, object({ Id: anyString }), answer);
     this.#unstarted.add(Id);
     await this.#trySync();
     return Id;
@@ -563,7 +570,7 @@ export class PodmanEngine implements ContainerEngine {
 
   async reserveSpace(): Promise<void> {
     const storage = this.#loans && await this.#locateStorage();
-    if (storage !== undefined) await this.#loans?.keep(storage.root);
+    if (storage !== undefined) await this.#loans?.refill(storage.root);
   }
 
   get storageFolder(): string | undefined {

@@ -11,7 +11,7 @@ import { engineError, ignoreRefusal } from "../engine_error.ts";
 import { FileEditor } from "../api/file_editor.ts";
 import { inspectedNetwork, nameServerEdits, routeEdits, SHARED_RESOLV_CONF } from "./network_refresh.ts";
 import { anyString, isBefore, type PodmanVersions } from "../api/podman_answers.ts";
-import { inspection, type PodmanApi, readVersions } from "../api/podman_api.ts";
+import { inspectRequest, type PodmanApi, readVersions } from "../api/podman_api.ts";
 import type { ContainerNetwork, ContainerSpec, Networking } from "../port.ts";
 import { predatesNameServers, readDeviceResolvConf, readResolvConf, type ResolvConf } from "./resolv_conf.ts";
 import { ScratchContainer } from "../api/scratch_container.ts";
@@ -91,8 +91,8 @@ export class PodmanNetworking implements Networking {
   }
 
   /** Adapts a container's spec to work around Podman's networking bugs. */
-  async adapted(spec: ContainerSpec, versions: PodmanVersions): Promise<ContainerSpec> {
-    return await this.#forOlderPodman(await this.#sparingNames(spec), versions);
+  async adaptSpec(spec: ContainerSpec, versions: PodmanVersions): Promise<ContainerSpec> {
+    return await this.#adaptToOlderPodman(await this.#avoidDnsPortConflict(spec), versions);
   }
 
   /**
@@ -122,7 +122,7 @@ export class PodmanNetworking implements Networking {
   }
 
   /** Changes the address on which port 53 is published, so that containers can still resolve each other's names. */
-  async #sparingNames(spec: ContainerSpec): Promise<ContainerSpec> {
+  async #avoidDnsPortConflict(spec: ContainerSpec): Promise<ContainerSpec> {
     const taking = spec.ports.filter(({ hostIp, hostPort }) =>
       hostPort === DNS_PORT && ["", "0.0.0.0"].includes(hostIp)
     );
@@ -134,7 +134,10 @@ export class PodmanNetworking implements Networking {
     return { ...spec, ports };
   }
 
-  async #forOlderPodman(given: ContainerSpec, { KernelVersion = "", Version }: PodmanVersions): Promise<ContainerSpec> {
+  async #adaptToOlderPodman(
+    given: ContainerSpec,
+    { KernelVersion = "", Version }: PodmanVersions,
+  ): Promise<ContainerSpec> {
     const { extraHosts = [], image, network, sysctls } = given;
     const needsGateway = extraHosts.some(({ address }) => address === HOST_GATEWAY);
     let spec = given;
@@ -193,7 +196,7 @@ export class PodmanNetworking implements Networking {
    * takes that address for itself. Other containers keep the kind of network that they had.
    */
   async hasStaleGateway(id: string, name: string): Promise<boolean> {
-    const { HostConfig, HostsPath = "" } = await this.#api.get(inspection(id), inspectedFiles);
+    const { HostConfig, HostsPath = "" } = await this.#api.get(inspectRequest(id), inspectedFiles);
     const entries = HostConfig.ExtraHosts ?? [];
     if (HostConfig.NetworkMode !== "bridge" || entries.includes(`${name}:${HOST_GATEWAY}`)) return false;
     const address = await this.#deviceAddressIn(HostsPath);
@@ -208,7 +211,7 @@ export class PodmanNetworking implements Networking {
   async lacksNameServers(id: string): Promise<boolean> {
     const device = readDeviceResolvConf(this.#machineRoot);
     if (device === undefined) return false;
-    const { HostConfig, ResolvConfPath: own } = await this.#api.get(inspection(id), inspectedFiles);
+    const { HostConfig, ResolvConfPath: own } = await this.#api.get(inspectRequest(id), inspectedFiles);
     if (!own) return false;
     const paths = HostConfig.NetworkMode === "bridge" ? [own, join(own, SHARED_RESOLV_CONF)] : [own];
     const files = paths.flatMap((path) => readResolvConf(this.#machineRoot + path) ?? []);
@@ -220,7 +223,7 @@ export class PodmanNetworking implements Networking {
 
   async refresh(id: string): Promise<boolean> {
     const what = `refresh the network of ${id.slice(0, 12)}`;
-    const container = await this.#api.get(inspection(id), inspectedNetwork);
+    const container = await this.#api.get(inspectRequest(id), inspectedNetwork);
     const edits = nameServerEdits(container, this.#machineRoot);
     for (const edit of [...edits, ...routeEdits(container, this.#machineRoot)]) await this.#editor.run(what, edit);
     return edits.length > 0;

@@ -99,7 +99,7 @@ Deno.test("containers that are created at once each get the device's address, al
   const extraHosts = [{ name: "device", address: HOST_GATEWAY }];
   const addresses = await Promise.all(
     ["missing", "a", "b"].map((name) =>
-      networking.adapted({ ...containerContent({ name, image: `localhost/${name}:1`, extraHosts }), name }, {
+      networking.adaptSpec({ ...containerContent({ name, image: `localhost/${name}:1`, extraHosts }), name }, {
         Version: "4.3.1",
       })
         .then((spec) => spec.extraHosts?.[0]?.address, () => "failed")
@@ -123,7 +123,7 @@ Deno.test("port 53 on all addresses gets no forwarding rule, on a bridge of root
     .map((port) => ({ ...port, containerPort: 53 }));
   const addresses = async (networkMode: "bridge" | "private") => {
     const content = containerContent({ name: "dns", image: "localhost/dns:1", networkMode, ports });
-    const spec = await new PodmanNetworking(podman, "").adapted({ ...content, name: "dns" }, { Version: "5.4.2" });
+    const spec = await new PodmanNetworking(podman, "").adaptSpec({ ...content, name: "dns" }, { Version: "5.4.2" });
     return spec.ports.map(({ hostIp }) => hostIp);
   };
   assertEquals(await addresses("bridge"), ["::ffff:0.0.0.0", "192.0.2.1", ""]);

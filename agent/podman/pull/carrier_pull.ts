@@ -20,7 +20,7 @@ import { type PodmanPull, pullImage } from "./podman_pull.ts";
 import type { PullOptions } from "../port.ts";
 import type { LeftoverStorage, PullLeftovers } from "./pull_leftovers.ts";
 import { isManifestStale } from "./pull_patience.ts";
-import { canHold, measureSpace, shortfallBytes } from "./pull_space.ts";
+import { hasRoomForDownload, measureSpace, shortfallBytes } from "./pull_space.ts";
 
 /** Maximum size of an image's configuration, in bytes. Podman has the same limit. */
 const IMAGE_CONFIG_MAX_BYTES = 4 * 1_024 * 1_024;
@@ -199,7 +199,7 @@ export class CarrierPull {
   async #download(found: FoundImage, layers: readonly OciDescriptor[]): Promise<Map<string, string>> {
     const pull = this.#pull;
     const totalBytes = sum(layers.map(({ size }) => size));
-    let receivedBytes = sum(await Promise.all(layers.map((layer) => pull.folder.heldBytes(layer))));
+    let receivedBytes = sum(await Promise.all(layers.map((layer) => pull.folder.downloadedBytes(layer))));
     await this.#requireSpace(totalBytes, receivedBytes);
     const onKept = (sizeBytes: number) => {
       receivedBytes += sizeBytes;
@@ -210,15 +210,17 @@ export class CarrierPull {
     return paths;
   }
 
-  async #requireSpace(totalBytes: number, heldBytes: number): Promise<void> {
+  async #requireSpace(totalBytes: number, downloadedBytes: number): Promise<void> {
     const { folder, graphRoot, image } = this.#pull;
     const space = await measureSpace(this.#storage.machineRoot + graphRoot, folder.path);
-    const missingBytes = shortfallBytes(space, totalBytes, heldBytes);
+    const missingBytes = shortfallBytes(space, totalBytes, downloadedBytes);
     if (missingBytes > 0) {
       const problem = `no space left on device: it needs at least ${Math.ceil(missingBytes / 2 ** 20)} MiB more`;
       throw new DiskFullError(`Cannot pull ${image}: ${problem}`, missingBytes);
     }
-    if (!canHold(space, totalBytes - heldBytes)) throw new LeftToPodman(`${folder.path} has too little space`);
+    if (!hasRoomForDownload(space, totalBytes - downloadedBytes)) {
+      throw new LeftToPodman(`${folder.path} has too little space`);
+    }
   }
 }
 

@@ -72,7 +72,7 @@ export class DownloadFolder {
     this.#clock = clock;
   }
 
-  async #using<T>(work: () => Promise<T>): Promise<T> {
+  async #mapFileErrors<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work();
     } catch (error) {
@@ -81,7 +81,7 @@ export class DownloadFolder {
   }
 
   #names(): Promise<string[]> {
-    return this.#using(() =>
+    return this.#mapFileErrors(() =>
       Array.fromAsync(Deno.readDir(this.path), ({ name }) => name).catch((error) => {
         if (error instanceof Deno.errors.NotFound) return [];
         throw error;
@@ -90,7 +90,7 @@ export class DownloadFolder {
   }
 
   create(): Promise<void> {
-    return this.#using(() => Deno.mkdir(this.path, { recursive: true, mode: 0o700 }));
+    return this.#mapFileErrors(() => Deno.mkdir(this.path, { recursive: true, mode: 0o700 }));
   }
 
   /** Reads the records of all pulls. An unreadable record is returned with no image and no blobs. */
@@ -116,12 +116,12 @@ export class DownloadFolder {
   }
 
   /** The layers of an image's stored manifest that are at least partly downloaded. */
-  async heldLayers(image: string): Promise<OciDescriptor[]> {
-    const held: OciDescriptor[] = [];
+  async startedLayers(image: string): Promise<OciDescriptor[]> {
+    const started: OciDescriptor[] = [];
     for (const layer of (await this.recordsOf(image)).flatMap(({ manifest }) => manifest?.layers ?? [])) {
-      if (await this.heldBytes(layer) > 0) held.push(layer);
+      if (await this.downloadedBytes(layer) > 0) started.push(layer);
     }
-    return held;
+    return started;
   }
 
   async save({ id, ...record }: PullRecord): Promise<void> {
@@ -133,7 +133,7 @@ export class DownloadFolder {
   }
 
   #delete(name: string): Promise<void> {
-    return this.#using(() =>
+    return this.#mapFileErrors(() =>
       Deno.remove(`${this.path}/${name}`, { recursive: true }).catch((error) => {
         if (!(error instanceof Deno.errors.NotFound)) throw error;
       })
@@ -154,22 +154,22 @@ export class DownloadFolder {
     const name = (await this.#names()).find((name) => name.startsWith(`${hexOf(digest)}.`));
     if (name === undefined) return undefined;
     const path = `${this.path}/${name}`;
-    const { size } = await this.#using(() => Deno.stat(path));
+    const { size } = await this.#mapFileErrors(() => Deno.stat(path));
     return { path, syncedBytes: Math.min(size, Number(name.split(".")[1]) || 0) };
   }
 
   /** How many bytes of a blob are safely on disk. They have not been verified. */
-  async heldBytes(blob: OciDescriptor): Promise<number> {
+  async downloadedBytes(blob: OciDescriptor): Promise<number> {
     return (await this.#find(blob))?.syncedBytes ?? 0;
   }
 
-  /** Appends to a blob after its {@link heldBytes}. If `chunks` throws, the bytes received so far are kept. */
+  /** Appends to a blob after its {@link downloadedBytes}. If `chunks` throws, the bytes received so far are kept. */
   async append(blob: OciDescriptor, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const pathAt = (sizeBytes: number) => `${this.path}/${hexOf(blob.digest)}.${sizeBytes}`;
     let { path, syncedBytes } = await this.#find(blob) ?? { path: pathAt(0), syncedBytes: 0 };
     let [sizeBytes, syncedAtMs] = [syncedBytes, this.#clock.monotonicMs()];
-    using file = await this.#using(() => Deno.open(path, { create: true, append: true, mode: 0o600 }));
-    await this.#using(() => file.truncate(syncedBytes));
+    using file = await this.#mapFileErrors(() => Deno.open(path, { create: true, append: true, mode: 0o600 }));
+    await this.#mapFileErrors(() => file.truncate(syncedBytes));
     const sync = async () => {
       await file.syncData();
       await Deno.rename(path, pathAt(sizeBytes));
@@ -177,24 +177,24 @@ export class DownloadFolder {
     };
     try {
       for await (const chunk of chunks) {
-        await this.#using(() => writeAll(file, chunk));
+        await this.#mapFileErrors(() => writeAll(file, chunk));
         sizeBytes += chunk.byteLength;
         const isOld = this.#clock.monotonicMs() - syncedAtMs >= BLOB_SYNC_MS;
-        if (isOld || sizeBytes - syncedBytes >= BLOB_SYNC_BYTES) await this.#using(sync);
+        if (isOld || sizeBytes - syncedBytes >= BLOB_SYNC_BYTES) await this.#mapFileErrors(sync);
       }
     } finally {
-      if (sizeBytes > syncedBytes) await this.#using(sync);
+      if (sizeBytes > syncedBytes) await this.#mapFileErrors(sync);
     }
   }
 
   /** Reads a blob back from the disk. @returns its path if it has the right digest */
-  async verified(blob: OciDescriptor, signal: AbortSignal): Promise<string | undefined> {
+  async verify(blob: OciDescriptor, signal: AbortSignal): Promise<string | undefined> {
     const found = await this.#find(blob);
     if (found === undefined) return undefined;
-    using file = await this.#using(() => Deno.open(found.path));
+    using file = await this.#mapFileErrors(() => Deno.open(found.path));
     const digest = new Sha256Stream(Infinity);
     const buffer = new Uint8Array(BLOB_CHUNK_BYTES);
-    const read = () => this.#using(() => file.read(buffer));
+    const read = () => this.#mapFileErrors(() => file.read(buffer));
     for (let count = await read(); count !== null; count = await read()) {
       signal.throwIfAborted();
       digest.update(buffer.subarray(0, count));
@@ -204,6 +204,6 @@ export class DownloadFolder {
 
   async discard(blob: OciDescriptor): Promise<void> {
     const found = await this.#find(blob);
-    if (found !== undefined) await this.#using(() => Deno.remove(found.path));
+    if (found !== undefined) await this.#mapFileErrors(() => Deno.remove(found.path));
   }
 }

@@ -221,16 +221,18 @@ export async function downloadBlob(
   onKept: (sizeBytes: number) => void = () => {},
 ): Promise<string> {
   const { folder, image, signal } = context;
-  const heldBytes = await folder.heldBytes(blob);
-  if (heldBytes < blob.size) await folder.append(blob, remainder(context, found, blob, heldBytes, onKept));
-  const path = await folder.verified(blob, signal);
+  const downloadedBytes = await folder.downloadedBytes(blob);
+  if (downloadedBytes < blob.size) {
+    await folder.append(blob, downloadRemainder(context, found, blob, downloadedBytes, onKept));
+  }
+  const path = await folder.verify(blob, signal);
   if (path !== undefined) return path;
   await folder.discard(blob);
   const { shownUrl } = subjectOf(image, found.access);
   throw new LostDownloadError(`Cannot pull ${shownUrl}: the downloaded data does not have the digest ${blob.digest}`);
 }
 
-async function* remainder(
+async function* downloadRemainder(
   context: DownloadContext,
   found: FoundImage,
   { digest, size }: OciDescriptor,
@@ -240,7 +242,7 @@ async function* remainder(
   const subject = subjectOf(context.image, found.access);
   const silent = fetchError(subject, "E_FETCH_TIMEOUT", `no data within ${BLOB_IDLE_MAX_MS} ms`, "environment");
   using idle = new IdleLimit(context.clock, BLOB_IDLE_MAX_MS, silent);
-  let [heldBytes, repeatedBytes] = [offsetBytes, 0];
+  let [downloadedBytes, repeatedBytes] = [offsetBytes, 0];
   using run = openRun({ ...context, signal: AbortSignal.any([context.signal, idle.signal]) }, found);
   const session = openSession(context, run, found);
   let receivedAtMs = context.clock.monotonicMs();
@@ -264,7 +266,7 @@ async function* remainder(
     maxBytes: size,
     chunkBytes: BLOB_CHUNK_BYTES,
     progressMinBytes: 1,
-    isWhole: () => heldBytes === size,
+    isWhole: () => downloadedBytes === size,
     send(headers, connection) {
       // A registry that ignores ranges sends everything again after each break.
       if (isLost()) throw fetchError(subject, "E_FETCH_RANGE", "the registry cannot resume a download", "environment");
@@ -274,7 +276,7 @@ async function* remainder(
   try {
     for await (const chunk of transfer(source)) {
       yield chunk;
-      heldBytes += chunk.byteLength;
+      downloadedBytes += chunk.byteLength;
       repeatedBytes -= chunk.byteLength;
       onKept(chunk.byteLength);
     }

@@ -40,14 +40,18 @@ export async function measureSpace(storage: string, downloads: string): Promise<
  * How much more space Podman's storage needs at least; 0 if the layers may fit. Their unpacked size is not known before
  * they have arrived, so it is taken to be the compressed size.
  *
- * @param heldBytes The part of `layerBytes` that is already downloaded
+ * @param downloadedBytes The part of `layerBytes` that is already downloaded
  */
-export function shortfallBytes({ isOneDisk, storageBytes }: DiskSpace, layerBytes: number, heldBytes: number): number {
-  const neededBytes = isOneDisk ? 2 * layerBytes - heldBytes : layerBytes;
+export function shortfallBytes(
+  { isOneDisk, storageBytes }: DiskSpace,
+  layerBytes: number,
+  downloadedBytes: number,
+): number {
+  const neededBytes = isOneDisk ? 2 * layerBytes - downloadedBytes : layerBytes;
   return Math.max(0, neededBytes - (storageBytes ?? Infinity));
 }
 
 /** Whether the agent's own disk can take the rest of a download. */
-export function canHold({ downloadBytes, isOneDisk }: DiskSpace, remainingBytes: number): boolean {
+export function hasRoomForDownload({ downloadBytes, isOneDisk }: DiskSpace, remainingBytes: number): boolean {
   return isOneDisk || remainingBytes + DOWNLOAD_RESERVE_BYTES <= (downloadBytes ?? Infinity);
 }

@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { pure } from "../../../testing/pure.ts";
-import { canHold, DOWNLOAD_RESERVE_BYTES, shortfallBytes } from "./pull_space.ts";
+import { DOWNLOAD_RESERVE_BYTES, hasRoomForDownload, shortfallBytes } from "./pull_space.ts";
 
 const oneDisk = (free: number | null) => ({ storageBytes: free, downloadBytes: free, isOneDisk: true });
 const twoDisks = (storageBytes: number, downloadBytes: number) => ({ storageBytes, downloadBytes, isOneDisk: false });
@@ -11,5 +11,8 @@ pure("layers need their size twice on one disk, less what has arrived", () => {
 });
 
 pure("a download on a disk of its own leaves room for the agent's state", () => {
-  assertEquals([99, 100].map((free) => canHold(twoDisks(0, DOWNLOAD_RESERVE_BYTES + free), 100)), [false, true]);
+  assertEquals([99, 100].map((free) => hasRoomForDownload(twoDisks(0, DOWNLOAD_RESERVE_BYTES + free), 100)), [
+    false,
+    true,
+  ]);
 });

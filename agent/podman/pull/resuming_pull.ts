@@ -3,8 +3,8 @@
  * cannot do. Podman's pull runs afterwards, and still decides what the image is and whether it may run
  * (docs/design/downloads.md#image-pulls).
  *
- * The download runs in the agent's own process. A child process would return its memory when it ends, but the agent
- * would need the permission to start the runtime, which amounts to all permissions. A worker thread leaves more memory
+ * The download runs in the agent's own process. A child process would return its retryState when it ends, but the agent
+ * would need the permission to start the runtime, which amounts to all permissions. A worker thread leaves more retryState
  * behind than it saves.
  *
  * Some faults of Podman and of registries remain:
@@ -73,7 +73,7 @@ interface Request extends PullOptions {
 }
 
 /** What the tries of one image share until the agent restarts. Times are monotonic. */
-interface Memory {
+interface RetryState {
   readonly authorizations: Map<string, KeptAuthorization>;
   /** When the last byte of a layer arrived, or the tag was read. */
   activeAtMs: number;
@@ -93,7 +93,7 @@ export class ResumingPull {
   readonly #folder: DownloadFolder;
   readonly #limits: RegistryLimits;
   /** The state that the tries of a pull share, keyed by image. */
-  readonly #memories = new Map<string, Memory>();
+  readonly #retryStates = new Map<string, RetryState>();
 
   constructor(settings: DownloadSettings, storage: LayerStorage) {
     this.#settings = settings;
@@ -111,7 +111,9 @@ export class ResumingPull {
   async pull(image: string, signal: AbortSignal, options: PullOptions): Promise<string> {
     const { isWanted = () => true, onPulled } = options;
     const request = { ...options, image, signal, sources: [] };
-    for (const other of this.#memories.keys()) if (other !== image && !isWanted(other)) this.#memories.delete(other);
+    for (const other of this.#retryStates.keys()) {
+      if (other !== image && !isWanted(other)) this.#retryStates.delete(other);
+    }
     try {
       return await this.#pull(request);
     } catch (error) {
@@ -131,7 +133,7 @@ export class ResumingPull {
    */
   async discard(matches: (record: PullRecord) => boolean, onPulled: OnPulled | undefined): Promise<boolean> {
     const discarded = await this.leftovers.discard(matches, onPulled);
-    for (const { image } of discarded) this.#memories.delete(image);
+    for (const { image } of discarded) this.#retryStates.delete(image);
     return discarded.length > 0;
   }
 
@@ -194,32 +196,32 @@ export class ResumingPull {
 
   async #fetchLayers(pull: Pull): Promise<void> {
     const { clock, folder, image } = pull;
-    const memory = this.#memoryOf(image);
+    const retryState = this.#retryStateOf(image);
     for (let tries = 1;; tries++) {
       const attempt = new CarrierPull(pull, this.#storage, this.leftovers);
       try {
         await attempt.run();
-        memory.outage = undefined;
+        retryState.outage = undefined;
         return;
       } catch (error) {
         pull.signal.throwIfAborted();
         if (!isInterruption(error)) {
-          memory.outage = undefined;
+          retryState.outage = undefined;
           throw error;
         }
         const nowMs = clock.monotonicMs();
-        const { podmanTries, sinceMs } = memory.outage ??= { sinceMs: nowMs, podmanTries: 0 };
+        const { podmanTries, sinceMs } = retryState.outage ??= { sinceMs: nowMs, podmanTries: 0 };
         const isReached = (await folder.recordsOf(image)).some(({ digests }) => digests.length > 0);
         const next = afterInterruption({
           isReached,
-          hasLayerBytes: (await folder.heldLayers(image)).length > 0,
+          hasLayerBytes: (await folder.startedLayers(image)).length > 0,
           answeredTries: attempt.isAnswered ? tries : 0,
           outageMs: nowMs - sinceMs,
           podmanTries,
         });
         if (next === "report") throw engineError("E_ENGINE_PULL", error.message, error);
         if (next === "try-again") continue;
-        memory.outage = isReached ? { sinceMs: nowMs, podmanTries: podmanTries + 1 } : undefined;
+        retryState.outage = isReached ? { sinceMs: nowMs, podmanTries: podmanTries + 1 } : undefined;
         throw new LeftToPodman(error.message);
       }
     }
@@ -236,9 +238,9 @@ export class ResumingPull {
       await download();
     } catch (error) {
       // Deleting the agent's own downloads may free enough disk space for Podman.
-      const held = error instanceof DiskFullError ? await this.#folder.heldLayers(image).catch(() => []) : [];
-      if (held.length === 0) throw error;
-      for (const layer of held) await this.#folder.discard(layer);
+      const started = error instanceof DiskFullError ? await this.#folder.startedLayers(image).catch(() => []) : [];
+      if (started.length === 0) throw error;
+      for (const layer of started) await this.#folder.discard(layer);
       await download();
     }
   }
@@ -247,31 +249,31 @@ export class ResumingPull {
     return this.leftovers.whilePulling(image, onPulled, (watcher) => ask({ ...watcher, image, signal, login }));
   }
 
-  #memoryOf(image: string): Memory {
-    const memory = this.#memories.get(image) ??
+  #retryStateOf(image: string): RetryState {
+    const retryState = this.#retryStates.get(image) ??
       { authorizations: new Map(), activeAtMs: this.#settings.clock.monotonicMs(), outage: undefined };
-    this.#memories.set(image, memory);
-    return memory;
+    this.#retryStates.set(image, retryState);
+    return retryState;
   }
 
   async #prepare(request: Request): Promise<Pull> {
     const { bounds, clock } = this.#settings;
     const podman = await this.#podmanSettings(request.signal);
-    const memory = this.#memoryOf(request.image);
+    const retryState = this.#retryStateOf(request.image);
     return {
       ...request,
       sources: await this.#sourcesOf(request, podman),
       architecture: podman.host.arch,
       graphRoot: podman.store.graphRoot,
-      authorizations: memory.authorizations,
+      authorizations: retryState.authorizations,
       limits: this.#limits,
       folder: this.#folder,
       bounds,
       clock,
-      idleMs: () => clock.monotonicMs() - memory.activeAtMs,
-      onTagRead: () => memory.activeAtMs = clock.monotonicMs(),
+      idleMs: () => clock.monotonicMs() - retryState.activeAtMs,
+      onTagRead: () => retryState.activeAtMs = clock.monotonicMs(),
       onProgress: (progress) => {
-        [memory.activeAtMs, memory.outage] = [clock.monotonicMs(), undefined];
+        [retryState.activeAtMs, retryState.outage] = [clock.monotonicMs(), undefined];
         request.onProgress?.(progress);
       },
     };

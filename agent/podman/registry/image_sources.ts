@@ -34,7 +34,7 @@ export interface ImageSource {
  * Returns the canonical form of an image reference. Docker Hub has two names, and keeps the images without an owner
  * under `library`.
  */
-function normalized(reference: string): string {
+function normalizeReference(reference: string): string {
   return reference.replace(/^index\.docker\.io\//, "docker.io/").replace(/^docker\.io\/(?=[^/]+$)/, "$&library/");
 }
 
@@ -63,7 +63,7 @@ function ruleFor(reference: string, rules: readonly RegistryRule[]): RegistryRul
  * @param image With a tag or a digest, but not both
  */
 export function imageSources(image: string, rules: readonly RegistryRule[]): ImageSource[] {
-  const reference = normalized(image);
+  const reference = normalizeReference(image);
   const rule = ruleFor(reference, rules);
   if (rule === undefined) return [sourceOf(reference, false)];
   const isByDigest = reference.includes("@");
@@ -82,7 +82,7 @@ export function imageSources(image: string, rules: readonly RegistryRule[]): Ima
  * Whether a source is on the registry that the image's name gives. Other sources must not get that registry's login.
  */
 export function isOwnRegistry(image: string, source: ImageSource): boolean {
-  return source.registry === registryOf(normalized(image));
+  return source.registry === registryOf(normalizeReference(image));
 }
 
 /** A repository's name and those of the namespaces above it, down to the registry. */
@@ -99,7 +99,7 @@ export const signaturePolicy = object({
 
 /** Whether a policy refuses an image whatever its signatures, so that none of it should be downloaded. */
 export function isRejected(image: string, policy: Decoded<typeof signaturePolicy>): boolean {
-  const reference = normalized(image);
+  const reference = normalizeReference(image);
   const labels = registryOf(reference).replace(/:\d+$/, "").split(".");
   const domains = labels.slice(1).map((_, index) => `*.${labels.slice(index + 1).join(".")}`);
   const scopes = [reference, ...namespacesOf(sourceOf(reference, false)), ...domains, ""];

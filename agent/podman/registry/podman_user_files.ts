@@ -46,11 +46,11 @@ async function ifPresent<T>(path: string, read: (path: string) => Promise<T>): P
     return await read(path);
   } catch (error) {
     if (error instanceof Deno.errors.NotFound || error instanceof Deno.errors.PermissionDenied) return undefined;
-    throw unusable(path, errorText(error));
+    throw unusableFileError(path, errorText(error));
   }
 }
 
-function unusable(path: string, problem: string): FleetError {
+function unusableFileError(path: string, problem: string): FleetError {
   return new FleetError(`Cannot use ${path}: ${problem}`, { code: "E_USAGE" });
 }
 
@@ -70,7 +70,7 @@ export async function userLogin(
     for (const name of namespacesOf(source)) login ??= loginOf(text, name, path);
     // Podman prefers the helper. Without its login, the agent would wait out a limit that does not apply to Podman.
     if (JSON.parse(text)?.credHelpers?.[source.registry] !== undefined) {
-      throw unusable(path, `its login for ${source.registry} is stored in a credential helper`);
+      throw unusableFileError(path, `its login for ${source.registry} is stored in a credential helper`);
     }
     if (login !== undefined) return login;
   }
@@ -88,7 +88,7 @@ export async function registryTls(files: PodmanUserFiles, { registry }: ImageSou
     if (names === undefined) continue;
     const read = (name: string) =>
       Deno.readTextFile(`${folder}/${name}`).catch((error) => {
-        throw unusable(`${folder}/${name}`, errorText(error));
+        throw unusableFileError(`${folder}/${name}`, errorText(error));
       });
     const bundles = await Promise.all(names.filter((name) => name.endsWith(".crt")).map(read));
     const caCerts = bundles.flatMap(certificatesIn);

@@ -10,7 +10,7 @@ import type { AgentConfig } from "../../config.ts";
 /** Returns the protected path that binding `source` would expose, if any. */
 export type ExposedBinds = (source: string) => Promise<string | undefined>;
 
-async function resolved(path: string): Promise<string> {
+async function resolveSymlinks(path: string): Promise<string> {
   try {
     return await Deno.realPath(path);
   } catch {
@@ -24,9 +24,9 @@ export function exposedBinds({ identity, nats, podman, root }: AgentConfig): Exp
   const own = [...protectedPaths(root), ...natsSecretFiles(nats).map(({ path }) => path)]
     .concat(identity?.keyFile ?? [], podman?.socket ?? [], podman?.registryAuthFile ?? []);
   return async (source) => {
-    const target = await resolved(source);
+    const target = await resolveSymlinks(source);
     for (const path of own) {
-      if (exposedPath(source, [path]) ?? exposedPath(target, [path, await resolved(path)])) return path;
+      if (exposedPath(source, [path]) ?? exposedPath(target, [path, await resolveSymlinks(path)])) return path;
     }
     return undefined;
   };

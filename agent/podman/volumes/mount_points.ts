@@ -82,7 +82,7 @@ export function readMountRecord(annotation: string | undefined): MountRecord | u
 export function editsBeforeRemoval(leaving: MountingContainer, others: readonly MountingContainer[]): VolumeEdit[] {
   if (!leaving.hasRun || !leaving.isIdle) return [];
   const keepers = others.filter(({ hasRun, isIdle }) => hasRun || !isIdle);
-  return removals(without(mountPointsOf(leaving), keepers.flatMap(mountPointsOf)), others);
+  return planRemovals(without(mountPointsOf(leaving), keepers.flatMap(mountPointsOf)), others);
 }
 
 /**
@@ -94,7 +94,7 @@ export function editsBeforeFirstStart(starting: MountingContainer, others: reado
   const names = new Set(starting.volumes.values());
   const left = others.filter(({ hasRun, isIdle }) => hasRun && isIdle).flatMap(mountPointsOf);
   const visible = left.filter(({ volume }) => names.has(volume));
-  return removals(without(visible, mountPointsOf(starting)), others);
+  return planRemovals(without(visible, mountPointsOf(starting)), others);
 }
 
 /** Gives each volume that has an owner, and the folders that lead to its mount points, to that owner. */
@@ -121,7 +121,7 @@ type Place = Omit<VolumeEdit, "action">;
  * Returns the edits that remove these mount points and their parent folders. Skips the mount points of running
  * containers, because removing a mount point would take the mount away from them.
  */
-function removals(points: readonly Place[], others: readonly MountingContainer[]): VolumeEdit[] {
+function planRemovals(points: readonly Place[], others: readonly MountingContainer[]): VolumeEdit[] {
   const active = others.filter(({ isIdle }) => !isIdle);
   const unknown = new Set(active.filter(({ record }) => !record).flatMap(({ volumes }) => [...volumes.values()]));
   const inUse = active.flatMap(mountPointsOf);

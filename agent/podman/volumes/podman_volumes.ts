@@ -105,7 +105,7 @@ export class PodmanVolumes {
     if (container.isRunning || ownerEdits(container).length === 0) return;
     const what = `restore the owner of the volumes of ${container.id.slice(0, 12)}`;
     try {
-      const others = await this.#sharing(what, container);
+      const others = await this.#findContainersSharingVolumes(what, container);
       await this.#formerOwners.restore(what, ownerEditsToUndo(container, others.filter(isStaying)), container.folders);
     } catch (error) {
       ignoreRefusal(error);
@@ -119,14 +119,14 @@ export class PodmanVolumes {
   async #tidy(what: string, container: Inspected, decide: typeof editsBeforeRemoval): Promise<void> {
     if (container.volumes.size === 0) return;
     try {
-      await this.#edit(what, decide(container, await this.#sharing(what, container)));
+      await this.#edit(what, decide(container, await this.#findContainersSharingVolumes(what, container)));
     } catch (error) {
       ignoreRefusal(error);
     }
   }
 
   /** The other containers that share a volume with this container. */
-  async #sharing(what: string, { id, volumes }: Inspected): Promise<Inspected[]> {
+  async #findContainersSharingVolumes(what: string, { id, volumes }: Inspected): Promise<Inspected[]> {
     const query = { all: "true", filters: JSON.stringify({ volume: [...volumes.values()] }) };
     const others: Inspected[] = [];
     for (const { Id } of await this.#api.get({ what, path: "/libpod/containers/json", query }, listedIds)) {

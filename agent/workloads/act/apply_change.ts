@@ -20,11 +20,11 @@ import {
   type Applied,
   type ApplyOptions,
   applySteps,
-  blaming,
+  callEngine,
   createContainer,
-  during,
   fetchImages,
   outcomeOf,
+  runForSlot,
   StepFailure,
   WORKLOAD_SETTLE_MS,
 } from "./apply_steps.ts";
@@ -77,7 +77,7 @@ export function applyChange(change: ChangePlan, options: ChangeOptions): Promise
       if (!await fetchImages(change.incoming, options, pullKeyOf)) return { kind: "waiting" };
       if (options.isTooLate?.()) return { kind: "waiting", hasImages: true };
       for (const slot of change.incoming) {
-        if (!(await gate.run(() => blaming(slot.key, () => rehearse(slot, options)))).admitted) {
+        if (!(await gate.run(() => runForSlot(slot.key, () => rehearse(slot, options)))).admitted) {
           return { kind: "closed" };
         }
       }
@@ -101,7 +101,7 @@ export async function rehearse(slot: SlotPlan, options: ApplyOptions): Promise<v
   const wanted = slot.wanted && { ...slot.wanted, restartPolicy: "no" as const };
   const rehearsal = { ...slot, owner: rehearsalOf(slot.owner), ...wanted && { wanted } };
   const id = await createContainer(rehearsal, successorName(slot.owner), options);
-  await during("remove", () => options.engine.remove(id));
+  await callEngine("remove", () => options.engine.remove(id));
 }
 
 /**
@@ -155,7 +155,7 @@ async function switchWorkload(
   await options.abandon(outcome);
   // The new containers are stopped in parallel, to finish within a drain. Failures are ignored, because Podman 3 fails
   // to stop a container that never ran.
-  await all([...created.values()].map((id) => succeeds(() => during("stop", () => options.engine.stop(id)))));
+  await settleAll([...created.values()].map((id) => succeeds(() => callEngine("stop", () => options.engine.stop(id)))));
   const isDown = !await settle(change, options);
   return isDown && outcome.kind === "rolled-back" ? { ...outcome, isDown } : outcome;
 }
@@ -202,18 +202,18 @@ async function tryOut(
 ): Promise<boolean> {
   const { hasTrial, incoming, outgoing } = change;
   for (const slot of incoming) if (slot.started !== undefined) created.set(slot, slot.started.id);
-  await all(outgoing.map(({ container, key }) => blaming(key, () => stop(container, options))));
+  await settleAll(outgoing.map(({ container, key }) => runForSlot(key, () => stop(container, options))));
   for (const { container, key } of outgoing.filter(isRemoved)) {
     if (undone.aborted) return false;
-    await blaming(key, () => removeStopped(container, options));
+    await runForSlot(key, () => removeStopped(container, options));
   }
   for (const { container } of outgoing.filter((one) => !isRemoved(one))) {
-    await succeeds(() => during("stop", () => options.engine.restoreOwners(container.id)));
+    await succeeds(() => callEngine("stop", () => options.engine.restoreOwners(container.id)));
   }
   const missing = incoming.filter(({ started }) => started === undefined);
   for (const slot of missing) {
     if (undone.aborted) return false;
-    created.set(slot, await blaming(slot.key, () => createContainer(slot, successorName(slot.owner), options)));
+    created.set(slot, await runForSlot(slot.key, () => createContainer(slot, successorName(slot.owner), options)));
   }
   if (!hasTrial || incoming.length === 0) return true;
   return await areProven(change, created, undone, options);
@@ -221,8 +221,8 @@ async function tryOut(
 
 /** Stops a container, even one that has exited, which Podman would otherwise restart by its restart policy. */
 async function stop({ id, phase }: EngineContainer, { engine, onProgress }: ApplyOptions): Promise<void> {
-  const stopping = () => during("stop", () => engine.stop(id));
-  await (phase === "running" ? stopping() : succeeds(stopping));
+  const stopContainer = () => callEngine("stop", () => engine.stop(id));
+  await (phase === "running" ? stopContainer() : succeeds(stopContainer));
   onProgress();
 }
 
@@ -232,13 +232,13 @@ async function stop({ id, phase }: EngineContainer, { engine, onProgress }: Appl
  * @throws {StepFailure}
  */
 export async function removeStopped(container: EngineContainer, options: ApplyOptions): Promise<void> {
-  const removing = () => during("remove", () => options.engine.remove(container.id));
+  const removeContainer = () => callEngine("remove", () => options.engine.remove(container.id));
   for (let tries = 1; tries < REMOVE_TRIES_MAX; tries++) {
     options.onProgress();
-    if (await succeeds(removing)) return;
+    if (await succeeds(removeContainer)) return;
     await stop(container, options);
   }
-  await removing();
+  await removeContainer();
 }
 
 /** A new container that has been started. */
@@ -272,7 +272,7 @@ async function areProven(
       if (undone.aborted) return false;
       onProgress();
       try {
-        if (started === undefined) await blaming(key, () => during("start", () => engine.start(id)));
+        if (started === undefined) await runForSlot(key, () => callEngine("start", () => engine.start(id)));
       } catch (error) {
         if (!(error instanceof StepFailure) || !mayMigrate(change)) throw error;
         failure ??= error;
@@ -283,17 +283,17 @@ async function areProven(
     onProgress();
     const containers = await listOwn(options);
     const nowMs = clock.monotonicMs();
-    const listed = (slot: Incoming) => containers.find(({ id }) => id === created.get(slot));
-    for (const [slot] of due) runs.set(slot, { sinceMs: lastStartMs, first: listed(slot) });
+    const findContainer = (slot: Incoming) => containers.find(({ id }) => id === created.get(slot));
+    for (const [slot] of due) runs.set(slot, { sinceMs: lastStartMs, first: findContainer(slot) });
     const migrating = [...runs].filter(([slot, run]) =>
-      mayMigrate(change) && isStillStarting(slot, run, listed(slot), nowMs)
+      mayMigrate(change) && isStillStarting(slot, run, findContainer(slot), nowMs)
     )
       .map(([slot]) => slot);
     const verdicts = [...runs].map(([slot, { first, sinceMs }]) => {
       if (migrating.includes(slot)) return false;
-      const verdict = verdictOn(slot, first, listed(slot), nowMs - sinceMs, provenMs);
+      const verdict = verdictOn(slot, first, findContainer(slot), nowMs - sinceMs, provenMs);
       if (typeof verdict === "boolean") return verdict;
-      const error = withMemoryNote(verdict.error, listed(slot), slot.wanted);
+      const error = withMemoryNote(verdict.error, findContainer(slot), slot.wanted);
       failure ??= new StepFailure({ ...verdict, error }, slot.key);
       return false;
     });
@@ -303,17 +303,17 @@ async function areProven(
     const own = waiting.length === 0 ? [] : [
       ...presentIn(options.replan(containers)).filter(({ owner }) => owner.deploymentId === change.deploymentId),
       ...runs.keys().flatMap((slot) => {
-        const container = listed(slot);
+        const container = findContainer(slot);
         return container === undefined ? [] : [{ owner: slot.owner, container }];
       }),
     ];
-    const awaited = ({ wanted }: Incoming) => awaitedBy(wanted, change.workload, own);
-    due = waiting.filter(([slot]) => failure === undefined && awaited(slot).length === 0);
+    const findAwaited = ({ wanted }: Incoming) => awaitedBy(wanted, change.workload, own);
+    due = waiting.filter(([slot]) => failure === undefined && findAwaited(slot).length === 0);
     if (due.length > 0) continue;
     const [late] = waiting[0] ?? [];
     if (late !== undefined && nowMs - lastStartMs > MIGRATION_WAIT_MS) {
       throw new StepFailure(
-        { reason: "ContainerFailed", error: `waited an hour for ${awaited(late).join(", ")}` },
+        { reason: "ContainerFailed", error: `waited an hour for ${findAwaited(late).join(", ")}` },
         late.key,
       );
     }
@@ -384,7 +384,7 @@ function longestStartMs({ intervalS, retries, startPeriodS, timeoutS }: ContentH
 }
 
 /** Like `Promise.all`, but waits for every call to end before it throws. */
-async function all(calls: readonly Promise<unknown>[]): Promise<void> {
+async function settleAll(calls: readonly Promise<unknown>[]): Promise<void> {
   await Promise.allSettled(calls);
   await Promise.all(calls);
 }

@@ -65,8 +65,8 @@ interface UpkeepOutcome {
 
 async function applyUpkeep(plan: PassPlan, options: PlanOptions): Promise<UpkeepOutcome | "stale"> {
   const { changes, clock, onApplied, restarts, upkeepAttempts } = options;
-  const waits = (slot: SlotPlan) => restarts.isBackingOff(slot) || changes.awaitsPort(slot);
-  const due = plan.upkeep.filter((slot) => slot.steps.length > 0 && !waits(slot));
+  const mustWait = (slot: SlotPlan) => restarts.isBackingOff(slot) || changes.awaitsPort(slot);
+  const due = plan.upkeep.filter((slot) => slot.steps.length > 0 && !mustWait(slot));
   /** Whether each new deployment has all its images, keyed by ID. No container of it is created until then. */
   const hasImages = new Map<string, boolean>();
   const touched = new Set<string>();
@@ -76,7 +76,7 @@ async function applyUpkeep(plan: PassPlan, options: PlanOptions): Promise<Upkeep
     const { deploymentId } = slot.owner;
     const isNew = plan.deployments.get(deploymentId)?.isNew;
     if (isNew && !hasImages.has(deploymentId)) hasImages.set(deploymentId, await fetchAll(deploymentId, plan, options));
-    if (hasImages.get(deploymentId) === false || upkeepAttempts.waits(slot, clock.monotonicMs())) continue;
+    if (hasImages.get(deploymentId) === false || upkeepAttempts.isBackingOff(slot, clock.monotonicMs())) continue;
     const steps = isNew ? slot.steps.filter(({ kind }) => kind !== "pull") : slot.steps;
     const applied = await applySteps({ ...slot, steps }, options);
     onApplied(applied);
@@ -95,7 +95,7 @@ async function applyUpkeep(plan: PassPlan, options: PlanOptions): Promise<Upkeep
 async function fetchAll(deploymentId: string, { upkeep }: PassPlan, options: PlanOptions): Promise<boolean> {
   const { clock, onApplied, upkeepAttempts } = options;
   const slots = upkeep.filter(({ owner }) => owner.deploymentId === deploymentId);
-  if (slots.some((slot) => upkeepAttempts.waits(slot, clock.monotonicMs()))) return false;
+  if (slots.some((slot) => upkeepAttempts.isBackingOff(slot, clock.monotonicMs()))) return false;
   const applied = await outcomeOf(async () => ({ kind: await fetchImages(slots, options) ? "done" : "waiting" }));
   onApplied(applied);
   const failed = slots.find(({ key }) => applied.kind === "failed" && key === applied.key);
@@ -108,13 +108,13 @@ function remember(slot: SlotPlan, applied: Applied, options: PlanOptions): void 
   const { container, deployment, deploymentId } = slot.owner;
   const nowMs = clock.monotonicMs();
   if (applied.kind === "done") {
-    upkeepAttempts.succeeded(slot, nowMs);
+    upkeepAttempts.recordSuccess(slot, nowMs);
     if (isRemoved(held(), deploymentId)) changes.attempts.retryStarts(nowMs);
     const steps = slot.steps.map(({ kind }) => kind).join(" ");
     log.state(`slot ${slot.key}`, "container changed", { deployment, container, steps });
   }
   if (applied.kind === "failed") {
-    upkeepAttempts.failed(slot, applied.failure, nowMs);
+    upkeepAttempts.recordFailure(slot, applied.failure, nowMs);
     log.state(`slot ${slot.key}`, "cannot change the container", { deployment, container, ...applied.failure }, "warn");
   }
 }

@@ -34,7 +34,7 @@ export interface ApplyOptions {
   readonly gate: Pick<MutationGate, "run">;
   readonly puller: ImagePuller;
   readonly secrets: Pick<DeliveredSecrets, "provide">;
-  readonly survey: Pick<ContainerSurvey, "created" | "refusedRemoval" | "volumesOf">;
+  readonly survey: Pick<ContainerSurvey, "recordCreation" | "recordRefusedRemoval" | "volumesOf">;
   /** The whole plan, since a repair depends on the other slots that hold the damaged layer. */
   readonly slots?: readonly SlotPlan[];
   readonly onProgress: () => void;
@@ -102,10 +102,10 @@ export async function fetchImages(
   let areThere = true;
   for (const slot of slots) {
     const { key, wanted } = slot;
-    if (wanted !== undefined) await blaming(key, () => during("create", () => options.secrets.provide(wanted)));
+    if (wanted !== undefined) await runForSlot(key, () => callEngine("create", () => options.secrets.provide(wanted)));
     for (const step of slot.steps.filter((step) => step.kind === "pull")) {
       options.onProgress();
-      if (!await blaming(slot.key, () => fetchImage({ ...slot, key: pullKeyOf(slot) }, step, options))) {
+      if (!await runForSlot(slot.key, () => fetchImage({ ...slot, key: pullKeyOf(slot) }, step, options))) {
         areThere = false;
       }
     }
@@ -121,7 +121,7 @@ export async function fetchImages(
 async function fetchImage(slot: SlotPlan, step: Extract<Step, { kind: "pull" }>, options: ApplyOptions) {
   let isThere = false;
   try {
-    return isThere = await during("pull", () => isImageThere(slot, step, options));
+    return isThere = await callEngine("pull", () => isImageThere(slot, step, options));
   } finally {
     if (!isThere && step.meanwhile !== null) await serveMeanwhile(step.meanwhile, options);
   }
@@ -161,7 +161,7 @@ async function isImageThere(
 /** Restarts a container that awaits its repair, so that it serves during the pull. */
 async function serveMeanwhile(id: string, { engine, gate }: ApplyOptions): Promise<void> {
   try {
-    await gate.run(() => during("start", () => engine.start(id)));
+    await gate.run(() => callEngine("start", () => engine.start(id)));
   } catch (error) {
     // The container may fail to start because of the damage that the repair will fix.
     if (!(error instanceof StepFailure)) throw error;
@@ -185,14 +185,14 @@ async function mutate(
       created.id = await createContainer(slot, step.name, options);
       return;
     case "rename":
-      return await during("rename", () => engine.rename(step.id, step.name));
+      return await callEngine("rename", () => engine.rename(step.id, step.name));
     case "start":
-      return await during("start", () => engine.start(planned(step.id ?? created.id)));
+      return await callEngine("start", () => engine.start(requirePlanned(step.id ?? created.id)));
     case "stop":
-      return await during("stop", () => engine.stop(step.id));
+      return await callEngine("stop", () => engine.stop(step.id));
     case "remove":
-      return await during("remove", () => engine.remove(step.id)).catch((error) => {
-        if (error instanceof StepFailure) survey.refusedRemoval(step.id);
+      return await callEngine("remove", () => engine.remove(step.id)).catch((error) => {
+        if (error instanceof StepFailure) survey.recordRefusedRemoval(step.id);
         throw error;
       });
   }
@@ -215,7 +215,7 @@ export function isDiskFull(error: unknown): boolean {
   return error instanceof StepFailure && error.problem.missingBytes !== undefined;
 }
 
-function planned<T>(value: T | null | undefined): T {
+function requirePlanned<T>(value: T | null | undefined): T {
   if (value === null || value === undefined) throw new Error("a step is planned for a container that does not exist");
   return value;
 }
@@ -231,17 +231,17 @@ export async function createContainer(
     if (exposed === undefined) continue;
     throw new StepFailure({ reason: "InvalidWorkload", error: `volume ${exposureText(source, exposed)}` });
   }
-  await during("create", () => secrets.provide(planned(wanted)));
-  const spec = containerSpec(planned(wanted), owner, name);
+  await callEngine("create", () => secrets.provide(requirePlanned(wanted)));
+  const spec = containerSpec(requirePlanned(wanted), owner, name);
   const create = (image: string) => engine.create({ ...spec, image, inheritedVolumes: survey.volumesOf(owner) });
-  const id = await during("create", () =>
+  const id = await callEngine("create", () =>
     create(imageId ?? spec.image).catch((error) => {
       // Someone has removed the image that the container ran before, so the container is created from its tag instead.
       if (imageId === undefined || !isFleetError(error, "E_ENGINE_NO_IMAGE")) throw error;
       return create(spec.image);
     }));
   onProgress();
-  await survey.created(owner, id);
+  await survey.recordCreation(owner, id);
   return id;
 }
 
@@ -276,7 +276,7 @@ export class StepFailure extends Error {
 }
 
 /** Runs a step, and attaches the slot's key to a {@link StepFailure} that the step throws. */
-export async function blaming<T>(key: string, step: () => Promise<T>): Promise<T> {
+export async function runForSlot<T>(key: string, step: () => Promise<T>): Promise<T> {
   try {
     return await step();
   } catch (error) {
@@ -291,7 +291,7 @@ export async function blaming<T>(key: string, step: () => Promise<T>): Promise<T
  * @throws {StepFailure} if the engine refuses or times out; other slots may still succeed
  * @throws {FleetError} `E_ENGINE_UNREACHABLE`
  */
-export async function during<T>(kind: keyof typeof REASONS, call: () => Promise<T>): Promise<T> {
+export async function callEngine<T>(kind: keyof typeof REASONS, call: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (error) {

@@ -53,15 +53,15 @@ export class DeliveredSecrets {
    *
    * @returns the IDs of the deployments with new values or a new revision, and whether any login is new
    */
-  news({ entries }: HeldState): { readonly renewed: string[]; readonly hasNewLogin: boolean } {
+  takeChanges({ entries }: HeldState): { readonly renewed: string[]; readonly hasNewLogin: boolean } {
     const before = this.#seen;
     this.#seen = entries;
-    const changed = (member: "logins" | "revision" | "values") =>
+    const findChanged = (member: "logins" | "revision" | "values") =>
       [...entries].filter(([id, entry]) => JSON.stringify(entry[member]) !== JSON.stringify(before.get(id)?.[member]))
         .map(([id]) => id);
     return {
-      renewed: [...changed("values"), ...changed("revision")].filter((id) => before.has(id)),
-      hasNewLogin: changed("logins").length > 0,
+      renewed: [...findChanged("values"), ...findChanged("revision")].filter((id) => before.has(id)),
+      hasNewLogin: findChanged("logins").length > 0,
     };
   }
 
@@ -85,12 +85,13 @@ export class DeliveredSecrets {
   }
 
   async #fetch(version: string, name: string): Promise<Uint8Array> {
-    const missing = (why: string) => engineError("E_ENGINE_NO_SECRET", `Cannot fetch the secret ${name}: ${why}`);
+    const missingSecretError = (why: string) =>
+      engineError("E_ENGINE_NO_SECRET", `Cannot fetch the secret ${name}: ${why}`);
     const secret = await this.#read(version, deliveredSecret).catch((error) => {
-      throw isFleetError(error) ? missing(errorText(error)) : error;
+      throw isFleetError(error) ? missingSecretError(errorText(error)) : error;
     });
     if (secret === undefined) {
-      throw missing("the control plane does not have it; set it again with fleetctl secret set");
+      throw missingSecretError("the control plane does not have it; set it again with fleetctl secret set");
     }
     return Buffer.from(secret.base64, "base64");
   }

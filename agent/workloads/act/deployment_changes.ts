@@ -11,7 +11,7 @@ import type { Ownership } from "../container_labels.ts";
 import type { HeldState } from "../desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "../kept_workloads.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
-import { abandoned, begun, committed, stopping } from "../plan/deployment_record.ts";
+import { abandonSwitch, beginRestart, beginSwitch, commitSwitch } from "../plan/deployment_record.ts";
 import { type ChangePlan, wantsFreedPort } from "../plan/plan_change.ts";
 import type { PassPlan, Trial } from "../plan/plan_pass.ts";
 import type { RecordsPlan } from "../plan/plan_records.ts";
@@ -30,7 +30,7 @@ interface DeploymentChangesOptions {
   readonly serverNowMs?: () => number;
   readonly log: Logger;
   readonly backoff: SlotAttemptsOptions;
-  readonly restarts: Pick<RestartCounts, "excuse">;
+  readonly restarts: Pick<RestartCounts, "ignoreNextStart">;
   /**
    * Saves {@link DeploymentChanges.kept}.
    *
@@ -110,9 +110,9 @@ export class DeploymentChanges {
 
   isDue({ isBlocked, isResumed, slots }: ChangePlan): boolean {
     const nowMs = this.#options.clock.monotonicMs();
-    const waits = (slot: SlotPlan) =>
-      this.attempts.waits(slot, nowMs) || this.attempts.isRolledBack(slot.owner, nowMs) || this.awaitsPort(slot);
-    return isResumed || !isBlocked && !slots.some(waits);
+    const mustWait = (slot: SlotPlan) =>
+      this.attempts.isBackingOff(slot, nowMs) || this.attempts.isRolledBack(slot.owner, nowMs) || this.awaitsPort(slot);
+    return isResumed || !isBlocked && !slots.some(mustWait);
   }
 
   /** Whether a slot would take a port that another deployment needs if its trial fails. */
@@ -140,17 +140,17 @@ export class DeploymentChanges {
       ...options,
       begin: () => {
         // A rollback may start these very containers again before any pass has seen them down.
-        for (const { id } of running) restarts.excuse(id);
-        return this.#update(deploymentId, (record) => begun(record, workload, running));
+        for (const { id } of running) restarts.ignoreNextStart(id);
+        return this.#update(deploymentId, (record) => beginSwitch(record, workload, running));
       },
       commit: async () =>
-        void await this.#update(deploymentId, (record) => committed(record, workload, clock.monotonicMs())),
+        void await this.#update(deploymentId, (record) => commitSwitch(record, workload, clock.monotonicMs())),
       abandon: async (outcome) => {
         // The failure is saved together with the abandoned switch. Otherwise the device would retry the failed workload
         // at once after a power failure.
         this.#remember(change, outcome);
         isRemembered = true;
-        await this.#update(deploymentId, abandoned);
+        await this.#update(deploymentId, abandonSwitch);
       },
       onStarted: () => started.resolve(null),
       cancelled: cancelling.signal,
@@ -173,7 +173,7 @@ export class DeploymentChanges {
 
   /** Records that containers are about to be stopped, so that the upkeep starts them again even if the agent dies. */
   async noteStop(deploymentId: string, containers: readonly EngineContainer[]): Promise<void> {
-    await this.#update(deploymentId, (record) => stopping(record, containers));
+    await this.#update(deploymentId, (record) => beginRestart(record, containers));
   }
 
   /**
@@ -193,7 +193,7 @@ export class DeploymentChanges {
     const nowMs = clock.monotonicMs();
     const fieldsOf = ({ container, deployment }: Ownership) => ({ deployment, container });
     if (applied.kind === "waiting" && applied.hasImages) {
-      this.attempts.pullsProgressed(incoming, new Set(incoming.map(({ wanted }) => wanted.image)));
+      this.attempts.recordPullProgress(incoming, new Set(incoming.map(({ wanted }) => wanted.image)));
     }
     if (applied.kind === "done") {
       this.attempts.retryStarts(nowMs);
@@ -207,8 +207,8 @@ export class DeploymentChanges {
     if (slot === undefined) return;
     // If the old workload has failed to start too, a retry cannot interrupt any service, so it need not wait long.
     const isRolledBack = applied.kind === "rolled-back" && !applied.isDown;
-    if (isRolledBack) this.attempts.rolledBack(slot, applied.failure, nowMs);
-    else this.attempts.failed(slot, applied.failure, nowMs);
+    if (isRolledBack) this.attempts.recordRollback(slot, applied.failure, nowMs);
+    else this.attempts.recordFailure(slot, applied.failure, nowMs);
     const message = isRolledBack ? "new container failed, rolled back" : "cannot change the container";
     log.state(`change ${slot.key}`, message, { ...fieldsOf(slot.owner), ...applied.failure }, "warn");
   }

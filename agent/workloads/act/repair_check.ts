@@ -31,12 +31,12 @@ export async function canRepair(
     return engineError("E_ENGINE_NO_IMAGE", `Cannot repair a damaged image: ${why}`);
   };
   const images = await engine.imagesSharingDamage(imageId);
-  for (const holder of (await engine.list({})).filter((one) => images.includes(one.imageId))) {
-    const slot = slots.find(({ steps }) => steps.some((step) => step.kind === "remove" && step.id === holder.id));
+  for (const container of (await engine.list({})).filter((one) => images.includes(one.imageId))) {
+    const slot = slots.find(({ steps }) => steps.some((step) => step.kind === "remove" && step.id === container.id));
     if (slot?.key === key) continue;
     const pull = slot?.steps.find((step) => step.kind === "pull");
     if (slot === undefined || pull?.policy !== "probe") {
-      throw refuse(`the container ${holder.name} holds the same damaged layer`);
+      throw refuse(`the container ${container.name} holds the same damaged layer`);
     }
     probes.set(slot.key, pull.image);
   }

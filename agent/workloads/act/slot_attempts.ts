@@ -110,13 +110,13 @@ export class SlotAttempts {
   }
 
   #observeSlot(slot: SlotPlan, nowMs: number): void {
-    const attempts = this.#of(slot);
+    const attempts = this.#ensureAttempts(slot);
     if (slot.steps.length === 0) attempts.failure = null;
     const isStable = slot.state.kind === "present" && nowMs - attempts.unstableMs >= RESTART_STABLE_MS;
     if (slot.steps.length === 0 && isStable) attempts.tries = 0;
   }
 
-  #of(slot: SlotPlan): Attempts {
+  #ensureAttempts(slot: SlotPlan): Attempts {
     const target = targetOf(slot);
     const known = this.#slots.get(slot.key);
     if (known?.target === target) return known;
@@ -126,13 +126,13 @@ export class SlotAttempts {
   }
 
   /** Whether a slot is backing off. */
-  waits(slot: SlotPlan, nowMs: number): boolean {
-    return this.#of(slot).notBeforeMs > nowMs;
+  isBackingOff(slot: SlotPlan, nowMs: number): boolean {
+    return this.#ensureAttempts(slot).notBeforeMs > nowMs;
   }
 
   /** Records that all steps succeeded. A slot that keeps needing steps backs off too. */
-  succeeded(slot: SlotPlan, nowMs: number): void {
-    const attempts = this.#of(slot);
+  recordSuccess(slot: SlotPlan, nowMs: number): void {
+    const attempts = this.#ensureAttempts(slot);
     attempts.failure = null;
     attempts.unstableMs = nowMs;
     this.#pause(attempts, nowMs, attempts.tries++ - 1);
@@ -165,17 +165,17 @@ export class SlotAttempts {
    * Clears the failures of the slots whose pull has made progress. If such a pull fails again, it gets the shortest
    * pause.
    */
-  pullsProgressed(slots: readonly SlotPlan[], images: ReadonlySet<string>): void {
+  recordPullProgress(slots: readonly SlotPlan[], images: ReadonlySet<string>): void {
     for (const slot of slots.filter(({ wanted }) => wanted !== undefined && images.has(wanted.image))) {
-      const attempts = this.#of(slot);
+      const attempts = this.#ensureAttempts(slot);
       if (attempts.failure?.reason !== "ImageUnavailable") continue;
       attempts.failure = null;
       attempts.tries = attempts.notBeforeMs = 0;
     }
   }
 
-  failed(slot: SlotPlan, failure: Problem, nowMs: number): void {
-    const attempts = this.#of(slot);
+  recordFailure(slot: SlotPlan, failure: Problem, nowMs: number): void {
+    const attempts = this.#ensureAttempts(slot);
     attempts.failure = failure;
     // The old container does not start either, so a retry cannot interrupt any service, and need not wait long.
     if (failure.reason === "StartFailed") attempts.rollback = null;
@@ -183,9 +183,9 @@ export class SlotAttempts {
     this.#pause(attempts, nowMs, attempts.tries++);
   }
 
-  rolledBack(slot: SlotPlan, problem: Problem, nowMs: number): void {
+  recordRollback(slot: SlotPlan, problem: Problem, nowMs: number): void {
     const { generation } = slot.owner;
-    const attempts = this.#of(slot);
+    const attempts = this.#ensureAttempts(slot);
     const tries = (attempts.rollback?.generation === generation ? attempts.rollback.tries : 0) + 1;
     attempts.failure = null;
     attempts.rollback = { generation, problem, tries, notBeforeMs: nextTryMs(tries, nowMs) };
@@ -213,13 +213,13 @@ export class SlotAttempts {
 
   /** The slot's last failed step or rollback, if it still applies. */
   failureOf(slot: SlotPlan): Problem | null {
-    const { failure, rollback } = this.#of(slot);
+    const { failure, rollback } = this.#ensureAttempts(slot);
     return failure ?? (rollback?.generation === slot.owner.generation ? rollback.problem : null);
   }
 
   /** Whether steps have been attempted for the current target. */
   tried(slot: SlotPlan): boolean {
-    return this.#of(slot).tries > 0;
+    return this.#ensureAttempts(slot).tries > 0;
   }
 
   /** When the next backoff ends; infinity if there is none. */

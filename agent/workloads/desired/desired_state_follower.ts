@@ -93,7 +93,7 @@ export class DesiredStateFollower {
    */
   async take(): Promise<DesiredChange | undefined> {
     const { blockers, deviceId, log } = this.#options;
-    const values = await this.#snapshot();
+    const values = await this.#readEntries();
     try {
       const snapshot = readSnapshot(deviceId, values);
       const change = applySnapshot(this.#held, snapshot);
@@ -114,7 +114,7 @@ export class DesiredStateFollower {
    * The keys are then listed anew, so that the result is always the bucket's state at one revision. What has been
    * downloaded by then is in the cache.
    */
-  async #snapshot(): Promise<BusEntry[]> {
+  async #readEntries(): Promise<BusEntry[]> {
     for (let listings = 0; listings < LISTINGS_MAX; listings++) {
       const { downloads } = this.#cache;
       const { lastRevision, listed } = await this.#list();

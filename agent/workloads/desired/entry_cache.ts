@@ -83,7 +83,7 @@ export class EntryCache {
         if (!listed.has(key) && revision <= lastRevision) this.#entries.delete(key);
       }
       const kept = new Set(Array.from(this.#entries.values(), ({ entry }) => fileName(entry.key, entry)));
-      await this.#onDisk(async () => {
+      await this.#tryOnDisk(async () => {
         for (const name of await fileSystem.list(directory)) {
           if (!kept.has(name)) await fileSystem.remove(`${directory}/${name}`);
         }
@@ -94,7 +94,7 @@ export class EntryCache {
   async #load(key: string, wanted: Position): Promise<BusEntry | null> {
     const { directory, fileSystem } = this.#options;
     const path = `${directory}/${fileName(key, wanted)}`;
-    const bytes = await this.#onDisk(() => fileSystem.readFile(path, DIGEST_LINE_BYTES + DESIRED_STATE_MAX_BYTES));
+    const bytes = await this.#tryOnDisk(() => fileSystem.readFile(path, DIGEST_LINE_BYTES + DESIRED_STATE_MAX_BYTES));
     if (bytes === null) return null;
     const value = bytes.subarray(DIGEST_LINE_BYTES);
     if (new TextDecoder().decode(bytes.subarray(0, DIGEST_LINE_BYTES)) !== digestLine(value)) return null;
@@ -107,7 +107,7 @@ export class EntryCache {
     if (entry === null) return null;
     this.#entries.set(key, { entry, download });
     // A lagging replica returns the write that is already stored. It is not written again, to avoid wearing the disk.
-    if (!entry.deleted && !isSameWrite(entry, known)) await this.#onDisk(() => this.#store(entry));
+    if (!entry.deleted && !isSameWrite(entry, known)) await this.#tryOnDisk(() => this.#store(entry));
     return entry;
   }
 
@@ -129,7 +129,7 @@ export class EntryCache {
    * Runs a disk operation, and returns null if it fails. A full or failing disk must not block the desired state, and
    * the heartbeat reports the disk anyway.
    */
-  async #onDisk<T>(work: () => Promise<T>): Promise<T | null> {
+  async #tryOnDisk<T>(work: () => Promise<T>): Promise<T | null> {
     try {
       return await work();
     } catch (error) {

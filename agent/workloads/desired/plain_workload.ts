@@ -53,7 +53,7 @@ function plainWorkload(
   const containers: WorkloadContainer[] = [];
   for (const { deviceEnv = {}, ...container } of workload.containers) {
     const variables = Object.entries(deviceEnv).map(([variable, { default: fallback = "", from, label = "" }]) =>
-      [variable, from === "id" ? deviceId : own(values.labels, label) ?? fallback] as const
+      [variable, from === "id" ? deviceId : ownValue(values.labels, label) ?? fallback] as const
     );
     containers.push({
       ...container,
@@ -67,7 +67,7 @@ function plainWorkload(
 type UsedSecret = NonNullable<WorkloadContainer["secrets"]>[number];
 
 function plainSecret(secret: UsedSecret, deviceId: string, { secrets }: DeviceValues): UsedSecret {
-  const version = own(secrets, secret.name);
+  const version = ownValue(secrets, secret.name);
   if (version === undefined) return secret;
   const name = secret.name.slice(0, NAME_KEPT_CHARS) + markOf(deviceId) + version;
   return secret.env === undefined
@@ -93,6 +93,6 @@ function markOf(deviceId: string): string {
   return `.fleet-${sha256Hex(new TextEncoder().encode(deviceId)).slice(0, 6)}-`;
 }
 
-function own(values: Readonly<Record<string, string>> = {}, key: string): string | undefined {
+function ownValue(values: Readonly<Record<string, string>> = {}, key: string): string | undefined {
   return Object.hasOwn(values, key) ? values[key] : undefined;
 }

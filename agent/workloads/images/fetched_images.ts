@@ -47,9 +47,9 @@ interface Reserved {
 }
 
 /** A failed pull that is costly to repeat: it lost its download, or ran out of space with nothing left to remove. */
-interface Setback {
+interface PullBackoff {
   /**
-   * The error of the failed pull. Undefined once the wait is over. The setback is then kept only so that the next wait
+   * The error of the failed pull. Undefined once the wait is over. The backoff is then kept only so that the next wait
    * is longer.
    */
   readonly error: unknown;
@@ -61,21 +61,21 @@ interface Setback {
 }
 
 /** Whether Podman ran out of space while unpacking the layers, so that another try must download them again. */
-function wasUnfit({ error }: Setback): boolean {
+function wasUnfit({ error }: PullBackoff): boolean {
   return error instanceof DiskFullError && error.missingBytes === 0;
 }
 
 /**
- * Whether the wait after a setback has ended, because enough time has passed or enough space was freed.
+ * Whether a backoff has ended, because enough time has passed or enough space was freed.
  *
  * @param freeBytes The current free space; null if unknown
  */
-function isOver(setback: Setback, nowMs: number, freeBytes: number | null): boolean {
-  const isDue = nowMs >= setback.untilMs;
-  if (setback.freeBytes === null || freeBytes === null) return isDue;
-  const freedBytes = freeBytes - setback.freeBytes;
+function isOver(backoff: PullBackoff, nowMs: number, freeBytes: number | null): boolean {
+  const isDue = nowMs >= backoff.untilMs;
+  if (backoff.freeBytes === null || freeBytes === null) return isDue;
+  const freedBytes = freeBytes - backoff.freeBytes;
   if (freedBytes >= FULL_RETRY_FREED_BYTES) return true;
-  return isDue && (!wasUnfit(setback) || freedBytes >= FULL_RETRY_FREED_MIN_BYTES);
+  return isDue && (!wasUnfit(backoff) || freedBytes >= FULL_RETRY_FREED_MIN_BYTES);
 }
 
 /** Tracks the images that the agent pulled. Other images are removed only if they hold a damaged layer. */
@@ -86,8 +86,8 @@ export class FetchedImages {
   readonly #loginFor: LoginFor;
   readonly #reports: PullReports;
   readonly #save: () => Promise<unknown>;
-  /** The last setback of each image, keyed by image reference. */
-  readonly #setbacks = new Map<string, Setback>();
+  /** The last backoff of each image, keyed by image reference. */
+  readonly #backoffs = new Map<string, PullBackoff>();
   /** The images whose pull has begun and has not succeeded. */
   readonly #unfinished = new Set<string>();
   /** The registry whose rate limit stopped an image's last pull, keyed by image reference. */
@@ -124,14 +124,14 @@ export class FetchedImages {
     const wait = { waitMs: 0, untilMs: this.#clock.monotonicMs() };
     for (const { freeBytes, generation, image } of unfit) {
       const error = pullFailure(image, "no space left on device");
-      this.#setbacks.set(image, { ...wait, error, generation, freeBytes });
+      this.#backoffs.set(image, { ...wait, error, generation, freeBytes });
     }
   }
 
   get unfitImages(): UnfitImage[] {
-    return [...this.#setbacks].flatMap(([image, setback]) => {
-      const { freeBytes, generation } = setback;
-      return wasUnfit(setback) && freeBytes !== null && generation ? [{ image, generation, freeBytes }] : [];
+    return [...this.#backoffs].flatMap(([image, backoff]) => {
+      const { freeBytes, generation } = backoff;
+      return wasUnfit(backoff) && freeBytes !== null && generation ? [{ image, generation, freeBytes }] : [];
     }).slice(0, DEVICE_CONTAINERS_MAX);
   }
 
@@ -147,18 +147,18 @@ export class FetchedImages {
   /** Notes what must not be removed. A deployment that has changed, as by `retry`, may pull again at once. */
   reserve(reserved: Reserved): void {
     this.#reserved = reserved;
-    for (const [image, { generation }] of this.#setbacks) {
+    for (const [image, { generation }] of this.#backoffs) {
       const isUnknown = !reserved.isAllKnown && !reserved.wanted.has(image);
-      if (!isUnknown && reserved.wanted.get(image) !== generation) this.#setbacks.delete(image);
+      if (!isUnknown && reserved.wanted.get(image) !== generation) this.#backoffs.delete(image);
     }
     for (const image of this.#limitedBy.keys()) if (!reserved.wanted.has(image)) this.#limitedBy.delete(image);
     for (const image of this.#unfinished) if (!reserved.wanted.has(image)) this.#unfinished.delete(image);
-    this.#reports.keep((image) => this.#unfinished.has(image));
+    this.#reports.keepOnly((image) => this.#unfinished.has(image));
   }
 
   /** Lets an image be pulled again at once, because space has been freed for it. */
   endWait(image: string): void {
-    this.#setbacks.delete(image);
+    this.#backoffs.delete(image);
   }
 
   #isWanted(image: string): boolean {
@@ -198,7 +198,7 @@ export class FetchedImages {
     } catch (error) {
       if (error instanceof RegistryLimitError && error.registry) this.#limitedBy.set(image, error.registry);
       else if (!signal.aborted) this.#limitedBy.delete(image);
-      this.#reports.failed(image);
+      this.#reports.recordFailure(image);
       throw error;
     }
   }
@@ -221,7 +221,7 @@ export class FetchedImages {
     const options: PullOptions = {
       login: await this.#loginFor(image),
       generation: this.#reserved.wanted.get(image),
-      onProgress: (progress) => this.#reports.progressed(image, progress),
+      onProgress: (progress) => this.#reports.recordProgress(image, progress),
       isWanted: (other) => this.#isWanted(other),
       makeRoom: () => this.#removeUnneeded(false),
       onPulled: (id, pulled) => this.#adopt(id, pulled),
@@ -229,24 +229,24 @@ export class FetchedImages {
     while (true) {
       try {
         const id = await this.#engine.pull(image, signal, options);
-        this.#setbacks.delete(image);
+        this.#backoffs.delete(image);
         return id;
       } catch (error) {
         const isFull = isFleetError(error, "E_ENGINE_DISK_FULL");
         if (isFull && await this.#makeRoom()) continue;
-        if (isFull || error instanceof LostDownloadError) await this.#setBack(image, error, isFull);
+        if (isFull || error instanceof LostDownloadError) await this.#backOff(image, error, isFull);
         throw error;
       }
     }
   }
 
-  async #setBack(image: string, error: unknown, isFull: boolean): Promise<void> {
+  async #backOff(image: string, error: unknown, isFull: boolean): Promise<void> {
     const [minMs, factor] = isFull ? [FULL_RETRY_MIN_MS, 2] : [LOST_RETRY_MIN_MS, LOST_RETRY_FACTOR];
-    const lastMs = this.#setbacks.get(image)?.waitMs ?? 0;
+    const lastMs = this.#backoffs.get(image)?.waitMs ?? 0;
     const waitMs = Math.min(DOWNLOAD_RETRY_MAX_MS, Math.max(minMs, factor * lastMs));
     const untilMs = this.#clock.monotonicMs() + waitMs;
     const freeBytes = isFull ? await this.#giveSpaceBack(image) : null;
-    this.#setbacks.set(image, { error, generation: this.#reserved.wanted.get(image), freeBytes, waitMs, untilMs });
+    this.#backoffs.set(image, { error, generation: this.#reserved.wanted.get(image), freeBytes, waitMs, untilMs });
   }
 
   /**
@@ -267,17 +267,17 @@ export class FetchedImages {
    * the new download will use up the freed space that ended the wait.
    */
   async #throwIfWaiting(image: string): Promise<void> {
-    const last = this.#setbacks.get(image);
+    const last = this.#backoffs.get(image);
     if (last === undefined) return;
     if (await this.#mustWait(last)) throw last.error;
-    this.#setbacks.set(image, { ...last, error: undefined, freeBytes: null, untilMs: -Infinity });
+    this.#backoffs.set(image, { ...last, error: undefined, freeBytes: null, untilMs: -Infinity });
     if (wasUnfit(last)) await this.#save();
   }
 
-  async #mustWait(setback: Setback): Promise<boolean> {
-    const isFull = isFleetError(setback.error, "E_ENGINE_DISK_FULL");
+  async #mustWait(backoff: PullBackoff): Promise<boolean> {
+    const isFull = isFleetError(backoff.error, "E_ENGINE_DISK_FULL");
     if (isFull && await this.#makeRoom()) return false;
-    return !isOver(setback, this.#clock.monotonicMs(), isFull ? await this.#engine.freeBytes() : null);
+    return !isOver(backoff, this.#clock.monotonicMs(), isFull ? await this.#engine.freeBytes() : null);
   }
 
   /**

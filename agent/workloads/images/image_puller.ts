@@ -60,17 +60,17 @@ export class ImagePuller {
   }
 
   /** Drops the requests of all slots except those in `keys`. */
-  keep(keys: ReadonlySet<string>): void {
+  keepOnly(keys: ReadonlySet<string>): void {
     for (const key of this.#requests.keys()) if (!keys.has(key)) this.#requests.delete(key);
     this.#abortUnwanted();
   }
 
   #abortUnwanted(): void {
-    if (!this.#due().some(({ image }) => image === this.#running?.image)) this.#running?.stop.abort();
+    if (!this.#dueRequests().some(({ image }) => image === this.#running?.image)) this.#running?.stop.abort();
   }
 
   /** The requests that may run now. A background pull gives way to any other pull, and continues afterwards. */
-  #due(): PullRequest[] {
+  #dueRequests(): PullRequest[] {
     const open = [...this.#requests.values()].filter(({ state }) => state.kind === "pulling");
     const urgent = open.filter(({ isBackground }) => !isBackground);
     return urgent.length > 0 ? urgent : open;
@@ -84,7 +84,7 @@ export class ImagePuller {
     using _ = onAbort(signal, () => this.#requested.resolve());
     while (!signal.aborted) {
       this.#requested = Promise.withResolvers();
-      const [next] = this.#due();
+      const [next] = this.#dueRequests();
       if (next === undefined) await this.#requested.promise;
       else await this.#pull(next.image, signal);
     }

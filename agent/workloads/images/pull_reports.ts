@@ -35,11 +35,11 @@ export class PullReports {
   }
 
   /** The figures to show, also while a pull waits for its next try. */
-  of(image: string): PullProgress | undefined {
+  progressOf(image: string): PullProgress | undefined {
     return this.#reports.get(image)?.shown;
   }
 
-  progressed(image: string, latest: PullProgress): void {
+  recordProgress(image: string, latest: PullProgress): void {
     const nowMs = this.#clock.monotonicMs();
     const report = this.#reports.get(image) ??
       { latest, pauseMs: 2 * PULL_REPORT_MIN_MS, dueMs: nowMs + PULL_REPORT_MIN_MS };
@@ -67,7 +67,7 @@ export class PullReports {
    * Records that a pull has failed. A failure is reported anyway, so its report gets the latest figures. The first
    * bytes of the next try are reported at once, and the pauses between reports start again from their minimum.
    */
-  failed(image: string): void {
+  recordFailure(image: string): void {
     const report = this.#reports.get(image);
     if (report === undefined) return;
     report.shown = report.latest;
@@ -76,7 +76,7 @@ export class PullReports {
   }
 
   /** Forgets every image that does not match. */
-  keep(matches: (image: string) => boolean): void {
+  keepOnly(matches: (image: string) => boolean): void {
     for (const image of this.#reports.keys()) if (!matches(image)) this.#reports.delete(image);
   }
 }

@@ -53,13 +53,13 @@ Deno.test("a pull that progresses for hours is reported rarely, and never as fai
 Deno.test("reports are quick again after a failure, and the last one shows that everything has arrived", async () => {
   const clock = new FakeClock();
   const seen: (number | undefined)[] = [];
-  const reports = new PullReports(clock, () => seen.push(reports.of(SLOW)?.receivedBytes));
+  const reports = new PullReports(clock, () => seen.push(reports.progressOf(SLOW)?.receivedBytes));
   const arrive = async (afterMs: number, receivedBytes: number) => {
     await clock.advance(afterMs);
-    reports.progressed(SLOW, { receivedBytes, totalBytes: 20 });
+    reports.recordProgress(SLOW, { receivedBytes, totalBytes: 20 });
   };
   for (let bytes = 1; bytes <= 10; bytes++) await arrive(PULL_REPORT_MAX_MS, bytes);
-  reports.failed(SLOW);
+  reports.recordFailure(SLOW);
   seen.length = 0;
   await arrive(1, 11);
   for (const bytes of [12, 13, 14]) await arrive(PULL_REPORT_MIN_MS, bytes);
@@ -69,8 +69,8 @@ Deno.test("reports are quick again after a failure, and the last one shows that 
 
 Deno.test("a quick pull costs no report", () => {
   const reports = new PullReports(new FakeClock(), () => {});
-  for (const receivedBytes of [1, 2]) reports.progressed(SLOW, { receivedBytes, totalBytes: 2 });
-  assertEquals([reports.of(SLOW), reports.takeNews().size], [undefined, 0]);
+  for (const receivedBytes of [1, 2]) reports.recordProgress(SLOW, { receivedBytes, totalBytes: 2 });
+  assertEquals([reports.progressOf(SLOW), reports.takeNews().size], [undefined, 0]);
 });
 
 for (const isChange of [false, true]) {

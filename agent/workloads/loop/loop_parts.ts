@@ -106,7 +106,7 @@ export function createParts(options: WorkloadLoopOptions, hooks: LoopHooks) {
   const cleanup = new Cleanup({ ...options, changes, images, puller, secrets, volumes });
   const onApplied = (applied: Applied) => {
     cleanup.note(applied);
-    if (applied.kind === "unreachable") outage.failed(applied.error);
+    if (applied.kind === "unreachable") outage.recordFailure(applied.error);
   };
   const acting = { upkeepAttempts, changes, cleanup, onApplied };
 

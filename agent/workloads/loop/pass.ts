@@ -57,7 +57,7 @@ async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed 
   const desired = held();
   // A new secret, login or revision may fix a failure. Such failures are cleared before planning, which depends on
   // them.
-  const news = secrets.news(desired);
+  const news = secrets.takeChanges(desired);
   upkeepAttempts.renew(news);
   changes.attempts.renew(news);
   return { desired, containers, trials, records: changes.records, damage: damageFacts(parts), isSaved };
@@ -116,10 +116,10 @@ async function steerPulls(plan: PassPlan, parts: LoopParts): Promise<void> {
   const { changes, images, prefetch, puller, pullReports, upkeepAttempts } = parts;
   // The prefetch goes first, because its keys and images count as wanted below.
   prefetch.follow(plan.desired);
-  puller.keep(new Set([...plan.pullKeys, ...prefetch.keys]));
+  puller.keepOnly(new Set([...plan.pullKeys, ...prefetch.keys]));
   const arriving = pullReports.takeNews();
-  upkeepAttempts.pullsProgressed(plan.upkeep, arriving);
-  changes.attempts.pullsProgressed(plan.changes.flatMap(({ incoming }) => incoming), arriving);
+  upkeepAttempts.recordPullProgress(plan.upkeep, arriving);
+  changes.attempts.recordPullProgress(plan.changes.flatMap(({ incoming }) => incoming), arriving);
   images.reserve({
     isAllKnown: plan.isAllKnown,
     wanted: new Map([...prefetch.wanted, ...plan.wantedImages]),
@@ -134,7 +134,7 @@ async function steerPulls(plan: PassPlan, parts: LoopParts): Promise<void> {
  */
 function releaseUnwanted(plan: PassPlan, { survey, volumes }: LoopParts): void {
   if (plan.isAllKnown) volumes.follow(plan.desired.entries);
-  if (plan.mayPrune) survey.keep([...plan.upkeep, ...plan.changes.flatMap(({ slots }) => slots)]);
+  if (plan.mayPrune) survey.keepOnly([...plan.upkeep, ...plan.changes.flatMap(({ slots }) => slots)]);
 }
 
 /**
@@ -158,5 +158,5 @@ async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
 function upkeepDuringChange(listed: readonly EngineContainer[], parts: LoopParts): readonly SlotPlan[] {
   const { changes, deviceId, held, interrupted } = parts;
   const damage = withoutRepairs(damageFacts(parts));
-  return planContainers(deviceId, held(), interrupted.marked(listed), changes.records, damage).slots;
+  return planContainers(deviceId, held(), interrupted.markInterrupted(listed), changes.records, damage).slots;
 }

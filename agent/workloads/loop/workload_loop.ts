@@ -124,7 +124,7 @@ export class WorkloadLoop {
     const { changes, clock, interrupted } = this.#parts;
     // The last listing may be older than a deployment's first containers, so the records tell whether there are any.
     if (changes.records.size === 0) return;
-    if (interrupted.stopping(clock.nowMs())) this.#save().catch(() => {});
+    if (interrupted.recordAgentStop(clock.nowMs())) this.#save().catch(() => {});
   }
 
   #restore(kept: KeptWorkloads): void {
@@ -151,12 +151,12 @@ export class WorkloadLoop {
   /** Writes the file, with reserved space if it has changed and does not fit on the disk. */
   async #write(): Promise<boolean> {
     const { engine, kept } = this.#parts;
-    const write = () => kept.write(this.#toKeep());
+    const write = () => kept.write(this.#collectStateToSave());
     if (await write()) return true;
     return engine.isDiskFull() && await engine.withRoom(write);
   }
 
-  #toKeep(): KeptWorkloads {
+  #collectStateToSave(): KeptWorkloads {
     const { changes, images: { images, unfitImages }, interrupted, survey: { endedJobs } } = this.#parts;
     const volumes = this.#parts.volumes.kept;
     return {

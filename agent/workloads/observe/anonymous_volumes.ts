@@ -83,7 +83,7 @@ export class AnonymousVolumes {
   }
 
   /** The volumes that the next container with the same deployment name and container name inherits. */
-  of(owner: Ownership): AnonymousVolume[] {
+  inheritedBy(owner: Ownership): AnonymousVolume[] {
     const own = this.#volumes.filter((volume) => isOfContainer(volume, owner));
     return [...new Map(own.map(({ name, target }) => [target, { name, target }])).values()];
   }

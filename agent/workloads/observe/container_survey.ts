@@ -132,7 +132,7 @@ export class ContainerSurvey {
   }
 
   /** Notes the volumes of a container that was just created, so that another try reuses them if this one fails. */
-  async created(owner: Ownership, id: string): Promise<void> {
+  async recordCreation(owner: Ownership, id: string): Promise<void> {
     try {
       const { volumes } = await this.#engine.inspect(id);
       this.#inspections.set(id, { volumes, damage: null });
@@ -143,7 +143,7 @@ export class ContainerSurvey {
     }
   }
 
-  refusedRemoval(id: string): void {
+  recordRefusedRemoval(id: string): void {
     this.#stuck.add(id);
   }
 
@@ -159,11 +159,11 @@ export class ContainerSurvey {
   volumesOf(owner: Ownership): AnonymousVolume[] {
     const key = slotKey(owner.deploymentId, owner.container);
     if (this.#failures.has(key)) throw this.#failures.get(key);
-    return this.#volumes.of(owner);
+    return this.#volumes.inheritedBy(owner);
   }
 
   /** Forgets the ended jobs of all slots except these. */
-  keep(slots: readonly SlotPlan[]): void {
+  keepOnly(slots: readonly SlotPlan[]): void {
     const keys = new Set(slots.map(({ key }) => key));
     for (const key of this.#endedJobs.keys()) if (!keys.has(key)) this.#endedJobs.delete(key);
   }

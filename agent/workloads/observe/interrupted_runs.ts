@@ -55,7 +55,7 @@ export class InterruptedRuns {
   }
 
   /** Notes that the agent is stopping, perhaps for a shutdown. @returns whether there is something new to save */
-  stopping(nowMs: number): boolean {
+  recordAgentStop(nowMs: number): boolean {
     if (this.#finished === undefined) return false;
     this.#ownStop = {
       bootId: this.#bootId,
@@ -66,7 +66,7 @@ export class InterruptedRuns {
   }
 
   /** Clears the exit time of each interrupted run in a complete listing. */
-  marked(containers: readonly EngineContainer[]): EngineContainer[] {
+  markInterrupted(containers: readonly EngineContainer[]): EngineContainer[] {
     const stop = this.#earlierStop?.bootId === this.#bootId ? undefined : this.#earlierStop;
     this.#earlierStop = undefined;
     const isInterrupted = (container: EngineContainer) => {

@@ -11,9 +11,9 @@ import type { InterruptedRuns } from "./interrupted_runs.ts";
 import type { PodmanOutage } from "./podman_outage.ts";
 
 interface ListingParts extends ListingOptions {
-  readonly interrupted: Pick<InterruptedRuns, "marked">;
+  readonly interrupted: Pick<InterruptedRuns, "markInterrupted">;
   readonly survey: Pick<ContainerSurvey, "update">;
-  readonly outage: Pick<PodmanOutage, "end" | "failed">;
+  readonly outage: Pick<PodmanOutage, "end" | "recordFailure">;
   readonly onProgress: () => void;
 }
 
@@ -27,14 +27,14 @@ export async function listContainers(parts: ListingParts, signal: AbortSignal): 
   try {
     const listed = await listOwn(parts, signal);
     // Interrupted runs are marked before the survey, which would otherwise remember such a run as a finished job.
-    const containers = interrupted.marked(listed);
+    const containers = interrupted.markInterrupted(listed);
     await survey.update(containers, onProgress, signal);
     outage.end();
     return containers;
   } catch (error) {
     if (signal.aborted) return null;
     if (!isFleetError(error)) throw error;
-    outage.failed(error);
+    outage.recordFailure(error);
     return null;
   }
 }

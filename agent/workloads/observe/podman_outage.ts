@@ -31,7 +31,7 @@ export class PodmanOutage {
     return this.#failures > 0;
   }
 
-  failed(error: unknown): void {
+  recordFailure(error: unknown): void {
     const { blockers, log, lookAgainIn } = this.#options;
     lookAgainIn(doubledMs(this.#failures++, { minMs: WORKLOAD_RETRY_MIN_MS }));
     blockers.set("podman", bounded(errorText(error)));

@@ -32,19 +32,19 @@ export interface ContainerBackoff {
 }
 
 /** A container as one listing shows it. */
-interface Look {
+interface Observation {
   readonly container: EngineContainer;
   /** Whether the container is waiting to be started. */
   readonly isDown: boolean;
 }
 
 interface Watched {
-  look: Look;
+  observation: Observation;
   readonly firstSeenMs: number;
   /** The start time of the last run that failed, though Podman did not restart it. */
   failedRunS?: number;
   /** The start time of the last run that the agent has stopped through no fault of the container. */
-  excusedRunS?: number;
+  stoppedRunS?: number;
   total: number;
   /** Restarts since the container was last stable. */
   recent: number;
@@ -92,7 +92,12 @@ export class RestartCounts {
   /** What to save for the next agent process. */
   get kept(): KeptRestarts[] {
     const seen = [...this.#watched.values()].filter(({ total }) => total > 0)
-      .map(({ look: { container: { id, restarts = 0, startedAtS } }, total }) => ({ id, total, restarts, startedAtS }));
+      .map(({ observation: { container: { id, restarts = 0, startedAtS } }, total }) => ({
+        id,
+        total,
+        restarts,
+        startedAtS,
+      }));
     return [...seen, ...this.#earlier.values()].slice(0, DEVICE_CONTAINERS_MAX);
   }
 
@@ -103,10 +108,10 @@ export class RestartCounts {
       if (state.kind !== "present" || wanted === undefined) continue;
       const { container } = state;
       const known = this.#watched.get(container.id);
-      const isExcused = container.phase === "exited" && container.startedAtS === known?.excusedRunS;
-      const look = { container, isDown: isExcused || shouldStart(container, wanted) };
-      if (known !== undefined) this.#count(known, look);
-      watched.set(container.id, known ?? this.#firstSeen(look));
+      const wasStoppedByAgent = container.phase === "exited" && container.startedAtS === known?.stoppedRunS;
+      const observation = { container, isDown: wasStoppedByAgent || shouldStart(container, wanted) };
+      if (known !== undefined) this.#count(known, observation);
+      watched.set(container.id, known ?? this.#beginWatching(observation));
     }
     this.#watched = watched;
     for (const id of this.#earlier.keys()) {
@@ -114,24 +119,24 @@ export class RestartCounts {
     }
   }
 
-  #firstSeen(look: Look): Watched {
-    const { container } = look;
+  #beginWatching(observation: Observation): Watched {
+    const { container } = observation;
     const earlier = this.#earlier.get(container.id);
     const total = earlier ? earlier.total + startsBetween(earlier, container).byPodman : container.restarts ?? 0;
     // Restarts before the agent first listed the container may be months old, so they do not count as recent.
     const calm = { recent: 0, burst: 0, isLooping: false, restartedMs: -Infinity, backoffs: 0, notBeforeMs: 0 };
-    return { look, firstSeenMs: this.#clock.monotonicMs(), total, ...calm };
+    return { observation, firstSeenMs: this.#clock.monotonicMs(), total, ...calm };
   }
 
-  #count(watched: Watched, look: Look): void {
+  #count(watched: Watched, observation: Observation): void {
     const nowMs = this.#clock.monotonicMs();
-    const starts = startsBetween(watched.look.container, look.container);
+    const starts = startsBetween(watched.observation.container, observation.container);
     // A restart is counted when the container exits, so the first start after a boot is not counted as a restart.
-    const restarts = Math.max(0, starts.all - Number(watched.look.isDown) + Number(look.isDown));
+    const restarts = Math.max(0, starts.all - Number(watched.observation.isDown) + Number(observation.isDown));
     const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
-    const { exitCode, startedAtS } = look.container;
-    if (look.isDown && restarts > 0 && !STOPPED_EXIT_CODES.includes(exitCode)) watched.failedRunS = startedAtS;
-    watched.look = look;
+    const { exitCode, startedAtS } = observation.container;
+    if (observation.isDown && restarts > 0 && !STOPPED_EXIT_CODES.includes(exitCode)) watched.failedRunS = startedAtS;
+    watched.observation = observation;
     watched.total += restarts;
     watched.recent += restarts;
     // After a long gap, the new restarts may have been far apart too, so they count as one.
@@ -139,7 +144,7 @@ export class RestartCounts {
     // A loop must show in two listings, so that a container that has recovered since the first listing keeps running.
     watched.isLooping = isClose && starts.byPodman > 0 && watched.burst >= LOOP_RESTARTS_MIN;
     if (watched.recent > 0 && restarts + starts.all > 0) watched.restartedMs = nowMs;
-    const isWell = !look.isDown && look.container.health !== "unhealthy";
+    const isWell = !observation.isDown && observation.container.health !== "unhealthy";
     if (isWell && nowMs - watched.restartedMs >= RESTART_STABLE_MS) watched.recent = watched.backoffs = 0;
   }
 
@@ -149,10 +154,10 @@ export class RestartCounts {
    * @param trustsHealth False while a failed health check says nothing about its container
    */
   beginBackoff(slot: SlotPlan, trustsHealth: boolean): ContainerBackoff | undefined {
-    const watched = this.#of(slot);
+    const watched = this.#watchedOf(slot);
     if (watched === undefined) return undefined;
     const nowMs = this.#clock.monotonicMs();
-    const { isLooping, look: { container: { health, id, phase, startedAtS } } } = watched;
+    const { isLooping, observation: { container: { health, id, phase, startedAtS } } } = watched;
     const isSick = slot.wanted?.healthCheck?.restart === true && phase === "running" && health === "unhealthy";
     const isDue = trustsHealth && isSick && watched.notBeforeMs <= nowMs;
     if (!isLooping && !isDue) return undefined;
@@ -163,7 +168,7 @@ export class RestartCounts {
     return { id, isLooping, backoffMs };
   }
 
-  #of({ state }: SlotPlan): Watched | undefined {
+  #watchedOf({ state }: SlotPlan): Watched | undefined {
     return state.kind === "present" ? this.#watched.get(state.container.id) : undefined;
   }
 
@@ -171,22 +176,22 @@ export class RestartCounts {
    * Excludes a container's next start from its restart count. Called before the agent stops a container that has not
    * failed.
    */
-  excuse(id: string): void {
+  ignoreNextStart(id: string): void {
     const watched = this.#watched.get(id);
     if (watched === undefined) return;
-    watched.look = { ...watched.look, isDown: true };
-    watched.excusedRunS = watched.look.container.startedAtS;
+    watched.observation = { ...watched.observation, isDown: true };
+    watched.stoppedRunS = watched.observation.container.startedAtS;
   }
 
   /** Whether a slot's container is down and must not be started yet. */
   isBackingOff(slot: SlotPlan): boolean {
-    const watched = this.#of(slot);
-    return watched !== undefined && watched.look.isDown && watched.notBeforeMs > this.#clock.monotonicMs();
+    const watched = this.#watchedOf(slot);
+    return watched !== undefined && watched.observation.isDown && watched.notBeforeMs > this.#clock.monotonicMs();
   }
 
   /** Restarts since the container was last stable. */
   recentOf(slot: SlotPlan): number {
-    return this.#of(slot)?.recent ?? 0;
+    return this.#watchedOf(slot)?.recent ?? 0;
   }
 
   /**
@@ -194,7 +199,7 @@ export class RestartCounts {
    * stable.
    */
   isInDoubt(slot: SlotPlan): boolean {
-    const { firstSeenMs = 0, total = 0 } = this.#of(slot) ?? {};
+    const { firstSeenMs = 0, total = 0 } = this.#watchedOf(slot) ?? {};
     return total > 0 && this.#clock.monotonicMs() - firstSeenMs < RESTART_STABLE_MS;
   }
 
@@ -203,7 +208,7 @@ export class RestartCounts {
    * again.
    */
   failedRunOf(slot: SlotPlan): number | undefined {
-    return this.#of(slot)?.failedRunS;
+    return this.#watchedOf(slot)?.failedRunS;
   }
 
   /**
@@ -211,7 +216,7 @@ export class RestartCounts {
    * them.
    */
   totalOf(slot: SlotPlan): number {
-    return this.#of(slot)?.total ?? 0;
+    return this.#watchedOf(slot)?.total ?? 0;
   }
 
   /** When to look again, to catch a crash loop or to end a backoff; infinity if there is no need. */

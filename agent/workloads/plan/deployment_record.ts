@@ -74,7 +74,7 @@ function isGoingBack({ takenBack, watch }: DeploymentRecord): boolean {
  *
  * @param desired Undefined while the desired state is unknown; only what the device has begun by itself continues then
  */
-export function aimOf(record: DeploymentRecord, desired: Workload | undefined): Workload | undefined {
+export function targetWorkloadOf(record: DeploymentRecord, desired: Workload | undefined): Workload | undefined {
   const { current, previous, switching, takenBack } = record;
   if (takenBack !== undefined) return isGoingBack(record) ? previous : undefined;
   const next = switching?.next;
@@ -86,7 +86,7 @@ export function aimOf(record: DeploymentRecord, desired: Workload | undefined): 
 }
 
 /** Brings a record in line with the desired workload and with the containers, which an older agent may have changed. */
-export function reviewed(
+export function reconcileRecord(
   kept: DeploymentRecord,
   desired: Workload | undefined,
   own: readonly Owned[],
@@ -94,9 +94,9 @@ export function reviewed(
   let record = isOutdated(kept, desired, own) ? { deploymentId: kept.deploymentId, name: kept.name } : kept;
   if (desired !== undefined) record = withDesired(record, desired, own);
   const { current, switching } = record;
-  const aim = aimOf(record, desired);
+  const aim = targetWorkloadOf(record, desired);
   if (switching?.next !== undefined && (aim === undefined || !sameContainers(aim, switching.next))) {
-    record = abandoned(record);
+    record = abandonSwitch(record);
   }
   if (current === undefined) return record;
   const found = own.filter((one) => one.container.imageId !== "" && belongsTo(current, one))
@@ -150,7 +150,11 @@ function stoppedRuns({ switching }: DeploymentRecord, stopped: readonly EngineCo
 }
 
 /** The record of a switch that is about to stop these containers. */
-export function begun(record: DeploymentRecord, next: Workload, stopped: readonly EngineContainer[]): DeploymentRecord {
+export function beginSwitch(
+  record: DeploymentRecord,
+  next: Workload,
+  stopped: readonly EngineContainer[],
+): DeploymentRecord {
   return { ...record, switching: { next, stopped: stoppedRuns(record, stopped) } };
 }
 
@@ -158,12 +162,12 @@ export function begun(record: DeploymentRecord, next: Workload, stopped: readonl
  * The record of a restart that is about to stop these containers. They are started again as after a switch that is
  * undone.
  */
-export function stopping(record: DeploymentRecord, stopped: readonly EngineContainer[]): DeploymentRecord {
+export function beginRestart(record: DeploymentRecord, stopped: readonly EngineContainer[]): DeploymentRecord {
   return { ...record, switching: { stopped: stoppedRuns(record, stopped) } };
 }
 
 /** The record of a switch that is to be undone. */
-export function abandoned(record: DeploymentRecord): DeploymentRecord {
+export function abandonSwitch(record: DeploymentRecord): DeploymentRecord {
   return { ...record, switching: { stopped: record.switching?.stopped ?? [] } };
 }
 
@@ -171,13 +175,13 @@ export function abandoned(record: DeploymentRecord): DeploymentRecord {
  * The record after a failed rollback. The rollback is tried again, unless that would keep a newer change waiting.
  * Meanwhile the crashing workload returns, because it may still serve between crashes.
  */
-export function failedToGoBack(record: DeploymentRecord, desired: string | undefined): DeploymentRecord {
+export function recordFailedRollback(record: DeploymentRecord, desired: string | undefined): DeploymentRecord {
   const isInTheWay = desired !== undefined && record.takenBack?.pending === desired;
   return isInTheWay ? defined({ ...record, takenBack: undefined, watch: undefined }) : record;
 }
 
 /** The record of a switch whose new workload has passed its trial. */
-export function committed(record: DeploymentRecord, next: Workload, nowMs: number): DeploymentRecord {
+export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: number): DeploymentRecord {
   const { current, deploymentId, name, takenBack } = record;
   const done = { deploymentId, name, current: next, switching: { stopped: [] } };
   if (takenBack !== undefined) return { ...done, takenBack };

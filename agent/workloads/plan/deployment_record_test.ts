@@ -21,7 +21,7 @@ import {
 import type { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
 import { uuidOf } from "../../../testing/samples/agent_samples.ts";
 import type { Workload } from "../kept_workloads.ts";
-import { committed, WATCH_MS } from "./deployment_record.ts";
+import { commitSwitch, WATCH_MS } from "./deployment_record.ts";
 
 storyTest("a workload that keeps crashing is taken back without a registry, once for each revision", async (world) => {
   await deploy(world, NEW);
@@ -177,7 +177,7 @@ storyTest("an undo finds the volume of a container that was renamed several chan
   await deploy(world, OLD);
 });
 
-Deno.test("committed() does not make a recent change that has crashed the target of a rollback", () => {
+Deno.test("commitSwitch() does not make a recent change that has crashed the target of a rollback", () => {
   const workload = (generation: number): Workload => {
     const containers = [app("api", String(generation))];
     return { schema: 1, generation, revision: 1, rollBack: true, containers, wasHealthy: true };
@@ -185,7 +185,7 @@ Deno.test("committed() does not make a recent change that has crashed the target
   const targetAfter = (restarts: number) => {
     const watch = { endsMs: WATCH_MS, containers: { api: { id: "api", startedAtS: 100, restarts } } };
     const record = { deploymentId: uuidOf(1), name: "web-1", previous: workload(1), current: workload(2), watch };
-    return committed(record, workload(3), 0).previous?.generation;
+    return commitSwitch(record, workload(3), 0).previous?.generation;
   };
   assertEquals(targetAfter(0), 2);
   assertEquals(targetAfter(1), 1);

@@ -15,7 +15,13 @@ import type { EngineContainer } from "../../podman/port.ts";
 import { ownershipOf } from "../container_labels.ts";
 import type { HeldState } from "../desired_state.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
-import { aimOf, reviewed, revisionOf, withoutFormerSecrets, workloadOf } from "./deployment_record.ts";
+import {
+  reconcileRecord,
+  revisionOf,
+  targetWorkloadOf,
+  withoutFormerSecrets,
+  workloadOf,
+} from "./deployment_record.ts";
 import { type ChangePlan, planChange } from "./plan_change.ts";
 import {
   type DamageFacts,
@@ -110,9 +116,9 @@ function planDeployment(
   found: readonly Own[],
   facts: DamageFacts,
 ): { deployment: DeploymentPlan; slots: SlotPlan[] } {
-  const record = reviewed(withoutFormerSecrets(kept, deviceId), desired, found);
+  const record = reconcileRecord(withoutFormerSecrets(kept, deviceId), desired, found);
   const own = found.map((one) => mustRunAgain(one, record.current) ? asUnstarted(one) : one);
-  const aim = aimOf(record, desired);
+  const aim = targetWorkloadOf(record, desired);
   const planned = planUpkeep(deviceId, record, aim, own, facts);
   const ordering = record.switching?.next ?? record.current;
   const slots = ordering === undefined ? planned : inStartOrder(planned, ordering, own);

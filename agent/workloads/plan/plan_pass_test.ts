@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import { containerOf, entryOf, heldOf, madeFrom, recordsOf } from "../../../testing/samples/workload_samples.ts";
 import type { HeldEntry, HeldState } from "../desired_state.ts";
-import { begun } from "./deployment_record.ts";
+import { beginSwitch } from "./deployment_record.ts";
 import { NO_DAMAGE } from "./plan_containers.ts";
 import { type Observed, type PassPlan, planPass } from "./plan_pass.ts";
 
@@ -27,7 +27,7 @@ function planDuringTrial(onTrial: HeldEntry, desired: HeldState): PassPlan {
   return planFor(desired, {
     containers: [madeFrom(onTrial, NEXT_APP, { name: "web-1.app_next" }), madeFrom(WEB, DB)],
     trials: new Map([[WEB.deploymentId, { change, failures: new Map() }]]),
-    records: new Map([[WEB.deploymentId, begun(record, change.workload, [])]]),
+    records: new Map([[WEB.deploymentId, beginSwitch(record, change.workload, [])]]),
   });
 }
 

@@ -5,7 +5,7 @@
  * @module
  */
 import type { DeploymentRecord } from "../kept_workloads.ts";
-import { afterListing, failedToGoBack, type SeenInService } from "./deployment_record.ts";
+import { afterListing, recordFailedRollback, type SeenInService } from "./deployment_record.ts";
 import type { ChangePlan } from "./plan_change.ts";
 import type { PassPlan } from "./plan_pass.ts";
 import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
@@ -57,7 +57,7 @@ export function planRecords(
   for (const [id, { change, record, revision }] of deployments) {
     // A trial writes the record of its deployment itself.
     if (trials.has(id)) continue;
-    const kept = change?.isGoingBack && hasFailed(change) ? failedToGoBack(record, revision) : record;
+    const kept = change?.isGoingBack && hasFailed(change) ? recordFailedRollback(record, revision) : record;
     const own = slots.filter(({ owner }) => owner.deploymentId === id);
     const next = afterListing(kept, revision, seenIn(own, restarts), nowMs);
     records.set(id, next);

@@ -149,7 +149,7 @@ export function planUpkeep(
     own.filter((one) => current === undefined ? seemsInService(one, record, own) : belongsTo(current, one)),
     ({ owner }) => owner.container,
   );
-  const serving = (name: string) => inService.get(name)?.find(isNamed) ?? inService.get(name)?.[0];
+  const findServing = (name: string) => inService.get(name)?.find(isNamed) ?? inService.get(name)?.[0];
   const slots = current === undefined
     ? [...inService.values()].flat().map((one) => planUnrecorded(record, aim, one, facts))
     : current.containers.map((wanted) => {
@@ -158,10 +158,10 @@ export function planUpkeep(
         ...slotOf(deviceId, record, current, wanted),
         imageId: isBack ? imageIdOf(current, wanted) : undefined,
       };
-      const found = serving(wanted.name);
+      const found = findServing(wanted.name);
       return found === undefined ? planMissing(slot, current, facts) : planPresent(slot, record, found);
     });
-  const strays = own.filter((one) => one !== serving(one.owner.container));
+  const strays = own.filter((one) => one !== findServing(one.owner.container));
   const leaving = new Map(leavingSlots(strays).map((slot) => [slot.key, slot]));
   const kept = slots.map((slot): SlotPlan => {
     const removal = leaving.get(slot.key)?.steps;

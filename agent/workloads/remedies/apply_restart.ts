@@ -10,8 +10,8 @@ import { RESTART_SCHEMA, type RestartAnswer } from "../../../contracts/history/r
 import { rehearse, removeStopped } from "../act/apply_change.ts";
 import {
   type ApplyOptions,
+  callEngine,
   createContainer,
-  during,
   isDiskFull,
   largeLayerBytes,
   StepFailure,
@@ -47,7 +47,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
       problems.set(one.name, `${one.name}: ${errorText(error)}`);
     }
   };
-  const unharmed = () => containers.filter(({ name }) => !problems.has(name));
+  const containersWithoutProblem = () => containers.filter(({ name }) => !problems.has(name));
 
   for (const one of recreates ? containers : []) await attempt(one, () => requireCreatable(one, plan, options));
   const [obstacle] = problems.values();
@@ -56,7 +56,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
   await options.onStopping();
   // The containers are stopped in parallel, so that the whole restart finishes within a drain.
   await Promise.all(containers.map((one) => attempt(one, () => (recreates ? discard : stop)(one, options))));
-  for (const one of unharmed()) {
+  for (const one of containersWithoutProblem()) {
     await attempt(one, async () => {
       const id = recreates ? await createContainer(one.slot, podmanName(one.slot.owner), options) : one.container.id;
       if (!one.waits) await options.engine.start(id);
@@ -66,8 +66,8 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
   const [message] = problems.values();
   const answer = defined({
     schema: RESTART_SCHEMA,
-    restarted: unharmed().filter(({ waits }) => !waits).map(({ name }) => name),
-    waiting: unharmed().filter(({ waits }) => waits).map(({ name }) => name),
+    restarted: containersWithoutProblem().filter(({ waits }) => !waits).map(({ name }) => name),
+    waiting: containersWithoutProblem().filter(({ waits }) => waits).map(({ name }) => name),
     problem: message === undefined ? undefined : { reason: "Failed" as const, message: bounded(message) },
   });
   return { answer, started };
@@ -97,6 +97,6 @@ async function stop({ container: { id, phase, state }, isKilled }: Restarted, { 
 }
 
 async function discard(one: Restarted, options: ApplyOptions): Promise<void> {
-  await during("stop", () => stop(one, options));
+  await callEngine("stop", () => stop(one, options));
   await removeStopped(one.container, options);
 }

@@ -63,7 +63,7 @@ export class FullLayers {
     const { changes, restarter } = this.#options;
     // Recreating interrupts the service, so it must keep to the change window too.
     for (const change of pendingChanges.filter((change) => !changes.isTooLate(change, desired))) {
-      const full = await this.#inTheWayOf(change, upkeep, options);
+      const full = await this.#findContainersToRecreate(change, upkeep, options);
       if (full.length === 0) continue;
       const results: boolean[] = [];
       for (const slot of full) results.push(await restarter.restartSlot(slot, NO_ROOM, upkeep, options));
@@ -78,9 +78,13 @@ export class FullLayers {
    *
    * @param serving The slots of the workloads in service
    */
-  async #inTheWayOf(change: ChangePlan, serving: readonly SlotPlan[], { engine }: ApplyOptions): Promise<SlotPlan[]> {
+  async #findContainersToRecreate(
+    change: ChangePlan,
+    serving: readonly SlotPlan[],
+    { engine }: ApplyOptions,
+  ): Promise<SlotPlan[]> {
     if (this.#served.get(change.deploymentId) === change.revision) return [];
-    const missingBytes = await this.#newShortage(change, engine);
+    const missingBytes = await this.#measureNewShortage(change, engine);
     if (missingBytes === undefined) return [];
     const layers: Layer[] = [];
     for (const { container, key } of change.outgoing) {
@@ -96,7 +100,7 @@ export class FullLayers {
   /**
    * How many bytes a change lacks at least. Undefined if it lacks none, or the layers were measured for this shortage.
    */
-  async #newShortage(change: ChangePlan, engine: ApplyOptions["engine"]): Promise<number | undefined> {
+  async #measureNewShortage(change: ChangePlan, engine: ApplyOptions["engine"]): Promise<number | undefined> {
     const failures = change.slots.flatMap((slot) => this.#options.changes.attempts.failureOf(slot) ?? []);
     const failure = failures.find((one) => one.missingBytes !== undefined && !this.#measured.has(one));
     if (failure !== undefined) {

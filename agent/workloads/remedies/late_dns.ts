@@ -47,14 +47,14 @@ interface Check {
 
 export class LateDns {
   readonly #options: LateDnsOptions;
-  readonly #restarts: Pick<RestartCounts, "excuse">;
+  readonly #restarts: Pick<RestartCounts, "ignoreNextStart">;
   readonly #changes: Changes;
   /** The last check of each container, keyed by container ID. */
   readonly #checks = new Map<string, Check>();
   /** The IDs of the containers that have had their one restart. */
   #restarted = new Set<string>();
 
-  constructor(options: LateDnsOptions, restarts: Pick<RestartCounts, "excuse">, changes: Changes) {
+  constructor(options: LateDnsOptions, restarts: Pick<RestartCounts, "ignoreNextStart">, changes: Changes) {
     this.#options = options;
     this.#restarts = restarts;
     this.#changes = changes;
@@ -114,7 +114,7 @@ export class LateDns {
     // A restart would fail a trial, and Podman renews what its networks share only when none of their containers runs.
     if (this.#changes.records.values().some(({ switching }) => switching?.next)) return [];
     const late: Serving[] = [];
-    for (const one of containers.flatMap((container) => this.#restartable(container) ?? [])) {
+    for (const one of containers.flatMap((container) => this.#findRestartable(container) ?? [])) {
       onProgress();
       if (await engine.networking.lacksNameServers(one.container.id).catch((error) => this.#warn(error))) {
         late.push(one);
@@ -127,7 +127,7 @@ export class LateDns {
    * Describes a container of a workload in service, unless it has had its restart, or is a job that must run to its
    * end.
    */
-  #restartable(container: EngineContainer): Serving | undefined {
+  #findRestartable(container: EngineContainer): Serving | undefined {
     const owner = ownershipOf(this.#options.deviceId, container);
     const current = owner && this.#changes.records.get(owner.deploymentId)?.current;
     const wanted = current && containerOf(current, owner);
@@ -145,7 +145,7 @@ export class LateDns {
     log.info("restarting containers that started before the device had a name server", { containers });
     for (const { container, owner, wanted } of late) {
       this.#restarted.add(container.id);
-      this.#restarts.excuse(container.id);
+      this.#restarts.ignoreNextStart(container.id);
       // Without this note, a container that exits with 0 on its stop signal would look like a finished job.
       if (wanted.restartPolicy === "on-failure") await this.#changes.noteStop(owner.deploymentId, [container]);
     }

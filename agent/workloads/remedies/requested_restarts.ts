@@ -41,19 +41,19 @@ interface Request {
   isTaken: boolean;
 }
 
-function refused(answer: RestartAnswer): RestartOutcome {
+function refusalOutcome(answer: RestartAnswer): RestartOutcome {
   return { answer, started: new Map() };
 }
 
 export class RequestedRestarts {
   readonly #options: RequestedRestartsOptions;
-  readonly #restarts: Pick<RestartCounts, "excuse">;
+  readonly #restarts: Pick<RestartCounts, "ignoreNextStart">;
   readonly #changes: Pick<DeploymentChanges, "noteStop" | "records">;
   #request: Request | undefined;
 
   constructor(
     options: RequestedRestartsOptions,
-    restarts: Pick<RestartCounts, "excuse">,
+    restarts: Pick<RestartCounts, "ignoreNextStart">,
     changes: Pick<DeploymentChanges, "noteStop" | "records">,
   ) {
     this.#options = options;
@@ -77,7 +77,7 @@ export class RequestedRestarts {
         answered.promise,
         pause(this.#options.clock, withinMs, AbortSignal.any([signal, ended.signal])),
       ]);
-      if (request.isTaken) return await this.#verified(target, await answered.promise, signal);
+      if (request.isTaken) return await this.#verifyStarted(target, await answered.promise, signal);
       return refusal("Busy", "its agent is busy with other containers, is stopping, or cannot reach Podman");
     } finally {
       ended.abort();
@@ -90,7 +90,7 @@ export class RequestedRestarts {
   }
 
   /** Watches the started containers for a while, and adds to the answer if one does not stay up. */
-  async #verified(target: RestartTarget, outcome: RestartOutcome, signal: AbortSignal): Promise<RestartAnswer> {
+  async #verifyStarted(target: RestartTarget, outcome: RestartOutcome, signal: AbortSignal): Promise<RestartAnswer> {
     const { answer, started } = outcome;
     if (answer.problem !== undefined || started.size === 0) return answer;
     await pause(this.#options.clock, this.#options.provenMs, signal);
@@ -124,7 +124,7 @@ export class RequestedRestarts {
     const request = this.#request;
     if (request === undefined || request.isTaken) return false;
     request.isTaken = true;
-    let outcome = refused(refusal("Failed", "the agent has met an internal error"));
+    let outcome = refusalOutcome(refusal("Failed", "the agent has met an internal error"));
     try {
       outcome = await this.#restart(request.target, "on request", slots, options);
       return true;
@@ -152,21 +152,21 @@ export class RequestedRestarts {
   ): Promise<RestartOutcome> {
     const { log } = this.#options;
     const plan = this.#switchRefusal(target) ?? planRestart(target, slots);
-    if (!("containers" in plan)) return refused(plan);
+    if (!("containers" in plan)) return refusalOutcome(plan);
     const containers = plan.containers.map(({ container }) => container.name).join(" ");
     log.info(`${plan.recreates ? "recreating" : "restarting"} containers ${why}`, { containers });
     const mutation = await options.gate.run(() =>
-      applyRestart(plan, { ...options, onStopping: () => this.#excuse(plan) })
+      applyRestart(plan, { ...options, onStopping: () => this.#recordIntendedStop(plan) })
     );
-    if (!mutation.admitted) return refused(refusal("Busy", "its agent is stopping"));
+    if (!mutation.admitted) return refusalOutcome(refusal("Busy", "its agent is stopping"));
     const { problem } = mutation.value.answer;
     if (problem !== undefined) log.warn("cannot restart a container", { error: problem.message });
     return mutation.value;
   }
 
-  async #excuse({ containers, deploymentId }: RestartPlan): Promise<void> {
+  async #recordIntendedStop({ containers, deploymentId }: RestartPlan): Promise<void> {
     this.#options.onRestart(deploymentId);
     await this.#changes.noteStop(deploymentId, containers.map(({ container }) => container));
-    for (const { container } of containers) this.#restarts.excuse(container.id);
+    for (const { container } of containers) this.#restarts.ignoreNextStart(container.id);
   }
 }

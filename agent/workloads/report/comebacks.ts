@@ -29,7 +29,7 @@ export class Comebacks {
     this.#expected.set(deploymentId, { entry: entryOf(before), untilMs: this.#clock.monotonicMs() + COMEBACK_MAX_MS });
   }
 
-  steadied(views: readonly DeploymentView[]): readonly DeploymentView[] {
+  maskExpectedRestarts(views: readonly DeploymentView[]): readonly DeploymentView[] {
     const nowMs = this.#clock.monotonicMs();
     for (const [id, { entry, untilMs }] of this.#expected) {
       const view = views.find(({ deploymentId }) => deploymentId === id);

@@ -80,7 +80,7 @@ export function deploymentViews(held: HeldState, plan: ContainerPlan, facts: Slo
   }
   for (const [deploymentId, removed] of slots) {
     if (held.entries.has(deploymentId)) continue;
-    views.push({ deploymentId, ...removal(removed, facts) });
+    views.push({ deploymentId, ...removalView(removed, facts) });
   }
   return views;
 }
@@ -112,7 +112,7 @@ export function missingImages({ containers, download }: DeploymentView, entry: H
   return [...failed.flatMap(({ image, nextImage }) => nextImage ?? image ?? []), ...ahead.map(({ image }) => image)];
 }
 
-function removal(slots: readonly SlotPlan[], facts: SlotFacts): Omit<DeploymentView, "deploymentId"> {
+function removalView(slots: readonly SlotPlan[], facts: SlotFacts): Omit<DeploymentView, "deploymentId"> {
   const owner = slots[0]?.owner;
   const identity = owner === undefined ? {} : { name: owner.deployment };
   for (const slot of slots) {

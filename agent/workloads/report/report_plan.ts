@@ -26,9 +26,9 @@ interface ReportParts {
   readonly changes: Pick<DeploymentChanges, "attempts" | "isTooLate" | "records" | "trials">;
   readonly images: Pick<FetchedImages, "limitOn">;
   readonly puller: Pick<ImagePuller, "state">;
-  readonly pullReports: Pick<PullReports, "of">;
+  readonly pullReports: Pick<PullReports, "progressOf">;
   readonly prefetch: Pick<Prefetch, "reportOn">;
-  readonly comebacks: Pick<Comebacks, "steadied">;
+  readonly comebacks: Pick<Comebacks, "maskExpectedRestarts">;
   readonly statuses: Pick<StatusPublisher, "show">;
 }
 
@@ -39,7 +39,7 @@ export function report(plan: PassPlan, parts: ReportParts): void {
   const trials = new Map([...plan.trials, ...changes.trials]);
   const failureOf = (slot: SlotPlan) => changes.attempts.failureOf(slot);
   const views = viewsWithChanges(plan, { records: changes.records, trials, failureOf }, servingFacts(parts));
-  const shown = comebacks.steadied(views)
+  const shown = comebacks.maskExpectedRestarts(views)
     .map((view) => trials.has(view.deploymentId) ? view : withMissedWindow(view, plan, parts))
     .map((view) => withDownloads(view, plan, parts));
   statuses.show(shown, plan.desired.whole);
@@ -52,7 +52,7 @@ function servingFacts({ puller, pullReports, restarts, survey, upkeepAttempts }:
     allRestartsOf: (slot) => restarts.totalOf(slot),
     tried: (slot) => upkeepAttempts.tried(slot),
     pulling: ({ key, wanted }) => wanted !== undefined && puller.state(key, wanted.image)?.kind === "pulling",
-    pullOf: ({ wanted }) => wanted && pullReports.of(wanted.image),
+    pullOf: ({ wanted }) => wanted && pullReports.progressOf(wanted.image),
     digestOf: ({ id }) => survey.digestOf(id),
   };
 }

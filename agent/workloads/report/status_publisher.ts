@@ -179,7 +179,15 @@ export class StatusPublisher {
       const present = await document.read();
       const at = new Date(clock.nowMs()).toISOString();
       const since = present !== null && continues(present, view) ? present.since : at;
-      const next = defined({ schema: 1, deviceId, deploymentId, ...view, containers: fitting(view), bootId, since });
+      const next = defined({
+        schema: 1,
+        deviceId,
+        deploymentId,
+        ...view,
+        containers: trimContainersToFit(view),
+        bootId,
+        since,
+      });
       if (present !== null && canonicalJson(present) === canonicalJson({ ...next, updatedAt: present.updatedAt })) {
         return;
       }
@@ -194,7 +202,7 @@ export class StatusPublisher {
 }
 
 /** Leaves out the images and start times of the last containers, as far as the status would be too large with them. */
-function fitting(view: Omit<DeploymentView, "deploymentId">): DeploymentStatus["containers"] {
+function trimContainersToFit(view: Omit<DeploymentView, "deploymentId">): DeploymentStatus["containers"] {
   const containers = [...view.containers];
   const fits = () => Buffer.byteLength(JSON.stringify({ ...view, containers })) <= VIEW_MAX_BYTES;
   for (const [index, { name, pull, reason, restarts, state }] of [...containers.entries()].reverse()) {

@@ -1,5 +1,5 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
-import { selfTestRun } from "../../../agent/lifecycle/self_test_run.ts";
+import { runSelfTestChecks } from "../../../agent/lifecycle/self_test_run.ts";
 import { updaterClient } from "../../../agent/upgrade/updater_client.ts";
 import { busError, ServerFullError } from "../../../lib/bus/bus_error.ts";
 import type { Bus } from "../../../lib/bus/port.ts";
@@ -8,7 +8,7 @@ import { createLogger } from "../../../lib/log.ts";
 import { InProcessDevice } from "../../../testing/agent/in_process_device.ts";
 
 async function checksOver(bus: Bus, { config, facts, updater }: InProcessDevice, natsRetryWindowMs: number) {
-  const { checks } = await selfTestRun({
+  const { checks } = await runSelfTestChecks({
     facts,
     clock: systemClock,
     loadConfig: () => Promise.resolve({ ...config, bounds: { ...config.bounds, natsRetryWindowMs } }),
@@ -78,7 +78,7 @@ Deno.test("a self-test outlasts a link that breaks while it opens the buckets, a
 Deno.test("a login test logs why it waits, and passes if a later attempt succeeds", () =>
   InProcessDevice.use(async ({ broker, config, facts, updater }) => {
     const lines: string[] = [];
-    const { passed } = await selfTestRun({
+    const { passed } = await runSelfTestChecks({
       facts,
       isLoginOnly: true,
       log: createLogger({ sink: (line) => void lines.push(line) }),

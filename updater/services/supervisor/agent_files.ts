@@ -65,11 +65,11 @@ export class ProcessRecordFile {
   /** Only logs a failure: a full disk must not keep the agent from running. */
   save(record: ProcessRecord): void {
     const bytes = new TextEncoder().encode(`${JSON.stringify(record)}\n`);
-    this.#then("written", () => replaceFile(this.#fs, this.#path, bytes, { mode: RECORD_MODE }));
+    this.#enqueueWrite("written", () => replaceFile(this.#fs, this.#path, bytes, { mode: RECORD_MODE }));
   }
 
   clear(): void {
-    this.#then("removed", async () => {
+    this.#enqueueWrite("removed", async () => {
       await this.#fs.remove(this.#path);
     });
   }
@@ -79,7 +79,7 @@ export class ProcessRecordFile {
     return this.#writes.settled();
   }
 
-  #then(what: string, work: () => Promise<void>): void {
+  #enqueueWrite(what: string, work: () => Promise<void>): void {
     this.#writes.runExclusive(work).catch((error) => {
       // Log the code: the message names a new temporary file each time, which would defeat deduplication.
       const code = isFleetError(error) ? error.code : errorText(error);

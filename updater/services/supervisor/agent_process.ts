@@ -142,7 +142,7 @@ export class AgentRun {
   }
 
   /** Applies a notification. @returns false if it is not from this run's main process */
-  take(notification: Notification, nowMs: number): boolean {
+  applyNotification(notification: Notification, nowMs: number): boolean {
     const { mainPid, ready, status, watchdog } = notification;
     // An exiting process may still send notifications while its successor starts.
     if (mainPid !== undefined && mainPid !== this.process.pid) return false;

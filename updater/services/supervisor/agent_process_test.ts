@@ -9,26 +9,26 @@ function newRun(): AgentRun {
 
 Deno.test("a run is ready once READY arrives with its main PID", async () => {
   const run = newRun();
-  assertEquals(run.take({ ready: true }, 110), false);
-  assertEquals(run.take({ ready: true, mainPid: 43 }, 120), false);
+  assertEquals(run.applyNotification({ ready: true }, 110), false);
+  assertEquals(run.applyNotification({ ready: true, mainPid: 43 }, 120), false);
   assertEquals([run.isReady, run.aliveMs], [false, 100]);
-  assertEquals(run.take({ ready: true, mainPid: 42 }, 130), true);
+  assertEquals(run.applyNotification({ ready: true, mainPid: 42 }, 130), true);
   assertEquals([run.isReady, run.aliveMs], [true, 130]);
   await run.ready;
 });
 
 Deno.test("a run keeps its last status, and ignores other processes' statuses", () => {
   const run = newRun();
-  assert(run.take({ status: "one", mainPid: 42 }, 110));
-  assert(run.take({ status: "two" }, 120));
-  assertEquals(run.take({ status: "three", mainPid: 41 }, 130), false);
+  assert(run.applyNotification({ status: "one", mainPid: 42 }, 110));
+  assert(run.applyNotification({ status: "two" }, 120));
+  assertEquals(run.applyNotification({ status: "three", mainPid: 41 }, 130), false);
   assertEquals(run.statusText, "two");
 });
 
 Deno.test("a run is alive when it says so", () => {
   const run = newRun();
-  run.take({ watchdog: true, mainPid: 42 }, 500);
-  run.take({ status: "busy", mainPid: 42 }, 600);
+  run.applyNotification({ watchdog: true, mainPid: 42 }, 500);
+  run.applyNotification({ status: "busy", mainPid: 42 }, 600);
   assertEquals(run.aliveMs, 500);
 });
 

@@ -97,7 +97,7 @@ export class NotifyInbox {
     const { signal } = this.#closing;
     while (!signal.aborted) {
       try {
-        for await (const notification of this.#receiver) this.#take(notification);
+        for await (const notification of this.#receiver) this.#handleNotification(notification);
       } catch (error) {
         // No agent can become READY without the socket, so keep recreating it.
         log.state("notify socket", "notify socket failed", { error: errorText(error) }, "error");
@@ -118,7 +118,7 @@ export class NotifyInbox {
     }
   }
 
-  #take(notification: Notification): void {
+  #handleNotification(notification: Notification): void {
     const { mainPid, status } = notification;
     const barrier = mainPid === Deno.pid && status !== undefined ? this.#barriers.get(status) : undefined;
     if (barrier === undefined) this.#options.onNotification(notification);

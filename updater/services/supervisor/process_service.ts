@@ -94,7 +94,7 @@ class ProcessServiceAdapter implements ProcessService {
       clock,
       log,
       onNotification: (notification) => {
-        const taken = this.#supervision?.run?.take(notification, clock.monotonicMs());
+        const taken = this.#supervision?.run?.applyNotification(notification, clock.monotonicMs());
         if (taken !== true) log.debug("ignoring a notification from another process", { ...notification });
       },
       gid: user?.gid,

@@ -117,7 +117,7 @@ export class Supervision {
   /** Starts the agent and resolves pending starts. @returns whether it became ready */
   async #start(): Promise<boolean> {
     this.#phase = "starting";
-    const outcome = await this.#outcome();
+    const outcome = await this.#launchAndAwaitOutcome();
     if (outcome === null) return false;
     if (outcome.kind === "ready") this.#phase = "running";
     this.#answer(outcome);
@@ -125,7 +125,7 @@ export class Supervision {
   }
 
   /** Null when the supervision ended before the start did. */
-  async #outcome(): Promise<StartOutcome | null> {
+  async #launchAndAwaitOutcome(): Promise<StartOutcome | null> {
     const { clear, launch, startTimeoutMs, clock, log, onReady, flushNotifications } = this.#context;
     if (await clear(null) === "left") {
       return { kind: "no-verdict", why: "refused", message: "an agent process is still running and cannot be killed" };

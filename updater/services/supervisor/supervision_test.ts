@@ -25,7 +25,8 @@ Deno.test("the watchdog counts the messages that a suspended updater has yet to 
   const supervision = new Supervision({
     launch: () => Promise.resolve(run),
     clear: () => Promise.resolve("killed"),
-    flushNotifications: async () => unread.splice(0).forEach((message) => run.take(message, clock.monotonicMs())),
+    flushNotifications: async () =>
+      unread.splice(0).forEach((message) => run.applyNotification(message, clock.monotonicMs())),
     outputTail: () => new Uint8Array(),
     onReady: () => {},
     clock,

@@ -91,7 +91,7 @@ class SystemdService implements ManagedService {
   }
 
   async show(): Promise<ServiceState> {
-    const unit = await this.#track(this.#properties());
+    const unit = await this.#track(this.#readProperties());
     if (unit === null) {
       throw new FleetError(`Cannot read the state of ${this.unit}: systemd does not answer`, {
         code: "E_SERVICE_MANAGER",
@@ -119,8 +119,8 @@ class SystemdService implements ManagedService {
 
   #track<T>(work: Promise<T>): Promise<T> {
     this.#running.add(work);
-    const over = () => void this.#running.delete(work);
-    work.then(over, over);
+    const untrack = () => void this.#running.delete(work);
+    work.then(untrack, untrack);
     return work;
   }
 
@@ -128,9 +128,9 @@ class SystemdService implements ManagedService {
     await this.#forgetFailures();
     const startMs = this.#clock.monotonicMs();
     const sinceMs = this.#clock.nowMs();
-    const job = await this.#job("start", this.#times.startBoundMs);
+    const job = await this.#runJob("start", this.#times.startBoundMs);
     const durationMs = Math.round(this.#clock.monotonicMs() - startMs);
-    const unit = job.kind === "abandoned" ? null : await this.#properties();
+    const unit = job.kind === "abandoned" ? null : await this.#readProperties();
     const systemStopping = job.kind !== "done" && job.kind !== "abandoned" &&
       await isSystemStopping(this.#tool, this.#closing.signal);
     if (this.#closing.signal.aborted && job.kind !== "done") {
@@ -140,7 +140,7 @@ class SystemdService implements ManagedService {
     if (outcome.kind !== "failed" || unit === null) return outcome;
     const { result, exitCode, signal, statusText } = outcome;
     this.#log.warn("agent not ready", { result, exitCode, signal, statusText, durationMs });
-    return { ...outcome, lastLines: await this.#lastLines(unit, sinceMs) };
+    return { ...outcome, lastLines: await this.#readLastLines(unit, sinceMs) };
   }
 
   /** Runs before every start, so that earlier failures neither trip the start limit nor pass for its result. */
@@ -156,13 +156,13 @@ class SystemdService implements ManagedService {
 
   async #stop(): Promise<StopOutcome> {
     const endMs = this.#clock.monotonicMs() + this.#times.stopBoundMs;
-    const before = await this.#properties();
-    const job = await this.#job("stop", this.#times.stopBoundMs);
+    const before = await this.#readProperties();
+    const job = await this.#runJob("stop", this.#times.stopBoundMs);
     const known = before?.controlGroup ?? "";
     // Fast path: the device has no agent now, and each query to systemd spawns a process.
     if (job.kind === "done" && known !== "" && !await this.#isPopulated(known)) return { kind: "stopped" };
     for (;;) {
-      const unit = await this.#properties();
+      const unit = await this.#readProperties();
       // systemd forgets the group with the last process that it knows of.
       const group = unit?.controlGroup || known;
       const populated = group !== "" && await this.#isPopulated(group);
@@ -174,7 +174,7 @@ class SystemdService implements ManagedService {
     }
   }
 
-  async #job(verb: "start" | "stop", boundMs: number): Promise<JobEnd> {
+  async #runJob(verb: "start" | "stop", boundMs: number): Promise<JobEnd> {
     const run = await this.#systemctl([verb, this.unit], boundMs);
     switch (run.end) {
       case "exit":
@@ -188,7 +188,7 @@ class SystemdService implements ManagedService {
     }
   }
 
-  #properties(): Promise<UnitProperties | null> {
+  #readProperties(): Promise<UnitProperties | null> {
     return showUnit(this.#tool, this.unit, this.#closing.signal);
   }
 
@@ -197,7 +197,7 @@ class SystemdService implements ManagedService {
   }
 
   /** The agent's last lines in the system journal; none if there is no journal. */
-  async #lastLines({ invocationId, execPid }: UnitProperties, sinceMs: number): Promise<readonly string[]> {
+  async #readLastLines({ invocationId, execPid }: UnitProperties, sinceMs: number): Promise<readonly string[]> {
     const { signal } = this.#closing;
     // Output written just before the exit may not have been stored yet.
     await this.#tool("journalctl", ["--sync"], SYSTEM_TOOL_TIMEOUT_MS, signal);

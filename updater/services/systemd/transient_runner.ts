@@ -57,7 +57,7 @@ export function transientRunner(options: TransientRunnerOptions = {}): Candidate
       // A shutdown stops this unit before the updater, and its SIGTERM looks like exit code 0.
       if (await isSystemStopping(tool, signal)) throw unavailable("the system is stopping");
       if (run.end !== "exit" || run.exitCode === 0) return run;
-      return ended(run, await showUnit(tool, PROBE_UNIT, signal));
+      return withUnitExitStatus(run, await showUnit(tool, PROBE_UNIT, signal));
     } finally {
       await endTransientUnit(tool, PROBE_UNIT);
     }
@@ -79,7 +79,7 @@ function unitArguments(settings: readonly Setting[], timeoutMs: number): string[
 }
 
 /** Takes the candidate's exit status from the unit: a failure of `systemd-run` may be its own. */
-function ended(run: RunOutcome, unit: UnitProperties | null): RunOutcome {
+function withUnitExitStatus(run: RunOutcome, unit: UnitProperties | null): RunOutcome {
   if (unit === null || unit.execCode === "none") {
     const lastLine = new TextDecoder().decode(run.stderr).trim().split("\n").at(-1) ?? "";
     throw unavailable(lastLine);

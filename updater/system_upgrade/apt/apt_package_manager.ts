@@ -111,7 +111,7 @@ function done<T>(value: T): StepResult<T> {
   return { ok: true, value };
 }
 
-function failed(failure: UpgradeFailure): StepResult<never> {
+function failedResult(failure: UpgradeFailure): StepResult<never> {
   return { ok: false, failure };
 }
 
@@ -143,12 +143,12 @@ export class AptPackageManager implements PackageManager {
   async #inspect(signal: AbortSignal): Promise<StepResult<PackageState>> {
     const { command } = this.#options;
     const writable = await command(writableCommand(), APT_LOOK_TIMEOUT_MS, signal);
-    if (!writable.succeeded) return this.#failed("inspect", writable, signal);
+    if (!writable.succeeded) return this.#failStep("inspect", writable, signal);
     const readOnly = writable.stdout.split("\n").filter((line) => line.startsWith("/"));
     const audit = await command(auditCommand(), APT_LOOK_TIMEOUT_MS, signal);
     return audit.succeeded
       ? done({ readOnly, unfinished: parseAudit(audit.stdout) })
-      : this.#failed("inspect", audit, signal);
+      : this.#failStep("inspect", audit, signal);
   }
 
   async refresh(signal: AbortSignal): Promise<StepResult<SourceProblems>> {
@@ -204,13 +204,13 @@ export class AptPackageManager implements PackageManager {
     const { command } = this.#options;
     const selection = await this.#select(signal, scope);
     const run = await command(simulateCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
-    if (!run.succeeded) return this.#failed("simulate", run, signal);
+    if (!run.succeeded) return this.#failStep("simulate", run, signal);
     const plan = parseSimulation(run.stdout);
-    if (plan === null) return this.#failed("simulate", run, signal);
+    if (plan === null) return this.#failStep("simulate", run, signal);
     const problem = await this.#checkBrokenRemovals(plan, signal);
     if (problem !== undefined) return problem;
     const archives = await command(listArchivesCommand(selection), APT_SIMULATE_TIMEOUT_MS, signal);
-    if (!archives.succeeded) return this.#failed("simulate", archives, signal);
+    if (!archives.succeeded) return this.#failStep("simulate", archives, signal);
     const sizes = await this.#sizesOf(parseArchives(archives.stdout));
     return done({ plan: await this.#withoutPhased(plan, selection, signal), ...sizes });
   }
@@ -245,11 +245,11 @@ export class AptPackageManager implements PackageManager {
     if (removed.length === 0) return undefined;
     const run = await this.#options.command(dependencyCheckCommand(), APT_SIMULATE_TIMEOUT_MS, signal);
     const unmet = parseUnmet(run.stdout);
-    if (!run.succeeded && unmet.length === 0) return this.#failed("simulate", run, signal);
+    if (!run.succeeded && unmet.length === 0) return this.#failStep("simulate", run, signal);
     const name = removed.find((one) => unmet.includes(one.name))?.name;
     if (name === undefined) return undefined;
     const error = `apt would remove ${name}: an earlier upgrade left it with a dependency that no source provides`;
-    return failed(upgradeFailure("SimulationFailed", error));
+    return failedResult(upgradeFailure("SimulationFailed", error));
   }
 
   async download(signal: AbortSignal, scope?: UpgradeScope): Promise<StepResult> {
@@ -364,9 +364,9 @@ export class AptPackageManager implements PackageManager {
       if (isLocked) {
         // No option makes apt wait for the index lock or the archives lock.
         lockEndMs ??= clock.monotonicMs() + this.#lockTimeoutMs;
-        if (clock.monotonicMs() >= lockEndMs) return failed(failure);
+        if (clock.monotonicMs() >= lockEndMs) return failedResult(failure);
       } else if (!isWorthRepeating(failure.reason)) {
-        return failed(failure);
+        return failedResult(failure);
       } else if (await progress.hasGrown(signal)) {
         fruitless = 0;
         lockEndMs = undefined;
@@ -376,7 +376,7 @@ export class AptPackageManager implements PackageManager {
       }
       if (fruitless >= APT_FETCH_TRIES_MAX) {
         const unreachable = maySkip ? await this.#skipUnusableSources(run, { isLastTry: true }, signal) : null;
-        return unreachable === null ? failed(failure) : done(unreachable);
+        return unreachable === null ? failedResult(failure) : done(unreachable);
       }
       log.state(`apt-${step}`, "packages cannot be fetched yet", { step, error: failure.error }, "warn");
       await clock.sleep(pauseMs, signal);
@@ -417,7 +417,7 @@ export class AptPackageManager implements PackageManager {
     // An upgrade may wait for two locks: the archives lock, then dpkg's.
     const change = { unit, statePath: this.#statePath(unit), words, timeoutMs: timeoutMs + 2 * this.#lockTimeoutMs };
     const end = await runChange({ fs, clock, tool }, change, signal);
-    return end.succeeded || this.#succeededExceptForHooks(end) ? done(undefined) : this.#failed(step, end, signal);
+    return end.succeeded || this.#succeededExceptForHooks(end) ? done(undefined) : this.#failStep(step, end, signal);
   }
 
   #statePath(unit: string): string {
@@ -438,8 +438,8 @@ export class AptPackageManager implements PackageManager {
     return true;
   }
 
-  async #failed(step: AptStep, end: CommandFailure, signal: AbortSignal): Promise<StepResult<never>> {
-    return failed(await this.#judge(step, end, signal));
+  async #failStep(step: AptStep, end: CommandFailure, signal: AbortSignal): Promise<StepResult<never>> {
+    return failedResult(await this.#judge(step, end, signal));
   }
 
   async #judge(step: AptStep, end: CommandFailure, signal: AbortSignal): Promise<UpgradeFailure> {

@@ -135,18 +135,23 @@ class Change {
       const running = await this.#isRunning(signal);
       // Read the file second: a unit that has just ended wrote its result first.
       const left = await readState(fs, statePath);
-      if (left !== null && left !== "begun") return await this.#ended(left, signal);
+      if (left !== null && left !== "begun") return await this.#reportEnd(left, signal);
       if (!running) {
         if (left === "begun") {
           // The unit may have started between the two checks.
           if (await this.#isRunning(signal)) continue;
           const result = await readState(fs, statePath);
-          if (result !== null && result !== "begun") return await this.#ended(result, signal);
-          return await this.#lost("its unit ended without a result", signal);
+          if (result !== null && result !== "begun") return await this.#reportEnd(result, signal);
+          return await this.#reportLostUnit("its unit ended without a result", signal);
         }
         // Without `begun` nothing has run, so it is safe to start the unit again.
         if (starts++ >= UNIT_STARTS_MAX) {
-          return { ...this.#base(), succeeded: false, begun: false, lines: [...await this.#lines(signal), problem] };
+          return {
+            ...this.#commonFields(),
+            succeeded: false,
+            begun: false,
+            lines: [...await this.#readLines(signal), problem],
+          };
         }
         problem = await this.#start(signal) ?? `${this.#change.unit} exited before running its command`;
       }
@@ -154,14 +159,14 @@ class Change {
     }
   }
 
-  #base() {
+  #commonFields() {
     return { command: commandName(this.#change.words) };
   }
 
-  async #ended({ code, why }: UnitResult, signal: AbortSignal): Promise<ChangeEnd> {
-    const base = this.#base();
+  async #reportEnd({ code, why }: UnitResult, signal: AbortSignal): Promise<ChangeEnd> {
+    const base = this.#commonFields();
     if (code === 0) return { ...base, succeeded: true, exitCode: 0, lines: [] };
-    const failed = { ...base, succeeded: false, lines: await this.#lines(signal) };
+    const failed = { ...base, succeeded: false, lines: await this.#readLines(signal) };
     if (code === TIMEOUT_CODE || why === "late") return { ...failed, timedOut: true };
     const name = code > SIGNAL_CODES ? signalName(code - SIGNAL_CODES) : undefined;
     return {
@@ -171,18 +176,24 @@ class Change {
     };
   }
 
-  async #lost(why: string, signal: AbortSignal): Promise<ChangeEnd> {
-    const outOfMemory = (await this.#properties(signal))?.result === "oom-kill";
+  async #reportLostUnit(why: string, signal: AbortSignal): Promise<ChangeEnd> {
+    const outOfMemory = (await this.#readProperties(signal))?.result === "oom-kill";
     // The ledger records the failure. A unit left in the failed state would mark the system as degraded.
     await this.#systemctl(["reset-failed", this.#change.unit], signal);
-    return { ...this.#base(), succeeded: false, lost: true, outOfMemory, lines: [...await this.#lines(signal), why] };
+    return {
+      ...this.#commonFields(),
+      succeeded: false,
+      lost: true,
+      outOfMemory,
+      lines: [...await this.#readLines(signal), why],
+    };
   }
 
   #systemctl(args: readonly string[], signal: AbortSignal) {
     return systemctl(this.#context.tool, args, signal);
   }
 
-  async #properties(signal: AbortSignal): Promise<UnitProperties | null> {
+  async #readProperties(signal: AbortSignal): Promise<UnitProperties | null> {
     const { unit } = this.#change;
     const run = await this.#systemctl(["show", unit, `--property=${UNIT_PROPERTIES.join(",")}`], signal);
     signal.throwIfAborted();
@@ -190,7 +201,7 @@ class Change {
   }
 
   async #isRunning(signal: AbortSignal): Promise<boolean> {
-    const shown = await this.#properties(signal);
+    const shown = await this.#readProperties(signal);
     // If systemd does not answer, assume that the unit is still running.
     return shown === null || shown.active !== "inactive" && shown.active !== "failed";
   }
@@ -207,7 +218,7 @@ class Change {
     return refused ? `systemd cannot start ${unit}: ${run.message}` : undefined;
   }
 
-  async #lines(signal: AbortSignal): Promise<string[]> {
+  async #readLines(signal: AbortSignal): Promise<string[]> {
     const { tool } = this.#context;
     await tool("journalctl", ["--sync"], SYSTEM_TOOL_TIMEOUT_MS, signal);
     const args = ["--quiet", "--no-pager", "--output=cat", `--lines=${JOURNAL_LINES}`, `--unit=${this.#change.unit}`];

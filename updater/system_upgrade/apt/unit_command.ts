@@ -67,7 +67,7 @@ function unitArguments(words: CommandWords, timeoutMs: number): string[] {
 }
 
 export function unitCommand({ clock, tool, run = runBounded }: UnitCommandOptions): UnitCommand {
-  const once = async (words: CommandWords, timeoutMs: number, signal: AbortSignal): Promise<UnitCommandRun> => {
+  const runOnce = async (words: CommandWords, timeoutMs: number, signal: AbortSignal): Promise<UnitCommandRun> => {
     const command = commandName(words);
     await endTransientUnit(tool, STEP_UNIT);
     try {
@@ -99,7 +99,7 @@ export function unitCommand({ clock, tool, run = runBounded }: UnitCommandOption
   };
   return async (words, timeoutMs, signal) => {
     for (let starts = 1;; starts++) {
-      const ended = await once(words, timeoutMs, signal);
+      const ended = await runOnce(words, timeoutMs, signal);
       if (ended.begun !== false || starts >= UNIT_STARTS_MAX) return ended;
       await clock.sleep(UPGRADE_UNIT_POLL_MS, signal);
     }

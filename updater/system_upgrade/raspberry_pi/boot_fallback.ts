@@ -101,24 +101,24 @@ export class PiBootFallback implements BootFallback {
   }
 
   async isActive(): Promise<boolean> {
-    return await this.#block() !== undefined;
+    return await this.#readBlock() !== undefined;
   }
 
   async risksOf(plan: UpgradePlan): Promise<string[]> {
-    const layout = await this.#layout();
+    const layout = await this.#readLayout();
     return layout === null ? [] : remainingRisks(layout, plan, (await this.#read(COMPATIBLE)).includes("bcm2712"));
   }
 
   async activate(signal: AbortSignal): Promise<FallbackState> {
-    const layout = await this.#layout();
+    const layout = await this.#readLayout();
     if (layout === null) return { active: false };
     // The files at the top may be half written by now, so an earlier copy is never replaced.
-    let block = await this.#exists(FOLDER) ? await this.#block() : undefined;
+    let block = await this.#exists(FOLDER) ? await this.#readBlock() : undefined;
     if (!block?.includes("os_prefix=")) {
       await this.#remove(signal);
-      if (layout.kind === "unknown") return this.#without(layout.why);
+      if (layout.kind === "unknown") return this.#proceedWithoutFallback(layout.why);
       const problem = await this.#spaceProblem(layout);
-      if (problem !== undefined) return this.#without(problem);
+      if (problem !== undefined) return this.#proceedWithoutFallback(problem);
       await this.#repair(layout, signal);
       await this.#run("copy the boot files", [FALLBACK_FOLDER, ...layout.files], signal);
       if (layout.doubled.length > 0) {
@@ -135,7 +135,7 @@ export class PiBootFallback implements BootFallback {
   }
 
   async release(signal: AbortSignal): Promise<void> {
-    const layout = await this.isActive() ? await this.#layout() : null;
+    const layout = await this.isActive() ? await this.#readLayout() : null;
     if (layout !== null && layout.kind !== "unknown") await this.#repair(layout, signal);
     await this.#remove(signal);
   }
@@ -146,7 +146,7 @@ export class PiBootFallback implements BootFallback {
     if (files.length > 0) this.#options.log.warn("incomplete boot files copied again", { files });
   }
 
-  #without(why: string): FallbackState {
+  #proceedWithoutFallback(why: string): FallbackState {
     this.#options.log.warn("upgrading without a boot fallback", { problem: why });
     return { active: false, risk: `no fallback: ${why}` };
   }
@@ -159,19 +159,19 @@ export class PiBootFallback implements BootFallback {
     if (await this.#exists(FOLDER)) await this.#run("remove the copy of the boot files", [], signal);
   }
 
-  async #block(): Promise<string | undefined> {
+  async #readBlock(): Promise<string | undefined> {
     return findBlock(await this.#read(CONFIG)) ?? findBlock(await this.#read(DEBIAN_CONFIG));
   }
 
   /** Null on any other machine than a Raspberry Pi. */
-  async #layout(): Promise<BootLayout | null> {
+  async #readLayout(): Promise<BootLayout | null> {
     const installed = await this.#list("/boot");
     // Some PCs have the firmware package too, but no partition for it.
-    if (await this.#exists(CONFIG) && await this.#partition() !== undefined) {
+    if (await this.#exists(CONFIG) && await this.#readPartition() !== undefined) {
       const config = await this.#read(CONFIG);
       const configBytes = config.length - (findBlock(config)?.length ?? 0);
       return bootLayout({
-        settings: await this.#settings(),
+        settings: await this.#readSettings(),
         configBytes,
         names: await this.#list(PARTITION),
         installed,
@@ -181,7 +181,7 @@ export class PiBootFallback implements BootFallback {
     return isOld ? { kind: "unknown", why: "the boot partition is /boot, as before Raspberry Pi OS 12" } : null;
   }
 
-  async #settings(): Promise<Setting[]> {
+  async #readSettings(): Promise<Setting[]> {
     let settings: Setting[] = [];
     const files = new Set(["config.txt"]);
     for (const file of files) {
@@ -192,7 +192,7 @@ export class PiBootFallback implements BootFallback {
     return settings;
   }
 
-  async #partition(): Promise<Space | undefined> {
+  async #readPartition(): Promise<Space | undefined> {
     const spaces = await this.#options.host.spaces();
     const parent = spaces.find(({ path }) => path === "/boot");
     return spaces.find(({ path, device }) => path === PARTITION && device !== parent?.device);
@@ -200,7 +200,7 @@ export class PiBootFallback implements BootFallback {
 
   /** The copy must leave the space that this run, or the one that finishes it, needs for new kernels. */
   async #spaceProblem({ files, doubled, kernels }: KnownLayout): Promise<string | undefined> {
-    const { boot, freeBytes = 0 } = await this.#partition() ?? {};
+    const { boot, freeBytes = 0 } = await this.#readPartition() ?? {};
     const neededBytes = await this.#sizeOf(PARTITION, [...files, ...doubled]) +
       (boot === undefined ? 0 : bootBytesFor(boot, kernels));
     return freeBytes < neededBytes ? `${PARTITION} has ${freeBytes} bytes free and needs ${neededBytes}` : undefined;
