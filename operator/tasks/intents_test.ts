@@ -1,18 +1,18 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { BUCKET_SPECS, type BucketName, BUCKETS, systemUpgradeKey } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/core/errors.ts";
-import type { TaskRun } from "../../../contracts/tasks/task_run.ts";
-import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { planDocuments } from "../../../fleet/tasks/plan.ts";
-import { FleetCache } from "../../../operator/cache/fleet_cache.ts";
-import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
-import { IntentCache, RunCache } from "../../../operator/tasks/caches.ts";
-import { type ReleasedRun, releaseWave } from "../../../operator/tasks/intents.ts";
-import { RELEASE_BATCH } from "../../../operator/tasks/placement.ts";
-import { RunProgress } from "../../../operator/tasks/progress.ts";
-import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
-import { runSpec } from "../../../testing/samples/task_samples.ts";
-import { scriptedGroups } from "../../../testing/scripted/scripted_groups.ts";
+import { BUCKET_SPECS, type BucketName, BUCKETS, systemUpgradeKey } from "../../contracts/buckets.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import type { TaskRun } from "../../contracts/tasks/task_run.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
+import { planDocuments } from "../../fleet/tasks/plan.ts";
+import { FleetCache } from "../cache/fleet_cache.ts";
+import { deviceSpecGroups } from "../cache/group_source.ts";
+import { IntentCache, RunCache } from "./caches.ts";
+import { type ReleasedRun, releaseWave } from "./intents.ts";
+import { RELEASE_BATCH } from "./placement.ts";
+import { RunProgress } from "./progress.ts";
+import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
+import { runSpec } from "../../testing/samples/task_samples.ts";
+import { scriptedGroups } from "../../testing/scripted/scripted_groups.ts";
 
 const START_MS = Date.parse("2026-06-01T00:00:00.000Z");
 

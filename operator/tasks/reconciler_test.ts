@@ -1,20 +1,20 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
-import { BUCKET_SPECS, type BucketName, BUCKETS, runKey, systemUpgradeKey } from "../../../contracts/buckets.ts";
-import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
-import { planDocuments } from "../../../fleet/tasks/plan.ts";
-import { FleetError } from "../../../contracts/core/errors.ts";
-import { systemUpgrade } from "../../../fleet/tasks/system_upgrade.ts";
-import { silentLogger } from "../../../lib/log.ts";
-import { FleetCache } from "../../../operator/cache/fleet_cache.ts";
-import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
-import { IntentCache, RunCache } from "../../../operator/tasks/caches.ts";
-import type { TaskContext } from "../../../operator/tasks/context.ts";
-import { RunReconciler } from "../../../operator/tasks/reconciler.ts";
-import { bytesOf } from "../../../testing/bytes.ts";
-import { FakeClock } from "../../../testing/fakes/fake_clock.ts";
-import { MemoryBroker } from "../../../testing/fakes/memory_bus.ts";
-import { systemSucceeded } from "../../../testing/samples/task_documents.ts";
-import { RUN_ID, runSpec, taskRun } from "../../../testing/samples/task_samples.ts";
+import { BUCKET_SPECS, type BucketName, BUCKETS, runKey, systemUpgradeKey } from "../../contracts/buckets.ts";
+import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
+import { planDocuments } from "../../fleet/tasks/plan.ts";
+import { FleetError } from "../../contracts/core/errors.ts";
+import { systemUpgrade } from "../../fleet/tasks/system_upgrade.ts";
+import { silentLogger } from "../../lib/log.ts";
+import { FleetCache } from "../cache/fleet_cache.ts";
+import { deviceSpecGroups } from "../cache/group_source.ts";
+import { IntentCache, RunCache } from "./caches.ts";
+import type { TaskContext } from "./context.ts";
+import { RunReconciler } from "./reconciler.ts";
+import { bytesOf } from "../../testing/bytes.ts";
+import { FakeClock } from "../../testing/fakes/fake_clock.ts";
+import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
+import { systemSucceeded } from "../../testing/samples/task_documents.ts";
+import { RUN_ID, runSpec, taskRun } from "../../testing/samples/task_samples.ts";
 
 const SETTLE_MS = 1_000;
 
