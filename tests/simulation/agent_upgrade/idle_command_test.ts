@@ -1,4 +1,4 @@
-import { assertEquals, assertRejects } from "@std/assert";
+import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { isUpgrading } from "../../../contracts/updater/ledger.ts";
 import type { DurablePhase, UpdaterState } from "../../../contracts/updater/updater_protocol.ts";
@@ -111,6 +111,19 @@ Deno.test("idle without an updater counts a system upgrade as active only in its
       for (const { bootId } of [FIRST_BOOT, NEXT_BOOT]) codes.push((await idle(fs, socket, bootId))[0]);
       assertEquals(codes, [isUpgrading(ledger) ? EXIT_ACTIVE : EXIT_CODES.ok, EXIT_CODES.ok], name);
     }
+  }));
+
+Deno.test("idle allows a reinstall although the ledger of system upgrades is corrupt", () =>
+  withSocketPath(async (socket) => {
+    const fs = new MemoryFileSystem();
+    const { store } = await LedgerStore.open(fs, SAMPLE_PATHS);
+    const upgrading = Object.values(SAMPLE_LEDGERS).find(isUpgrading);
+    assert(upgrading !== undefined);
+    await store.store(upgrading);
+    const file = await fs.openExisting(SAMPLE_PATHS.ledger);
+    await file?.write(new TextEncoder().encode("{{"));
+    await file?.close();
+    assertEquals(await idle(fs, socket, FIRST_BOOT.bootId), [EXIT_CODES.ok, "idle: no upgrade yet"]);
   }));
 
 Deno.test("idle fails on a corrupt journal", () =>
