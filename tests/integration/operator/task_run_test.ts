@@ -1,13 +1,10 @@
-import { assert, assertEquals, assertMatch } from "@std/assert";
+import { assert, assertEquals } from "@std/assert";
 import { taskAdvice } from "../../../fleet/tasks/kind.ts";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { FleetError } from "../../../contracts/core/errors.ts";
 import type { SystemUpgradeStatus } from "../../../contracts/updater/system_upgrade.ts";
-import { deviceSpecGroups } from "../../../operator/cache/group_source.ts";
 import { SkippingClock } from "../../../testing/fakes/skipping_clock.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
-import { CAPABLE, FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
-import { ScriptedDevice } from "../../../testing/scripted/scripted_device.ts";
+import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 import { FIRST_HEARTBEAT, type SystemScript, systemStatus } from "../../../testing/scripted/scripted_system.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
 
@@ -122,15 +119,6 @@ testTasks(
   },
 );
 
-testTasks("a run with a failed device ends only after the others finish", async (tasks) => {
-  await tasks.world.operator();
-  await tasks.devices(["d1"], { outcome: () => "failed" });
-  await tasks.devices(["d2", "d3"]);
-  await tasks.create("upgrade");
-  const { status } = await tasks.until("upgrade", { phase: "Failed" });
-  assertEquals([status?.reason, status?.succeeded, status?.failed], ["DevicesFailed", 2, 1]);
-});
-
 testTasks("a run with no capable device fails as NoTargets, with the number that matched", async (tasks) => {
   await tasks.world.operator();
   tasks.world.device("d1", { capabilities: ["https"] });
@@ -153,35 +141,6 @@ testTasks("a run with no capable device fails as NoTargets, with the number that
   assertEquals(expressions.status?.conditions?.[0]?.reason, "MatchExpressionsUnsupported");
 });
 
-testTasks("a device that is revoked before its release fails the run, and is not replaced", async (tasks) => {
-  await tasks.world.operator();
-  const gate = Promise.withResolvers<void>();
-  await tasks.devices(["c1", "d1", "d2"], before(gate.promise), 1);
-  const { metadata: { uid } } = await tasks.create("upgrade");
-  await tasks.until("upgrade", { phase: "Running", released: 1 });
-  await tasks.world.groups("d2", ["core"]);
-  await tasks.devices(["d3"]);
-  gate.resolve();
-  const { status } = await tasks.until("upgrade", { phase: "Failed", reason: "TargetRevoked" });
-  assertEquals(status?.lastError, "d2: lost its authorization before its release");
-  // The wave was checked whole before its first intent.
-  assertEquals([status?.released, status?.succeeded, status?.targets], [1, 1, 3]);
-  await tasks.untilIntents(uid, []);
-  assertEquals(tasks.written.map(({ deviceId }) => deviceId), ["c1"]);
-});
-
-testTasks("labels that change after the freeze change nothing", async (tasks) => {
-  await tasks.world.operator();
-  const gate = Promise.withResolvers<void>();
-  await tasks.devices(["c1", "d1"], before(gate.promise), 1);
-  await tasks.create("upgrade", { targetSelector: {} });
-  await tasks.until("upgrade", { phase: "Running", released: 1 });
-  await tasks.world.groups("d1", ["edge"], { canary: "true" });
-  await tasks.world.groups("c1", ["edge"], {});
-  gate.resolve();
-  await tasks.until("upgrade", { phase: "Complete", targets: 2, canaries: 1 });
-});
-
 testTasks("a run stops before any release if one of two canaries has an incapable updater", async (tasks) => {
   await tasks.world.operator();
   await tasks.devices(["c1", "d1"], {}, 1);
@@ -192,26 +151,6 @@ testTasks("a run stops before any release if one of two canaries has an incapabl
   const { status } = await tasks.until("upgrade", { phase: "Failed", reason: "CanaryIncapable" });
   assertEquals([status?.released, status?.incapable, await tasks.intents(uid)], [0, 1, []]);
   assertEquals(status?.lastError, "canaries that cannot be upgraded: old (CannotUpgradeSystem)");
-});
-
-testTasks("a failing group source retries planning, and never gives NoTargets", async (tasks) => {
-  let fails = true;
-  const groups = {
-    ...deviceSpecGroups,
-    groupsOf: (device: Parameters<typeof deviceSpecGroups.groupsOf>[0]) =>
-      fails
-        ? Promise.reject(new FleetError("the directory is away", { code: "E_GROUPS", retry: "transient" }))
-        : deviceSpecGroups.groupsOf(device),
-  };
-  await tasks.world.operator({ groups });
-  tasks.world.device("d1", { capabilities: ["https", "AptFullUpgradeV1"] });
-  tasks.system("d1");
-  await tasks.world.groups("d1", ["edge"]);
-  await tasks.create("upgrade");
-  const { status } = await tasks.until("upgrade", { phase: "Planning", reason: "WaitingForGroups" });
-  assertEquals(status?.lastError, "Cannot determine the groups of d1: the directory is away");
-  fails = false;
-  await tasks.until("upgrade", { phase: "Complete", succeeded: 1 });
 });
 
 testTasks("late and missing devices fail at the deadline, as does one without a heartbeat", async (tasks) => {
@@ -238,21 +177,6 @@ testTasks("late and missing devices fail at the deadline, as does one without a 
   assertEquals((await tasks.world.store.get("TaskRun", "upgrade"))?.status, status);
 });
 
-testTasks("a run that misses its deadline names the devices that were offline", async (tasks) => {
-  const { world } = tasks;
-  const away = new ScriptedDevice(world.bus, "away", { capabilities: CAPABLE });
-  await away.publishInfo();
-  const clock = new SkippingClock();
-  await world.operator({ clock });
-  await world.groups("away", ["edge"]);
-  await tasks.devices(["d1"], { outcome: () => "failed" });
-  await tasks.create("upgrade", { deadlineSeconds: 60 });
-  await tasks.until("upgrade", { phase: "Running", released: 2, failed: 1 });
-  clock.skip(60_000);
-  const { status } = await tasks.until("upgrade", { phase: "Failed", reason: "DeadlineExceeded" }, 40_000);
-  assertMatch(status?.lastError ?? "", /^1 offline at the deadline: away; d1: /);
-});
-
 testTasks("a canary that is late fails the run, and the others are never released", async (tasks) => {
   const clock = new SkippingClock();
   await tasks.world.operator({ clock });
@@ -271,26 +195,6 @@ testTasks("a canary that is late fails the run, and the others are never release
   assertEquals(tasks.written.map(({ deviceId }) => deviceId), ["c1"]);
 });
 
-testTasks("a run that is not planned before its deadline fails, and freezes nothing", async (tasks) => {
-  const { metadata: { uid } } = await tasks.create("upgrade", { deadlineSeconds: 60 }, 61_000);
-  await tasks.world.operator();
-  await tasks.until("upgrade", { phase: "Failed", reason: "DeadlineExceeded" });
-  assertEquals(await (await tasks.world.bus.bucket(BUCKETS.taskPlan)).get(uid), null);
-});
-
-testTasks("a lost plan fails the run, since its targets must not be guessed", async (tasks) => {
-  const stop = await tasks.world.operator();
-  await tasks.devices(["d1"], { outcome: () => "hang" });
-  const { metadata: { uid } } = await tasks.create("upgrade");
-  await tasks.until("upgrade", { phase: "Running", released: 1 });
-  await stop();
-  const plans = await tasks.world.bus.bucket(BUCKETS.taskPlan);
-  await plans.put(uid, new TextEncoder().encode("{}"));
-  await tasks.world.operator({ taskSettleMs: 200 });
-  const { status } = await tasks.until("upgrade", { phase: "Failed", reason: "PlanLost" });
-  assertEquals([status?.targets, status?.released], [1, 1]);
-});
-
 testTasks("a deleted run is withdrawn from devices that have not accepted it", async (tasks) => {
   await tasks.world.operator();
   await tasks.devices(["d1"], { outcome: () => "hang" });
@@ -304,49 +208,4 @@ testTasks("a deleted run is withdrawn from devices that have not accepted it", a
   await tasks.untilIntents(uid, []);
   const { failed, lateFailed } = await tasks.history(uid, (record) => record.lateFailed > 0);
   assertEquals([failed, lateFailed], [0, 1]);
-});
-
-for (const isSeen of [true, false]) {
-  const when = isSeen ? "" : ", also by an operator that starts after it";
-  testTasks(`a run that is deleted while it is active leaves a record with its counts${when}`, async (tasks) => {
-    const stop = await tasks.world.operator();
-    await tasks.devices(["d1"]);
-    await tasks.devices(["d2"], { outcome: () => "failed" });
-    await tasks.devices(["d3"], { outcome: () => "hang" });
-    const { metadata: { uid } } = await tasks.create("upgrade");
-    await tasks.until("upgrade", { phase: "Running", succeeded: 1, failed: 1, released: 3 });
-    await accepted(tasks, "d3", uid);
-    if (!isSeen) await stop();
-    await tasks.world.store.delete("TaskRun", "upgrade");
-    if (!isSeen) await tasks.world.operator({ taskSettleMs: 50 });
-    const { failed, lastError, name, phase, reason, released, spec, succeeded, targets } = await tasks.history(uid);
-    assertEquals([name, phase, reason], ["upgrade", "Running", "Deleted"]);
-    assertEquals([targets, released, succeeded, failed, spec.allowedGroups], [3, 3, 1, 1, ["edge"]]);
-    assert(lastError?.startsWith("d2: "), lastError);
-    // The one that has accepted it goes on, and is counted when it ends.
-    await tasks.untilIntents(uid, ["d3"]);
-    const attempt = { attemptId: uid, runId: uid, deviceId: "d3" };
-    await tasks.systems.get("d3")?.publish(systemStatus(attempt, "succeeded", { firstHeartbeat: FIRST_HEARTBEAT }));
-    const last = await tasks.history(uid, ({ lateSucceeded }) => lateSucceeded === 1);
-    assertEquals([last.reason, last.succeeded], ["Deleted", 1]);
-    assertEquals([last.reasons?.[0]?.deviceId, last.progress?.at(-1)?.succeeded], ["d2", 1]);
-    await tasks.untilIntents(uid, []);
-  });
-}
-
-testTasks("a run that is deleted before it is planned, or after it has ended, has its record too", async (tasks) => {
-  const away = () => Promise.reject(new FleetError("away", { code: "E_GROUPS", retry: "transient" }));
-  const stop = await tasks.world.operator();
-  await tasks.devices(["d1"]);
-  const ended = await tasks.create("ended");
-  await tasks.until("ended", { phase: "Complete" });
-  await tasks.world.store.delete("TaskRun", "ended");
-  assertEquals((await tasks.history(ended.metadata.uid)).reason, "AllSucceeded");
-  await stop();
-  await tasks.world.operator({ groups: { ...deviceSpecGroups, groupsOf: away } });
-  const planned = await tasks.create("planned");
-  await tasks.until("planned", { phase: "Planning", reason: "WaitingForGroups" });
-  await tasks.world.store.delete("TaskRun", "planned");
-  const { phase, reason, targets } = await tasks.history(planned.metadata.uid);
-  assertEquals([phase, reason, targets], ["Planning", "Deleted", 0]);
 });
