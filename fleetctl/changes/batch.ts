@@ -19,7 +19,7 @@ const NATS_IN_FLIGHT_MAX = 128;
 const KUBERNETES_IN_FLIGHT_MAX = 48;
 /** A batch uses just enough concurrency to finish in this many rounds, so a short batch runs one item at a time. */
 const ROUNDS = 20;
-/** From this many names on, one list of the kind replaces a request for each. */
+/** When at least this many resources are wanted, all of their kind are listed instead of reading each by name. */
 const LIST_FROM_NAMES = 200;
 
 interface Batch<Item, Result> {

@@ -36,7 +36,7 @@ import type { OutlookChange } from "./outlook.ts";
 import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
 import { readCatalog } from "./unset_secrets.ts";
 
-/** What a rollout's step depends on, besides the resources. */
+/** The stored state that is needed, in addition to the resources, to predict how one rollout continues. */
 export interface RolloutSource {
   readonly record: RolloutRecord | undefined;
   /** The deployment's desired state and report on each device, keyed by device id. Empty for a release. */
@@ -55,14 +55,14 @@ type Vitals = Pick<DeviceView, "heartbeatAtMs" | "process" | "intent">;
 
 const NO_SOURCE: RolloutSource = { record: undefined, entries: new Map(), stable: [], vitals: new Map() };
 
-/** The source of each rollout to predict, keyed by its resource's qualified name. */
+/** The stored state of each rollout to predict, keyed by a name such as `deployment/web`. */
 export type RolloutSources = ReadonlyMap<string, RolloutSource>;
 
 /**
- * Reads the sources of the rollouts that a change may affect. Where a source is unavailable, the prediction relies on
- * the resources' statuses.
+ * Reads the stored state of each rollout that a change may affect. If that state is unavailable, the prediction relies
+ * on the resources' statuses.
  *
- * @param named Qualified names to include even if they do not change
+ * @param named Resources to include even if they do not change, such as `deployment/web`
  */
 export async function readRolloutSources(
   fleet: FleetAccess,
@@ -72,7 +72,7 @@ export async function readRolloutSources(
   const former = new Map(before.map((resource) => [keyOf(resource), resource]));
   const formerDevices = byName(ofKind(before, "Device"));
   const edited = ofKind(after, "Device").filter((device) => isEdited(formerDevices.get(device.metadata.name), device));
-  // Any release may inherit the devices of another.
+  // Editing one release can move its devices to any other release, so all releases then count as affected.
   const specs = (state: FleetState) => ofKind(state, "AgentRelease").map(({ spec }) => spec);
   const areReleasesEdited = !sameJson(specs(before), specs(after));
   const sources = new Map<string, RolloutSource>();
@@ -81,7 +81,8 @@ export async function readRolloutSources(
     const isAffected = named.includes(key) || isEdited(former.get(key), resource) ||
       (resource.kind === "AgentRelease" && areReleasesEdited) || edited.some((device) => isPlacedOn(resource, device));
     if (!isAffected) continue;
-    // An imported resource is new to the store, but not to the devices.
+    // A resource without a UID has no rollout state to read yet. An imported resource does not count as new, because it
+    // keeps the UID by which devices know it.
     const isNew = resourceIdentity(resource.metadata).uid === "";
     sources.set(key, isNew ? NO_SOURCE : await readSource(fleet, resource));
   }
@@ -133,7 +134,7 @@ async function readVitals(fleet: FleetAccess, id: string): Promise<Vitals> {
   };
 }
 
-/** Stands in for the status of a device until an operator has written one. */
+/** The status to assume for a device until the operator has written its real status. */
 export const UNREPORTED: DeviceStatus = {
   liveness: "Unknown",
   livenessSince: "",
@@ -142,8 +143,8 @@ export const UNREPORTED: DeviceStatus = {
 };
 
 /**
- * Describes a device as a rollout's target. Undefined for a device that would not be a target. A pause is ignored, so
- * devices that wait only for the pause are `due`.
+ * Predicts a device's state within a rollout. Undefined if the rollout would not target the device. A pause is ignored,
+ * so a device that is held up only by the pause counts as due for the change.
  */
 type Predict = (change: OutlookChange) => PredictedTarget | undefined;
 
@@ -172,7 +173,7 @@ function assumedVitals({ liveness, livenessSince, upgrade }: DeviceStatus, nowMs
   return { heartbeatAtMs: nowMs, process: { id: 0, sinceMs } };
 }
 
-/** The deployment as the operator would know it, but not paused. */
+/** Combines a deployment with its rollout state, as the operator's rollout rules need it. A pause is ignored. */
 function stagedOf(deployment: FleetDeployment, { entries, record, stable, values }: RolloutSource): StagedDeployment {
   const resource = { ...deployment, spec: { ...deployment.spec, paused: false } };
   const version = record && isRolloutOf(deploymentChange(resource), record) ? record : undefined;
@@ -195,8 +196,8 @@ export interface PredictedRollout {
 }
 
 /**
- * Chooses which of a resource's rollouts to predict. That is the rollout of its version, unless every online target has
- * been sent the version and new secrets or labels are still being rolled out.
+ * Chooses whether to predict the rollout of a resource's version, or the separate rollout of changed secrets and
+ * labels. The latter is chosen only while it is under way, and every online target has been sent the version.
  */
 export function rolloutToPredict(
   resource: StagedResource,
@@ -207,7 +208,8 @@ export function rolloutToPredict(
   const own = { part: "version", record: source.record, change, targets } as const;
   const record = source.values?.record;
   if (resource.kind !== "FleetDeployment" || record?.round === undefined) return own;
-  // A retry or a new edit begins another round, whose record only the operator can make.
+  // A retry, or another edit of a secret or label, restarts the rollout of secrets and labels. Only the operator can
+  // create the record of the restarted rollout, so the version's rollout is predicted instead.
   if (record.round.revision !== (resource.spec.revision ?? 1)) return own;
   const all = [...targets.values()];
   if (all.some(({ edit, isOnline, toldAtMs }) => edit !== undefined || (isOnline && toldAtMs === undefined))) {
@@ -240,7 +242,9 @@ function deploymentTargets(deployment: FleetDeployment, rollout: RolloutSource, 
   };
 }
 
-/** Whether a device runs this workload without trouble, so that another revision changes none of its containers. */
+/**
+ * Whether a device already has this spec's containers and reports no failure, so that a retry would not change them.
+ */
 export function runsAlready({ spec }: StagedResource, { entries }: RolloutSource, deviceId: string): boolean {
   const { entry, status } = entries.get(deviceId) ?? {};
   return entry?.version === versionOf(spec) && status !== undefined && reportedValue(status)?.phase !== "failed";

@@ -45,7 +45,7 @@ function warningsOf(spec: FleetDeploymentSpec, devices: readonly Device[], catal
     const isUnset = (id: string, groups: readonly string[]) =>
       catalog.candidates("secret", name, { id, groups }).length === 0;
     const lacking = targets.filter(({ id, groups }) => isUnset(id, groups));
-    // Without targets, the groups stand for the devices that will join them.
+    // If the deployment targets no device yet, its groups are checked instead, because devices will join them later.
     const group = spec.allowedGroups.find((group) =>
       targets.length === 0 ? isUnset("", [group]) : lacking[0]?.groups.includes(group)
     );

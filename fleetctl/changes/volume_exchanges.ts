@@ -39,7 +39,7 @@ function namedMounts(deployments: Deployments) {
   );
 }
 
-/** Lists each exchange once, with the devices on which it happens. */
+/** Lists each pair of an old volume and its replacement once, with the devices on which the volume is replaced. */
 export function findVolumeExchanges(changes: readonly OutlookChange[]): VolumeExchange[] {
   const found = new Map<string, VolumePair & { ids: Set<string> }>();
   for (const { deployments: { changed, lost }, device, was, will } of changes) {

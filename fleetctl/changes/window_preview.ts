@@ -31,7 +31,7 @@ export function windowPreview(
   const waits = waitsOf(targets);
   const status = windowStatusOf(waits);
   const soakMs = soakMsOf({ change: deploymentChange(resource), overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS) });
-  // Nobody knows when a pause or a hold will end.
+  // A paused or held rollout gets no forecast of start times, because nobody knows when it will continue.
   if (resource.spec.paused || record.hold !== undefined) return status;
   return status && { ...status, ...forecast(waits, { spec: resource.spec, soakMs, nowMs, record }) };
 }

@@ -7,9 +7,12 @@ import { defined } from "../../contracts/core/defined.ts";
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import { LOG_LINES_MAX, type LogAnswer, type LogLine, type LogRequest } from "../../contracts/containers/logs.ts";
 
-/** How much is collected at most, in characters. The lines arrive newest first, so all of them wait in memory. */
+/**
+ * Maximum amount of log text to read, in characters. Pages arrive newest first but are printed oldest first, so all of
+ * them are held in memory.
+ */
 const COLLECTED_MAX_CHARS = 256 * 1_024 * 1_024;
-/** What a line or an answer costs besides its text, in characters. */
+/** How many characters each line and each page count towards `COLLECTED_MAX_CHARS`, on top of their text. */
 const OVERHEAD_CHARS = 64;
 
 /** An age in s, or a time by the device's clock in µs. */
@@ -54,7 +57,8 @@ export async function readLogPages(
     chars += oldest.lines.reduce((sum, { text }) => sum + text.length + OVERHEAD_CHARS, OVERHEAD_CHARS);
     if (chars > COLLECTED_MAX_CHARS) return { ...collected(), oldest: { ...oldest, cut: true } };
     try {
-      // Ages count from the first answer. Otherwise the range would move while a slow link carries the lines.
+      // Relative times such as `--since 1h` are measured from the device's time in its first answer. Otherwise the time
+      // range would shift from page to page on a slow link.
       const range = rangeOf(query, newest.nowUs);
       oldest = await ask({ tail: Math.min(left, LOG_LINES_MAX), before: oldest.earlier, ...range });
     } catch (failure) {

@@ -10,7 +10,10 @@ import type { Labels } from "../../fleet/resources/kind.ts";
 import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { checkManifest, type Manifest, type ManifestProblem } from "../../lib/manifest/check_manifest.ts";
 
-/** A valid document. The spec lacks those of its kind's `commandFields` that the document omits. */
+/**
+ * A validated manifest document. Spec fields that commands set, such as `paused`, get no default if the document omits
+ * them, so that their stored values can be kept.
+ */
 export interface InputOf<K extends ResourceKind, Spec = ResourceOf[K]["spec"]> {
   readonly kind: K;
   readonly name: string;
@@ -20,9 +23,9 @@ export interface InputOf<K extends ResourceKind, Spec = ResourceOf[K]["spec"]> {
   readonly annotations?: AnnotationEdits;
   /** On Kubernetes, this must match the namespace that fleetctl uses. The embedded store ignores it. */
   readonly namespace?: string;
-  /** An exported document applies only to the resource that it came from. */
+  /** If set, the document may update only the resource with this UID, not a later one of the same name. */
   readonly uid?: string;
-  /** An exported document applies only if the spec has not changed since. */
+  /** If set, the document is refused once the stored spec has changed to another generation. */
   readonly generation?: number;
   /** Checked only if there is no generation, because it also changes with every status write. */
   readonly resourceVersion?: string;

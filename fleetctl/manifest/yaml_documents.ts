@@ -25,7 +25,7 @@ import { JSON_DEPTH_MAX } from "../../contracts/core/limits.ts";
 import { AliasExpander } from "../../fleet/stores/kubernetes/yaml_aliases.ts";
 import { CODE_FENCE_PROBLEM, INVISIBLE, invisibleName, textEncoding } from "../../lib/config/written_text.ts";
 
-/** What the aliases of a file may add to it, as a multiple of its size limit. */
+/** Maximum amount of data that expanding YAML aliases may add to a file, as a multiple of the file's size limit. */
 const EXPANSION_FACTOR = 4;
 
 export interface YamlDocument {

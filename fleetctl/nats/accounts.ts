@@ -32,7 +32,7 @@ export const ACCOUNTS = {
   system: "SYS",
 };
 
-/** No device id contains `@`, so these cannot collide with a device that logs in by password. */
+/** The NATS user names of the fleet's own programs. No device id contains `@`, so no device can have one of them. */
 export const USERS = {
   operator: "operator@fleet",
   callout: "callout@fleet",
@@ -40,9 +40,9 @@ export const USERS = {
   system: "system@fleet",
 };
 
-/** The callout's second login, for the bucket of tokens and keys. */
+/** The NATS user with which fleet-callout, which checks devices' logins, accesses the join tokens and device keys. */
 export const REGISTRY_USER = "registry@fleet";
-/** The callout's third login, with which it disconnects revoked devices. */
+/** The NATS user with which fleet-callout disconnects revoked devices. */
 export const EVICTOR_USER = "evictor@fleet";
 
 /**
@@ -90,8 +90,8 @@ function readSubjects(api: string, bucket: BucketName): string[] {
   const stream = streamName(bucket);
   return [
     `${api}.DIRECT.GET.${stream}.>`,
-    // Reads from the bucket's leader. On a lagging replica, a group that a device has lost could authorize an upgrade.
-    // The operator also needs this subject, and PURGE, to delete obsolete entries.
+    // Allows reading from the bucket's leader. A lagging replica could still show a device in a group that it has left,
+    // and so authorize an upgrade. The operator also needs this subject, and PURGE, to delete obsolete entries.
     `${api}.STREAM.MSG.GET.${stream}`,
     // Without this, a client cannot notice that its server is cut off from the cluster, and stays on that server.
     `${api}.STREAM.INFO.${stream}`,

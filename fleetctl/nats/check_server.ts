@@ -117,7 +117,7 @@ async function checkUnknownClient({ core }: NatsBus, check: ServerCheck): Promis
       }
       const [, payload = ""] = Buffer.from(request).toString().split(".");
       const { iss, sub } = JSON.parse(Buffer.from(payload, "base64url").toString());
-      // In a cluster, the other servers' requests arrive too.
+      // Ignores the login requests that come from the cluster's other servers.
       if (iss !== serverId) return;
       judged = true;
       problems = sub === want?.issuer ? [] : [`auth_callout.issuer is ${sub}, expected ${want?.issuer}`];

@@ -38,8 +38,8 @@ export interface RestoredStream extends StreamFacts {
  * Tries a restore on temporary streams, to check permissions, space and the archives.
  *
  * @param current The streams that the restore will delete first
- * @returns what cleans up once the restore has streams of its own. Null if the login may not use trial streams, so that
- * only its permissions and the format were checked
+ * @returns a disposable that deletes the temporary streams; dispose of it after the real restore. Null if the login may
+ *   not create such streams, in which case only its permissions and the archives' format were checked
  * @throws {FleetError} with the code of the step that failed
  */
 export async function rehearse(
@@ -99,7 +99,7 @@ async function remove(core: BusCore, stream: string): Promise<void> {
 async function removeLeftovers(core: BusCore): Promise<void> {
   const { streams } = await core.apiCall(`${API_PREFIX}.STREAM.NAMES`, null, "list the streams");
   for (const name of Array.isArray(streams) ? streams : []) {
-    // The server may already be removing the stream.
+    // A failure to delete is ignored, because the server may already be removing the stream.
     if (String(name).startsWith(TRIAL_PREFIX)) await remove(core, name).catch(() => {});
   }
 }
@@ -118,20 +118,23 @@ async function tryRoom(
   const mib = (bytes: number) => `${Math.ceil(bytes / 2 ** 20)} MiB`;
   const sum = (sizes: readonly number[]) => sizes.reduce((total, size) => total + Math.max(0, size), 0);
   const stored = ({ state }: StreamFacts) => Number(state.bytes);
-  // A bucket with fewer replicas frees nothing on some of the servers.
+  // The restore frees space by deleting the current buckets. A bucket with fewer replicas than the restored ones does
+  // not count, because it frees nothing on some of the servers.
   const freed = current.filter(({ config }) => Number(config.num_replicas) >= replicas);
   const filled = streams.filter(({ archive }) => archive !== undefined).map(stored);
 
   for (const storage of ["file", "memory"]) {
     const reserved = (some: readonly StreamFacts[]) =>
       sum(some.filter(({ config }) => config.storage === storage).map(({ config }) => Number(config.max_bytes)));
-    // While the server unpacks an archive, it counts that on top of the bucket's reservation.
+    // The largest archive's data is added, because while the server unpacks an archive, it counts that data on top of
+    // the space reserved for the bucket.
     const more = reserved(streams) - reserved(freed) + (storage === "file" ? Math.max(0, ...filled) : 0);
     const what = `reserve ${mib(Math.max(1, more))} more of ${storage} storage${where(replicas)} for the backup`;
     await remove(core, await create(core, { storage, num_replicas: replicas, max_bytes: Math.max(1, more) }, what));
   }
 
-  // A reservation says nothing about the disk, and the server does not tell how much of that is free.
+  // Free disk space is tested by really writing data. NATS grants a reservation without checking the disk, and does not
+  // report how much of the disk is free.
   const growth = sum(filled) - sum(freed.map(stored));
   if (growth <= 0) return undefined;
   const what = `store the ${mib(growth)} by which the backup exceeds the current data`;
@@ -155,7 +158,8 @@ async function tryStream(core: BusCore, stream: RestoredStream): Promise<void> {
     else await writeArchive(core, name, { config, state }, archive(), what);
   } catch (error) {
     if (!isFleetError(error, "E_BUS_REJECTED") || archive === undefined) throw error;
-    // The older format holds the stream's name, which the server compares once it has unpacked everything.
+    // An archive from before nats-server 2.15 contains its stream's name, which differs from the temporary name. The
+    // server notices only after unpacking everything, so this error means that the archive is intact.
     if (error.message.includes("stream names do not match")) return;
     await requireKnownFormat(core, stream);
     throw error;
@@ -203,7 +207,8 @@ async function mayUseTrials(core: BusCore): Promise<boolean> {
 async function tryPermissions(core: BusCore, subjects: readonly string[]): Promise<void> {
   for (const subject of subjects) {
     await core.request({ subject, what: `publish to ${subject}`, data: "?" }).catch((error) => {
-      // Nobody listens for an archive's chunks yet.
+      // This error means that the subject is allowed but has no listener, as is normal for uploads before a restore
+      // starts.
       if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
     });
   }

@@ -93,7 +93,8 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
         listen: address(listen, plan.routePort),
         advertise: address(host, plan.routePort),
         routes: plan.host.toSpliced(index, 1).map((other) => `nats://${address(other, plan.routePort)}`),
-        // The generated CA signs nothing but these servers, so a certificate proves membership.
+        // Servers authenticate each other by certificate alone, because the generated CA certifies only this cluster's
+        // servers.
         tls: {
           cert_file: file("node-cert.pem"),
           key_file: file("node-key.pem"),

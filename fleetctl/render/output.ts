@@ -42,7 +42,7 @@ export function yamlText(value: unknown): string {
       if (typeof node.value !== "string") return;
       // The escapes that withControlsEscaped() writes below are valid only in double quotes.
       const hasControls = node.value.split("\n").some((line) => withControlsEscaped(line) !== line);
-      // The library would write a block that loses the spaces of a blank text.
+      // A string of only whitespace is quoted too, because the YAML library's block style would lose its spaces.
       if (hasControls || node.value.trim() === "") node.type = Scalar.QUOTE_DOUBLE;
     },
   });

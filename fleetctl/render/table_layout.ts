@@ -11,7 +11,7 @@ export const GAP = "  ";
 const WRAPPED_MIN_CHARS = 24;
 const WRAPPED_LINES = 2;
 
-/** What a column's title and cells need. */
+/** The size of a column's title and cells, from which the column's width is chosen. */
 export interface Measure extends Pick<Column<never>, "cuttable" | "optional"> {
   readonly widestChars: number;
   readonly longestWordChars: number;
@@ -33,7 +33,7 @@ export function placeColumns(measures: readonly Measure[], width: number | null)
   const movable = standing.slice(1)
     .sort((a, b) => Number(b.cuttable ?? false) - Number(a.cuttable ?? false) || leastChars(b) - leastChars(a));
   for (const one of movable) if (spare(standing) < 0) standing.splice(standing.indexOf(one), 1);
-  // A column of dashes is shown only if the whole table fits.
+  // A column in which no row has a value is shown only if all columns fit on the screen.
   const wishes = measures.filter((one) => !isRequired(one) && (!one.isEmpty || spare(measures) >= 0))
     .sort((a, b) => (a.optional ?? 0) - (b.optional ?? 0));
   for (const one of wishes) if (spare([...standing, one]) >= 0) standing.push(one);
