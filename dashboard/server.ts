@@ -38,13 +38,13 @@ export function isLoopbackHost(host: string): boolean {
 }
 
 /** Stops DNS rebinding. Any port passes, so that an SSH tunnel works. */
-const loopbackNamesOnly: MiddlewareHandler = async (c, next) => {
+const requireLoopbackName: MiddlewareHandler = async (c, next) => {
   if (isLoopbackHost(new URL(c.req.url).hostname)) return await next();
   return c.text("Cannot serve this host name: use 127.0.0.1, or set behindProxy for a team's dashboard\n", 421);
 };
 
 /** Keeps out the other users of this machine. The key moves from the address into a cookie. */
-function keyHolderOnly(key: string): MiddlewareHandler {
+function requireKey(key: string): MiddlewareHandler {
   const digest = (text: string) => createHash("sha256").update(text).digest();
   const matches = (given = "") => timingSafeEqual(digest(given), digest(key));
   return async (c, next) => {
@@ -60,7 +60,7 @@ function keyHolderOnly(key: string): MiddlewareHandler {
 }
 
 /** `SameSite` is not enough, because every port of 127.0.0.1 is the same site. */
-const ownFormsOnly: MiddlewareHandler = async (c, next) => {
+const requireSameOrigin: MiddlewareHandler = async (c, next) => {
   if (c.req.header("sec-fetch-site") === "same-origin") return await next();
   return c.text("Cannot accept a form that was not sent from this dashboard\n", 403);
 };
@@ -107,7 +107,7 @@ export class Dashboard implements AsyncDisposable {
   constructor(options: DashboardOptions) {
     this.#options = options;
     const { host, port } = options;
-    const { fetch } = this.#routes();
+    const { fetch } = this.#createRoutes();
     try {
       this.#server = Deno.serve({ hostname: host, port, signal: this.#closing.signal, onListen: () => {} }, fetch);
     } catch (error) {
@@ -130,7 +130,7 @@ export class Dashboard implements AsyncDisposable {
     return this.#server.finished;
   }
 
-  #routes(): Hono {
+  #createRoutes(): Hono {
     const { behindProxy, log, personal } = this.#options;
     const app = new Hono({ strict: false });
     app.use(async (c, next) => {
@@ -138,26 +138,26 @@ export class Dashboard implements AsyncDisposable {
       for (const [name, value] of Object.entries(HEADERS)) c.header(name, value);
     });
     app.get("/healthz", (c) => c.text("ok\n"));
-    if (!behindProxy) app.use(loopbackNamesOnly);
-    if (personal) app.use(keyHolderOnly(personal.key));
+    if (!behindProxy) app.use(requireLoopbackName);
+    if (personal) app.use(requireKey(personal.key));
     app.get("*", etag());
     for (const [path, type, text] of ASSETS) {
       app.get(path, (c) => c.body(text, 200, { "content-type": `${type}; charset=utf-8` }));
     }
-    app.get("/", this.#page(nowPage));
-    app.get("/devices", this.#page(devicesPage));
-    app.get("/runs", this.#page(runsPage));
+    app.get("/", this.#pageHandler(nowPage));
+    app.get("/devices", this.#pageHandler(devicesPage));
+    app.get("/runs", this.#pageHandler(runsPage));
     for (const kind of ["AgentRelease", "FleetDeployment", "TaskSchedule"] as const) {
-      app.get(KIND_PATHS[kind], this.#page((visit) => listPage(visit, kind)));
+      app.get(KIND_PATHS[kind], this.#pageHandler((visit) => listPage(visit, kind)));
     }
     for (const kind of RESOURCE_KINDS) {
       app.get(
         `${KIND_PATHS[kind]}/:name`,
-        this.#page((visit, c) => resourcePage(visit, kind, c.req.param("name") ?? "")),
+        this.#pageHandler((visit, c) => resourcePage(visit, kind, c.req.param("name") ?? "")),
       );
     }
     if (personal) this.#addActions(app, personal.run);
-    app.notFound(this.#page(() => messagePage(404, "Not found", "There is no such page.")));
+    app.notFound(this.#pageHandler(() => messagePage(404, "Not found", "There is no such page.")));
     app.onError(async (error, c) => {
       log.state("page", "cannot show a page", { error: errorText(error) }, "error");
       return await this.#respond(c, messagePage(500, "Cannot show this page", errorText(error)));
@@ -169,7 +169,7 @@ export class Dashboard implements AsyncDisposable {
     const tooLarge = `Cannot accept a form of more than ${DASHBOARD_FORM_MAX_BYTES} bytes: use 'fleetctl apply -f'\n`;
     app.post(
       "*",
-      ownFormsOnly,
+      requireSameOrigin,
       bodyLimit({ maxSize: DASHBOARD_FORM_MAX_BYTES, onError: (c) => c.text(tooLarge, 413) }),
     );
     // The second half of a double click gets the answer to the first. Other forms do not wait, because a restart on a
@@ -179,7 +179,7 @@ export class Dashboard implements AsyncDisposable {
       app.on(
         ["GET", "POST"],
         actionPath(action) + (kind ? "/:name" : ""),
-        this.#page(async (visit, c) => {
+        this.#pageHandler(async (visit, c) => {
           const request = { action, run, target: kind && { kind, name: c.req.param("name") ?? "" } };
           if (c.req.method !== "POST") return await actionPage(visit, request);
           const form = new URLSearchParams(await c.req.text());
@@ -192,10 +192,10 @@ export class Dashboard implements AsyncDisposable {
     for (const kind of RESOURCE_KINDS) for (const action of ACTIONS[kind]) add(action, kind);
     for (const action of [START_RUN, APPLY]) add(action);
     add(RESTART, "Device");
-    app.get("/devices/:name/logs", this.#page((visit, c) => logsPage(visit, c.req.param("name") ?? "", run)));
+    app.get("/devices/:name/logs", this.#pageHandler((visit, c) => logsPage(visit, c.req.param("name") ?? "", run)));
   }
 
-  #page(render: (visit: Visit, c: Context) => Page | Promise<Page>): (c: Context) => Promise<Response> {
+  #pageHandler(render: (visit: Visit, c: Context) => Page | Promise<Page>): (c: Context) => Promise<Response> {
     const { personal } = this.#options;
     return async (c) => {
       const visit = this.#live && new Visit(this.#live, new URL(c.req.url), personal !== undefined);

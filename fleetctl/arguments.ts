@@ -72,7 +72,7 @@ export function addDevicesCommand(parent: Command, kind: ResourceKind, phases: r
   const phase = new Option("--phase <phase>", "which devices").choices(phases).default("targets")
     .argParser((value) => parsePhase(value, phases));
   return parent.command("devices").description(`list a ${singular}'s devices and their progress`)
-    .argument("<name>", `${singular} name`, (name) => checkedName(parent, kind, name))
+    .argument("<name>", `${singular} name`, (name) => parseResourceName(parent, kind, name))
     .addOption(phase)
     .addOption(selectorOption()).addOption(outputOption());
 }
@@ -84,7 +84,7 @@ export function collect(value: string, previous: readonly string[] = []): string
 
 /** The parser of a repeatable `--group`. */
 export function collectGroups(command: Command): (group: string, previous?: string[]) => string[] {
-  return (group, previous) => collect(checked(command, () => groupName(group, "--group")), previous);
+  return (group, previous) => collect(decodeArgument(command, () => groupName(group, "--group")), previous);
 }
 
 export function parseTimeout(command: Command, value: string): number {
@@ -138,7 +138,7 @@ export function namedResources(
     return text.slice(text.indexOf("/") + 1);
   });
   if (orHostName && kind === "Device") return { kind, names: names.map((name) => idOrHostName(command, name)) };
-  return { kind, names: names.map((name) => checkedName(command, kind, name)) };
+  return { kind, names: names.map((name) => parseResourceName(command, kind, name)) };
 }
 
 /** Like {@link namedResources}, but requires a name. */
@@ -215,20 +215,20 @@ export function kindOf(command: Command, text: string, { mayBeDevice = false } =
  * Validates a resource's name, given as `NAME` or `KIND/NAME`, and returns the bare name. A name that no resource could
  * have is a usage error, not "not found".
  */
-export function checkedName(command: Command, kind: ResourceKind, given: string, { isNew = false } = {}): string {
+export function parseResourceName(command: Command, kind: ResourceKind, given: string, { isNew = false } = {}): string {
   const [, prefix = "", rest = ""] = /^([^/]*)\/(.*)$/.exec(given) ?? [];
   const name = findKind(prefix) === kind ? rest : given;
   const hint = kind === "Device" && !isNew && HOST_NAME_REGEXP.test(name) ? hostNameHint(name) : "";
-  return checked(command, () => KINDS[kind].name(name, JSON.stringify(name)), (message) => message + hint);
+  return decodeArgument(command, () => KINDS[kind].name(name, JSON.stringify(name)), (message) => message + hint);
 }
 
 /** Validates an argument that names a device by its id or by its host name. */
 export function idOrHostName(command: Command, given: string): string {
-  return HOST_NAME_REGEXP.test(given) ? given : checkedName(command, "Device", given);
+  return HOST_NAME_REGEXP.test(given) ? given : parseResourceName(command, "Device", given);
 }
 
 /** Turns a decoder's error into a usage error. */
-export function checked<T>(command: Command, decode: () => T, reword = (message: string) => message): T {
+export function decodeArgument<T>(command: Command, decode: () => T, reword = (message: string) => message): T {
   try {
     return decode();
   } catch (error) {

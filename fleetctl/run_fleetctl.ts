@@ -39,7 +39,7 @@ import { addWatch } from "./commands/resources/watch.ts";
 import { type ConnectionFlags, DEFAULT_SERVER } from "./connection/settings.ts";
 import { EXIT, EXIT_MEANINGS, type ExitCode, explainError, USAGE_HINT } from "./errors.ts";
 import { addKubectlHabits, addStatusHints, refuseMisplacedVersion } from "./kubectl_habits.ts";
-import { indentedLines } from "./render/description.ts";
+import { indentLines } from "./render/description.ts";
 import { fitHelp } from "./render/help.ts";
 import { sayAside } from "./render/terminal.ts";
 import { CommandRunner, type FleetctlWorld } from "./runner.ts";
@@ -108,7 +108,7 @@ export async function runFleetctl(argv: readonly string[], world: FleetctlWorld)
     if (!isFleetError(error)) throw error;
     if (error.code === "E_OUTPUT_CLOSED") return EXIT.outputClosed;
     const { message, hints, exitCode } = explainError(error, runner.settings);
-    await sayAside(world.terminal, `fleetctl: ${printable(message)}\n${indentedLines(hints.map(printable))}`);
+    await sayAside(world.terminal, `fleetctl: ${printable(message)}\n${indentLines(hints.map(printable))}`);
     return exitCode;
   }
 }

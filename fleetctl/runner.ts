@@ -97,22 +97,22 @@ export class CommandRunner {
   }
 
   /** Runs a command that does not need NATS. */
-  async standalone<Options>(command: Action<Options, FleetctlWorld>, options: NoInfer<Options>): Promise<void> {
-    this.exitCode = await this.interruptible(() => command(options, this.world, this.world.signal));
+  async runStandalone<Options>(command: Action<Options, FleetctlWorld>, options: NoInfer<Options>): Promise<void> {
+    this.exitCode = await this.runInterruptibly(() => command(options, this.world, this.world.signal));
   }
 
-  connected<Options>(command: Action<Options, CommandContext>, options: NoInfer<Options>): Promise<void> {
-    return this.#withFleet((context) => this.interruptible(() => command(options, context, this.world.signal)));
+  runConnected<Options>(command: Action<Options, CommandContext>, options: NoInfer<Options>): Promise<void> {
+    return this.#withFleet((context) => this.runInterruptibly(() => command(options, context, this.world.signal)));
   }
 
-  /** Like {@link connected}, for a command that treats an interrupt as its normal end. */
-  untilInterrupted<Options>(command: Action<Options, CommandContext>, options: NoInfer<Options>): Promise<void> {
+  /** Like {@link runConnected}, for a command that treats an interrupt as its normal end. */
+  runUntilInterrupted<Options>(command: Action<Options, CommandContext>, options: NoInfer<Options>): Promise<void> {
     return this.#withFleet((context) => command(options, context, this.world.signal));
   }
 
   /** Runs a command on the server itself, whose buckets may not exist. */
-  onServer(command: (core: BusCore, settings: ConnectionSettings) => Promise<void>): Promise<void> {
-    return this.interruptible(async () => {
+  runOnServer(command: (core: BusCore, settings: ConnectionSettings) => Promise<void>): Promise<void> {
+    return this.runInterruptibly(async () => {
       this.settings = await this.world.resolveConnection(this.#flags());
       const bus = await openBus(this.settings);
       try {
@@ -124,7 +124,7 @@ export class CommandRunner {
     });
   }
 
-  /** Opens the fleet within {@link onServer}. Disposing of the result leaves the NATS connection open. */
+  /** Opens the fleet within {@link runOnServer}. Disposing of the result leaves the NATS connection open. */
   async fleetOn(core: BusCore): Promise<FleetAccess & Disposable> {
     if (this.settings === undefined) throw new Error("The fleet needs the settings of a connection");
     const fleet = await fleetOnBus(new NatsBus(core), this.settings);
@@ -132,7 +132,7 @@ export class CommandRunner {
   }
 
   /** Runs `work`. On an interrupt, abandons the work and throws the signal's reason. */
-  async interruptible<T>(work: () => Promise<T>): Promise<T> {
+  async runInterruptibly<T>(work: () => Promise<T>): Promise<T> {
     const { signal, terminal } = this.world;
     signal.throwIfAborted();
     const interrupt = Promise.withResolvers<never>();
@@ -160,10 +160,10 @@ export class CommandRunner {
 
   async #withFleet(command: (context: CommandContext) => Promise<ExitCode>): Promise<void> {
     const { terminal, signal } = this.world;
-    const settings = this.settings = await this.interruptible(() => this.world.resolveConnection(this.#flags()));
+    const settings = this.settings = await this.runInterruptibly(() => this.world.resolveConnection(this.#flags()));
     const malformed = new Map<string, string>();
     const onMalformed: OnMalformed = (kind, name, problem) => malformed.set(qualifiedName(kind, name), problem);
-    const connect = () => this.interruptible(() => this.world.openFleet(settings, onMalformed));
+    const connect = () => this.runInterruptibly(() => this.world.openFleet(settings, onMalformed));
     const fleet = await withProgress(terminal, `connecting to ${settings.servers.join(", ")}`, connect);
     try {
       if (fleet.loginInClear) await note(terminal, `warning: your ${CLEAR_LOGIN}; ${CLEAR_LOGIN_HINT}`);

@@ -99,7 +99,7 @@ async function run(configPath: string, observe: boolean, startLog: Logger, signa
       cluster,
       observe: observe ? (line) => print(`${line}\n`) : undefined,
       backupStamp: Deno.env.get("FLEET_BACKUP_STAMP"),
-      observeOnHold: (line) => print(`${line}\n`),
+      observeOnRestoreHold: (line) => print(`${line}\n`),
       connect: (ending) => connect(config, log, ending),
       log,
     }, signal);

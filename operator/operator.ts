@@ -25,7 +25,7 @@ import type { Joins } from "./devices/joins.ts";
 import { Durations } from "./metrics/durations.ts";
 import type { OperatorState } from "./metrics/monitor.ts";
 import { Releases } from "./releases/releases.ts";
-import { recorder } from "./history/records.ts";
+import { createRecorder } from "./history/records.ts";
 import { BrokerTime } from "./runtime/broker_time.ts";
 import { ConnectionKeeper } from "./runtime/connection_keeper.ts";
 import { Interner, MalformedLog } from "./runtime/documents.ts";
@@ -95,7 +95,7 @@ export class Operator {
       clock,
       inform: (source, handlers) => {
         const options = { ...PACING, sliceMs, clock, log };
-        this.#informers.push(new Informer(this.#unreadable.noting(source), handlers, options));
+        this.#informers.push(new Informer(this.#unreadable.track(source), handlers, options));
       },
       queue: (what, reconcile) => this.#addQueue(what, reconcile, sliceMs),
     };
@@ -156,7 +156,7 @@ export class Operator {
       options.joins.onJoin = (id) => this.#devices.onJoin(id);
     }
     this.#tasks = new Tasks({ ...context, ...PACING, settleMs: taskSettleMs, deployments, upgradeTimes });
-    this.#schedules = new Schedules({ ...context, record: recorder(context, "tick") });
+    this.#schedules = new Schedules({ ...context, record: createRecorder(context, "tick") });
     const isCurrent = () => this.state.current;
     this.#sweeper = new Sweeper({ ...context, specs: buckets.specs, deployments, isCurrent });
     this.#compactor = admin && new HeartbeatCompactor(context, admin.space);
@@ -268,7 +268,7 @@ export class Operator {
       const fields = { [what]: key, code, error: errorText(error) };
       log.state(`reconcile ${what} ${key}`, "cannot reconcile", fields, "error");
     };
-    const handle = this.#durations.timed(what, reconcile);
+    const handle = this.#durations.instrument(what, reconcile);
     const concurrency = this.#context.store.namespace === undefined ? NATS_CONCURRENCY : RECONCILE_CONCURRENCY;
     const queue = new WorkQueue({ ...PACING, sliceMs, concurrency, handle, onError, clock });
     this.#queues.set(what, queue);

@@ -23,7 +23,7 @@ import { backoffMs, systemClock } from "../lib/deadline.ts";
 import type { Logger } from "../lib/log.ts";
 import { BucketGroupSource, deviceSpecGroups } from "./cache/group_source.ts";
 import type { OperatorConfig } from "./config.ts";
-import { type AlarmContext, ignoreOutage, keepAlarm } from "./control_plane/alarms.ts";
+import { type AlarmContext, ignoreOutage, maintainAlarm } from "./control_plane/alarms.ts";
 import {
   backupCheck,
   calloutCheck,
@@ -32,14 +32,14 @@ import {
   lossCheck,
   replicaCheck,
 } from "./control_plane/checks.ts";
-import { type Role, takeRole, untilHeld, waitOutHold } from "./control_plane/role.ts";
+import { type Role, stopOnRestoreHold, takeRole, waitOutRestoreHold } from "./control_plane/role.ts";
 import { SettingsClaim } from "./control_plane/shared_settings.ts";
 import { Joins } from "./devices/joins.ts";
 import { listen } from "./metrics/listener.ts";
 import { Monitor } from "./metrics/monitor.ts";
 import { Operator } from "./operator.ts";
 import { BrokerTime } from "./runtime/broker_time.ts";
-import { observing } from "./runtime/observe.ts";
+import { makeReadOnly } from "./runtime/observe.ts";
 import { PACING } from "./runtime/work_queue.ts";
 
 /** How often an operator checks which store is active, in ms. It bounds how long operators on two stores overlap. */
@@ -53,7 +53,7 @@ export interface RunOptions {
   /** Turns on observe mode, and receives each write instead of NATS. */
   readonly observe?: ((line: string) => void) | undefined;
   /** Receives each write while a restore keeps the operator in observe mode. */
-  readonly observeOnHold?: (line: string) => void;
+  readonly observeOnRestoreHold?: (line: string) => void;
   /** The file that each backup touches. */
   readonly backupStamp?: string | undefined;
   /** Connects, however long that takes. Rejects with the signal's reason when it aborts. */
@@ -96,7 +96,7 @@ interface Process extends RunOptions {
   readonly claim: SettingsClaim;
 }
 
-function alarmsOn(bus: Bus, { monitor }: Process): AlarmContext {
+function alarmContextOf(bus: Bus, { monitor }: Process): AlarmContext {
   return { bus, clock: systemClock, raised: monitor.alarms };
 }
 
@@ -109,12 +109,14 @@ async function serveInRole(bus: Bus & BusAdmin, process: Process, signal: AbortS
   while (!signal.aborted) {
     const changed = new AbortController();
     const end = () => changed.abort();
-    const unlessChanged = (error: unknown) => error === changed.signal.reason ? [] : Promise.reject(error);
-    const duties = await startDuties(bus, process, end, AbortSignal.any([signal, changed.signal])).catch(unlessChanged);
+    const ignoreRoleChange = (error: unknown) => error === changed.signal.reason ? [] : Promise.reject(error);
+    const duties = await startDuties(bus, process, end, AbortSignal.any([signal, changed.signal])).catch(
+      ignoreRoleChange,
+    );
     // When one background job ends or fails, stop the others. Wait for all of them before throwing, so that none is
     // still running when the operator changes its role, for example from active to standby.
     await Promise.allSettled(duties.map((duty) => duty.finally(end)));
-    for (const duty of duties) await duty.catch(unlessChanged);
+    for (const duty of duties) await duty.catch(ignoreRoleChange);
   }
 }
 
@@ -125,40 +127,40 @@ async function serveInRole(bus: Bus & BusAdmin, process: Process, signal: AbortS
 async function startDuties(
   bus: Bus & BusAdmin,
   process: Process,
-  onHold: () => void,
+  onRestoreHold: () => void,
   signal: AbortSignal,
 ): Promise<Promise<void>[]> {
-  const { claim, cluster, config: { fleetSize, replicas }, log, monitor, observeOnHold = () => {} } = process;
-  const alarms = alarmsOn(bus, process);
-  const hold = await untilDone("reach JetStream", () => bus.restoreHold(), log, signal);
+  const { claim, cluster, config: { fleetSize, replicas }, log, monitor, observeOnRestoreHold = () => {} } = process;
+  const alarms = alarmContextOf(bus, process);
+  const hold = await retryUntilDone("reach JetStream", () => bus.restoreHold(), log, signal);
   monitor.bus = hold === "none" ? undefined : bus;
   if (hold !== "none") {
     log.warn("NATS was restored from a backup: only observing until 'fleetctl nats resume'", { hold });
     // The observer gets a monitor of its own, so that an operator on hold does not report itself ready.
-    const observer = { ...process, observe: observeOnHold, monitor: new Monitor() };
+    const observer = { ...process, observe: observeOnRestoreHold, monitor: new Monitor() };
     return [
-      waitOutHold(bus, hold, () => bus.ensureBuckets(BUCKET_SPECS, fleetSize, replicas), signal),
-      keepAlarm(alarms, "hold", () => ({ hold }), signal),
+      waitOutRestoreHold(bus, hold, () => bus.ensureBuckets(BUCKET_SPECS, fleetSize, replicas), signal),
+      maintainAlarm(alarms, "hold", () => ({ hold }), signal),
       ...hold === "restored"
-        ? [serve(bus, bus, observer, signal), followJoins(joinsOn(bus, bus, undefined, log), alarms, signal)]
+        ? [serve(bus, bus, observer, signal), followJoins(createJoins(bus, bus, undefined, log), alarms, signal)]
         : [],
     ];
   }
-  const admin = untilHeld(bus, onHold);
+  const admin = stopOnRestoreHold(bus, onRestoreHold);
   const store = { namespace: cluster?.namespace };
-  const role = await untilDone("create the buckets", () => takeRole(bus, admin, store, claim), log, signal);
-  const outdated = untilOutdated(role, signal);
+  const role = await retryUntilDone("create the buckets", () => takeRole(bus, admin, store, claim), log, signal);
+  const outdated = waitUntilOutdated(role, signal);
   if (role.standby === undefined) {
     return [outdated, ...checkServers(alarms, bus, process, signal), serve(bus, admin, process, signal)];
   }
   monitor.bus = bus;
   log.warn(`standing by: ${role.standby.reason}`, { remedy: role.standby.remedy });
   const alarm = { ...role.standby, since: new Date().toISOString() };
-  return [outdated, keepAlarm(alarms, "standby", () => alarm, signal)];
+  return [outdated, maintainAlarm(alarms, "standby", () => alarm, signal)];
 }
 
 /** Waits until the role is outdated or the signal aborts. */
-async function untilOutdated(role: Role, signal: AbortSignal): Promise<void> {
+async function waitUntilOutdated(role: Role, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     await pause(systemClock, ACTIVE_STORE_POLL_MS, signal);
     if (!signal.aborted && await role.isOutdated().catch(ignoreOutage)) return;
@@ -168,17 +170,22 @@ async function untilOutdated(role: Role, signal: AbortSignal): Promise<void> {
 function* checkServers(alarms: AlarmContext, admin: BusAdmin, { backupStamp, monitor }: Process, signal: AbortSignal) {
   const { bus, clock } = alarms;
   const { servers, unavailable } = admin;
-  yield keepAlarm(alarms, "buckets", () => unavailable?.size ? { unavailable: [...unavailable] } : undefined, signal);
-  yield keepAlarm(alarms, "disk", diskCheck(bus, clock), signal);
-  if (backupStamp !== undefined) yield keepAlarm(alarms, "backup", backupCheck(backupStamp, clock), signal);
+  yield maintainAlarm(
+    alarms,
+    "buckets",
+    () => unavailable?.size ? { unavailable: [...unavailable] } : undefined,
+    signal,
+  );
+  yield maintainAlarm(alarms, "disk", diskCheck(bus, clock), signal);
+  if (backupStamp !== undefined) yield maintainAlarm(alarms, "backup", backupCheck(backupStamp, clock), signal);
   if (servers === undefined) return;
   const heartbeatsCheck = async () => await servers.isReplicatedInMemory(BUCKETS.deviceHeartbeat) ? {} : undefined;
-  yield keepAlarm(alarms, "heartbeats", heartbeatsCheck, signal);
-  yield keepAlarm(alarms, "replicas", replicaCheck(servers, clock), signal);
+  yield maintainAlarm(alarms, "heartbeats", heartbeatsCheck, signal);
+  yield maintainAlarm(alarms, "replicas", replicaCheck(servers, clock), signal);
   const expectsCallout = () => servers.expectsCallout && !unavailable?.has(BUCKETS.logins);
-  yield keepAlarm(alarms, "callout", calloutCheck(bus, clock, expectsCallout), signal);
+  yield maintainAlarm(alarms, "callout", calloutCheck(bus, clock, expectsCallout), signal);
   const onExpiry = (atMs: number | undefined) => monitor.certificateExpiresAtMs = atMs;
-  yield keepAlarm(alarms, "certificate", certificateCheck(servers, clock, onExpiry, signal), signal)
+  yield maintainAlarm(alarms, "certificate", certificateCheck(servers, clock, onExpiry, signal), signal)
     .finally(() => onExpiry(undefined));
 }
 
@@ -193,16 +200,16 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
   monitor.bus = bus;
   // A scheduled run's deadline counts from its creation time, which must not depend on this machine's clock.
   const time = new BrokerTime(bus, systemClock, bounds.staleAfterMs);
-  const store = await untilDone(
+  const store = await retryUntilDone(
     "open the resource store",
     () => openOperatorStore(bus, admin, time, options),
     log,
     signal,
   );
   using _store = { [Symbol.dispose]: () => store.close?.() };
-  const joins = observe === undefined ? joinsOn(bus, admin, store, log) : undefined;
+  const joins = observe === undefined ? createJoins(bus, admin, store, log) : undefined;
   const operator = new Operator({
-    ...(observe === undefined ? { bus, store, admin } : observing({ bus, store }, observe, fleetSize)),
+    ...(observe === undefined ? { bus, store, admin } : makeReadOnly({ bus, store }, observe, fleetSize)),
     buckets,
     time,
     joins,
@@ -222,13 +229,14 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
   using _ = monitor.follow(() => operator.state);
   await Promise.all([
     operator.run(signal),
-    observe === undefined && keepAlarm(alarmsOn(bus, options), "lost", lossCheck(store, () => operator.state), signal),
-    joins && followJoins(joins, alarmsOn(bus, options), signal),
+    observe === undefined &&
+    maintainAlarm(alarmContextOf(bus, options), "lost", lossCheck(store, () => operator.state), signal),
+    joins && followJoins(joins, alarmContextOf(bus, options), signal),
   ]);
   log.info("operator stopped");
 }
 
-function joinsOn(bus: Bus, admin: BusAdmin, store: ResourceStore | undefined, log: Logger): Joins {
+function createJoins(bus: Bus, admin: BusAdmin, store: ResourceStore | undefined, log: Logger): Joins {
   // A denied bucket is not requested, because the server logs each request that it denies.
   const bucket = () =>
     admin.unavailable?.has(BUCKETS.logins)
@@ -238,7 +246,7 @@ function joinsOn(bus: Bus, admin: BusAdmin, store: ResourceStore | undefined, lo
 }
 
 async function followJoins(joins: Joins, alarms: AlarmContext, signal: AbortSignal): Promise<void> {
-  await Promise.all([joins.run(signal), keepAlarm(alarms, "joins", () => joins.alarm(), signal)]);
+  await Promise.all([joins.run(signal), maintainAlarm(alarms, "joins", () => joins.alarm(), signal)]);
 }
 
 /**
@@ -277,7 +285,7 @@ function openOperatorStore(
 }
 
 /** Retries work that needs the broker. Rejects with the signal's reason if it aborts. */
-async function untilDone<T>(what: string, work: () => Promise<T>, log: Logger, signal: AbortSignal): Promise<T> {
+async function retryUntilDone<T>(what: string, work: () => Promise<T>, log: Logger, signal: AbortSignal): Promise<T> {
   for (let failures = 0;; failures++) {
     try {
       return await work();

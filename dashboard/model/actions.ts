@@ -63,7 +63,7 @@ export interface Action<R = never> {
   readonly applies?: (resource: R, nowMs: number) => boolean;
 }
 
-function deletion(kind: ResourceKind, effect: string): Action<unknown> {
+function deleteAction(kind: ResourceKind, effect: string): Action<unknown> {
   return { command: `delete ${KINDS[kind].singular}`, label: "Delete", effect, destructive: true };
 }
 
@@ -119,13 +119,13 @@ const isInService = ({ spec }: Device) => spec.retired === undefined;
 export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf[K]>[] } = {
   AgentRelease: [
     ...rolloutActions("AgentRelease"),
-    deletion("AgentRelease", "Its devices move to the next release by priority, if there is one."),
+    deleteAction("AgentRelease", "Its devices move to the next release by priority, if there is one."),
   ],
   FleetDeployment: [
     ...rolloutActions("FleetDeployment"),
-    deletion("FleetDeployment", "Devices remove its containers."),
+    deleteAction("FleetDeployment", "Devices remove its containers."),
   ],
-  TaskRun: [deletion("TaskRun", "No more devices start it. Its record stays in the history.")],
+  TaskRun: [deleteAction("TaskRun", "No more devices start it. Its record stays in the history.")],
   TaskSchedule: [
     {
       command: "schedule run-now",
@@ -147,7 +147,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       noDryRun: true,
       applies: (schedule) => schedule.spec.suspend === true || activeStop(schedule) !== undefined,
     },
-    deletion("TaskSchedule", "It starts no more runs."),
+    deleteAction("TaskSchedule", "It starts no more runs."),
   ],
   Device: [
     {
@@ -233,7 +233,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
       effect: "It rejoins its groups.",
       applies: (device) => !isInService(device) && device.spec.retired?.revokedAt === undefined,
     },
-    deletion("Device", "Its groups and labels are lost."),
+    deleteAction("Device", "Its groups and labels are lost."),
   ],
 };
 

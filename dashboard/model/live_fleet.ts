@@ -44,7 +44,7 @@ interface Entry {
   dueAtMs: number;
   usedAtMs: number;
   /** Resolves when the running read ends, or has kept pages waiting long enough. */
-  patience?: Promise<void>;
+  boundedWait?: Promise<void>;
 }
 
 export class ReadCache {
@@ -62,10 +62,10 @@ export class ReadCache {
     entry.usedAtMs = this.#clock.monotonicMs();
     if (entry.usedAtMs >= entry.dueAtMs) {
       const ended = new AbortController();
-      entry.patience = pause(this.#clock, DASHBOARD_READ_WAIT_MS, ended.signal);
+      entry.boundedWait = pause(this.#clock, DASHBOARD_READ_WAIT_MS, ended.signal);
       void this.#refresh(entry, load).then(() => ended.abort());
     }
-    await entry.patience;
+    await entry.boundedWait;
     const { problem, result } = entry;
     return {
       value: result?.value as T | undefined,
@@ -184,7 +184,7 @@ export class LiveFleet {
   /** Runs until the signal aborts. */
   async run(signal: AbortSignal): Promise<void> {
     using _ = { [Symbol.dispose]: this.fleet.onConnection((connected) => this.#isConnected = connected) };
-    const running = [this.#keepUp(signal), ...this.#definitions.map((watch) => watch.run(signal))];
+    const running = [this.#pollAndPrune(signal), ...this.#definitions.map((watch) => watch.run(signal))];
     // Devices come last, so that releases and runs are on the page while a large fleet loads.
     await Promise.all(this.#definitions.map(({ synced }) => synced));
     await Promise.all([...running, this.#devices.run(signal)]);
@@ -195,7 +195,7 @@ export class LiveFleet {
       [...this.#definitions, this.#devices].every(({ hasSynced, isCurrent }) => isCurrent || !hasSynced);
   }
 
-  async #keepUp(signal: AbortSignal): Promise<void> {
+  async #pollAndPrune(signal: AbortSignal): Promise<void> {
     const { deploymentTallies, runTallies } = this.view;
     while (!signal.aborted) {
       // To a watch, a frozen server looks like a quiet fleet. Any read tells them apart.

@@ -73,7 +73,7 @@ export class Visit {
   }
 
   /** From the store, and so never behind it. Null if there is none of that name. */
-  async storedResource<K extends ResourceKind>(kind: K, name: string): Promise<ResourceOf[K] | null> {
+  async readStoredResource<K extends ResourceKind>(kind: K, name: string): Promise<ResourceOf[K] | null> {
     return accepts(KINDS[kind].name, name) ? await this.live.fleet.store.get(kind, name) : null;
   }
 
@@ -89,7 +89,10 @@ export class Visit {
     return value;
   }
 
-  async history<T>(key: string, load: (fleet: FleetAccess) => Promise<History<T>>): Promise<readonly T[] | undefined> {
+  async readHistory<T>(
+    key: string,
+    load: (fleet: FleetAccess) => Promise<History<T>>,
+  ): Promise<readonly T[] | undefined> {
     const history = await this.read(key, load);
     if (history?.unreadable.length) {
       this.notes.add(`Unreadable history records are left out, such as ${history.unreadable[0]}`);
@@ -99,12 +102,12 @@ export class Visit {
 
   /** Newest first. */
   endedRuns(): Promise<readonly TaskHistoryRecord[] | undefined> {
-    return this.history("runs", (fleet) => fleet.taskHistory());
+    return this.readHistory("runs", (fleet) => fleet.taskHistory());
   }
 
   /** Those of one name, or of all. */
   rollouts(name?: string, kind: StagedKind = "AgentRelease"): Promise<readonly RolloutHistoryRecord[] | undefined> {
-    return this.history(`rollouts ${kind} ${name ?? ""}`, (fleet) => STAGED[kind].rollouts(fleet, name));
+    return this.readHistory(`rollouts ${kind} ${name ?? ""}`, (fleet) => STAGED[kind].rollouts(fleet, name));
   }
 
   /** Adds the latest heartbeats to one page of devices. */
@@ -165,10 +168,10 @@ export class Visit {
   }
 
   /** Puts the tally of a run or deployment into the view. Returns whether it is there. */
-  async tally(resource: TaskRun | FleetDeployment): Promise<boolean> {
+  async loadTally(resource: TaskRun | FleetDeployment): Promise<boolean> {
     const { view } = this.live;
     const { uid } = resource.kind === "TaskRun" ? resource.metadata : resourceIdentity(resource.metadata);
-    return await this.#check(
+    return await this.#loadIntoView(
       uid,
       (fleet) =>
         resource.kind === "TaskRun" ? readRunTally(view, fleet, resource) : readDeploymentTally(view, fleet, uid),
@@ -179,7 +182,7 @@ export class Visit {
   async unhealthyDeployments(): Promise<ReadonlyMap<string, readonly string[]>> {
     const { view } = this.live;
     const failing = [...view.deployments.values()].filter(({ status }) => status?.failed || status?.unhealthy);
-    const areRead = await Promise.all(failing.map((deployment) => this.tally(deployment)));
+    const areRead = await Promise.all(failing.map((deployment) => this.loadTally(deployment)));
     if (areRead.includes(false) && this.live.isLoaded) {
       this.notes.add("Still reading on which devices containers have failed");
     }
@@ -208,14 +211,14 @@ export class Visit {
     if (!reads.has("control plane")) view.controlPlane = {};
     const [usage, ...checks] = await Promise.all([
       this.read("buckets", (fleet) => fleet.bucketUsage()),
-      this.#check("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs())),
-      this.#check("control plane", (fleet) => readControlPlaneState(view, fleet)),
-      this.#check("deaths", (fleet) => readHarmfulRollouts(view, fleet)),
-      this.#check("changes", (fleet) => readChangesOfSample(view, fleet)),
-      this.#check("images", (fleet) => readImages(view, fleet)),
-      this.#check("undo", (fleet) => readUndoable(view, fleet)),
-      this.#check("pauses", (fleet) => readPauses(view, fleet)),
-      ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view)].map((resource) => this.tally(resource)),
+      this.#loadIntoView("overdue", (fleet) => readOverdueWork(view, fleet, fleet.nowMs())),
+      this.#loadIntoView("control plane", (fleet) => readControlPlaneState(view, fleet)),
+      this.#loadIntoView("deaths", (fleet) => readHarmfulRollouts(view, fleet)),
+      this.#loadIntoView("changes", (fleet) => readChangesOfSample(view, fleet)),
+      this.#loadIntoView("images", (fleet) => readImages(view, fleet)),
+      this.#loadIntoView("undo", (fleet) => readUndoable(view, fleet)),
+      this.#loadIntoView("pauses", (fleet) => readPauses(view, fleet)),
+      ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view)].map((resource) => this.loadTally(resource)),
     ]);
     view.buckets = usage?.found ?? new Map();
     // While cut off, judge as of the last contact. Otherwise every passing deadline would blame the operator.
@@ -224,7 +227,7 @@ export class Visit {
     return { ...report, findings, isComplete: usage !== undefined && checks.every(Boolean) };
   }
 
-  async #check(key: string, fill: (fleet: FleetAccess) => Promise<string | undefined>): Promise<boolean> {
+  async #loadIntoView(key: string, fill: (fleet: FleetAccess) => Promise<string | undefined>): Promise<boolean> {
     return this.live.isLoaded && await this.read(key, async (fleet) => ({ problem: await fill(fleet) })) !== undefined;
   }
 }

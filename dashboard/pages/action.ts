@@ -33,11 +33,11 @@ interface ActionRequest {
  * What the user confirms. Counts may change meanwhile, but another spec, another hold or a removal needs a new
  * confirmation.
  */
-function stampOf(resource: ResourceOf[ResourceKind] | undefined): string {
+function confirmationStamp(resource: ResourceOf[ResourceKind] | undefined): string {
   if (resource === undefined) return "new";
-  const hold = isStaged(resource) ? resource.status?.rollout?.hold?.id : undefined;
+  const rolloutHoldId = isStaged(resource) ? resource.status?.rollout?.hold?.id : undefined;
   const isRemoving = isStaged(resource) && isRemovalPending(resource);
-  return [resource.metadata.uid, resource.metadata.generation, hold, isRemoving].join();
+  return [resource.metadata.uid, resource.metadata.generation, rolloutHoldId, isRemoving].join();
 }
 
 /** Only a `posted` form can change anything. */
@@ -48,8 +48,8 @@ export async function actionPage(
 ): Promise<Page> {
   const { command, destructive, effect, fields = [], label, noDryRun, verb = label } = action;
   const { live } = visit;
-  const resource = target && await visit.storedResource(target.kind, target.name);
-  if (resource === null) return { ...messagePage(404, "Not found", `${target?.name} does not exist.`), isStill: true };
+  const resource = target && await visit.readStoredResource(target.kind, target.name);
+  if (resource === null) return { ...messagePage(404, "Not found", `${target?.name} does not exist.`), isStatic: true };
   const form = posted ?? new URLSearchParams();
   const line = (...flags: string[]) => commandLine(action, target?.name, form, noDryRun ? [] : flags);
   const what = target ? `${verb} ${KINDS[target.kind].singular} ${target.name}` : label;
@@ -66,7 +66,7 @@ export async function actionPage(
   if (inputForm && posted === undefined) return dialog(200, what, effect, inputForm);
   const problem = formProblem(action, form);
   if (problem !== undefined) return failure(problem);
-  if (form.get("confirmed") === stampOf(resource)) {
+  if (form.get("confirmed") === confirmationStamp(resource)) {
     const { ok, text } = await run(line("--yes"));
     const next = target && command.startsWith("delete") ? KIND_PATHS[target.kind] : back;
     return ok
@@ -76,14 +76,17 @@ export async function actionPage(
   const devices = live.isLoaded && live.oldSinceMs === undefined ? live.devices() : undefined;
   const preview = noDryRun ? { ok: true, text: "" } : await run({ ...line("--dry-run"), devices });
   if (!preview.ok) return failure(preview.text);
-  const answers = [...fields.map(({ name }) => [name, form.get(name)] as const), ["confirmed", stampOf(resource)]]
+  const answers = [...fields.map(({ name }) => [name, form.get(name)] as const), [
+    "confirmed",
+    confirmationStamp(resource),
+  ]]
     .map(([name, value]) => h`<input type="hidden" name="${name}" value="${verbatim(value ?? "")}">`);
-  const isOvertaken = form.has("confirmed");
+  const hasChangedSincePreview = form.has("confirmed");
   return dialog(
-    isOvertaken ? 409 : 200,
+    hasChangedSincePreview ? 409 : 200,
     `${what}?`,
     effect,
-    isOvertaken &&
+    hasChangedSincePreview &&
       h`<p class="banner">It has changed since your preview, so this request did nothing. Check again.</p>`,
     output(preview.text),
     h`<p>${copyable(shellText(line().argv))}</p>`,
@@ -92,7 +95,7 @@ export async function actionPage(
 }
 
 function dialog(status: NonNullable<Page["status"]>, title: string, lead: string, ...content: MarkupContent[]): Page {
-  return { title, status, isStill: true, body: h`<div class="panel dialog">${heading(title, lead)}${content}</div>` };
+  return { title, status, isStatic: true, body: h`<div class="panel dialog">${heading(title, lead)}${content}</div>` };
 }
 
 function input({ hint, label, name, required }: ActionField, form: URLSearchParams): MarkupContent {

@@ -17,15 +17,15 @@ import { DEVICE_PROBLEMS, type DeviceProblemCode, deviceProblems, isSilent } fro
 import { type SiteCounts } from "../../fleet/status/fleet_counts.ts";
 import { SITE_LABEL } from "../../fleet/rollout/target.ts";
 import { type AgentState, agentState } from "../model/live_fleet.ts";
-import { cellText, paged, table } from "../parts/blocks.ts";
+import { cellText, paginate, table } from "../parts/blocks.ts";
 import { heading, type Page } from "../parts/layout.ts";
 import {
-  amount,
   DAY_MS,
+  formatCount,
+  formatNumber,
   h,
   link,
   type MarkupContent,
-  number,
   remark,
   resourcePath,
   sitePath,
@@ -62,14 +62,14 @@ const UNPATCHED = [...UNPATCHED_DAYS.map((days) => [`${days}`, `not for ${days} 
 
 type FailedDeployments = ReadonlyMap<string, readonly string[]>;
 
-function containersOf({ metadata }: Device, failed: FailedDeployments): string {
+function containerStateOf({ metadata }: Device, failed: FailedDeployments): string {
   return failed.has(metadata.name) ? "failed" : "fine";
 }
 
 /** The columns of `fleetctl get devices`, plus the problems of a device whose agent is up to date. */
 function deviceColumns(nowMs: number, failed: FailedDeployments): Column<ResourceRow<Device>>[] {
   // Names a metered device's interval. Otherwise it looks wrong that the device is online after minutes of silence.
-  const seen = ({ heartbeatAtMs, status }: ResourceRow<Device>) =>
+  const seenCell = ({ heartbeatAtMs, status }: ResourceRow<Device>) =>
     heartbeatAtMs === undefined
       ? undefined
       : withDetail(age(nowMs - heartbeatAtMs), status?.metered ? "metered" : undefined);
@@ -87,7 +87,7 @@ function deviceColumns(nowMs: number, failed: FailedDeployments): Column<Resourc
   const fitting = KINDS.Device.columns(nowMs).filter(({ title }) => title !== "AGE");
   const site = { ...siteColumn((device: Device) => device), isSparse: true };
   return [...fitting, site].map((column): Column<ResourceRow<Device>> => {
-    if (column.title === "SEEN") return { ...column, cell: seen };
+    if (column.title === "SEEN") return { ...column, cell: seenCell };
     if (column.title === "REASON") return { ...column, cell: withProblems(column) };
     // The space lets a line break between two images.
     if (column.title === "IMAGES") {
@@ -126,7 +126,7 @@ export async function devicesPage(visit: Visit): Promise<Page> {
     (!state || agentState(device) === state) && (!liveness || contactOf(device, visit.nowMs) === liveness) &&
     (!health || (device.spec.retired === undefined && deviceStateAt(device, visit.nowMs) === health)) &&
     matches(device) &&
-    (!containers || containersOf(device, failed) === containers) &&
+    (!containers || containerStateOf(device, failed) === containers) &&
     (Number.isNaN(unpatchedSinceMs) || isUnpatchedSince(device, unpatchedSinceMs)) &&
     (!code || view.affectedBy(code).has(device.metadata.name))
   );
@@ -134,7 +134,7 @@ export async function devicesPage(visit: Visit): Promise<Page> {
   const packages = packageQuery === undefined ? undefined : await visit.packageMatches(packageQuery, candidates);
   const found = candidates.filter(({ metadata }) => packages?.matches.has(metadata.name) ?? true);
   const summary = packages?.summary ?? (found.length === 0 ? "No device matches." : undefined);
-  const { pager, rows } = paged(visit, found);
+  const { pager, rows } = paginate(visit, found);
   const list = table(
     "Devices",
     withPackageColumn(deviceColumns(visit.nowMs, failed), packages?.matches),
@@ -142,8 +142,8 @@ export async function devicesPage(visit: Visit): Promise<Page> {
     ({ metadata }) => resourcePath("Device", metadata.name),
   );
   const lead = [
-    found.length < all.length && `${number(found.length)} of `,
-    amount(all.length, "device"),
+    found.length < all.length && `${formatNumber(found.length)} of `,
+    formatCount(all.length, "device"),
     " · ",
     link("/devices?by=site", "by site"),
   ];
@@ -178,7 +178,7 @@ function options(choices: readonly (readonly string[])[], chosen = ""): MarkupCo
 function sitesPage(visit: Visit): Page {
   const trouble = ({ failed, states }: SiteCounts) => failed + states.down + states.silent;
   const sites = visit.live.view.counts.sites(visit.nowMs).sort((a, b) => trouble(b) - trouble(a));
-  const { pager, rows } = paged(visit, sites);
+  const { pager, rows } = paginate(visit, sites);
   const list = table<SiteCounts>(
     "Sites",
     [
@@ -192,7 +192,7 @@ function sitesPage(visit: Visit): Page {
     rows,
     ({ site }) => sitePath(site),
   );
-  const body = h`${heading("Sites", `${amount(sites.length, "site")}, the worst first`)}
+  const body = h`${heading("Sites", `${formatCount(sites.length, "site")}, the worst first`)}
     <div class="panel">${list ?? remark(`No device has the label '${SITE_LABEL}'.`)}${pager}</div>`;
   return { title: "Sites", body };
 }

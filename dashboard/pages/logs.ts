@@ -11,7 +11,7 @@ import { type ActionField, commandLine, type RunCommand, shellText } from "../mo
 import type { Visit } from "../model/visit.ts";
 import { copyable } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
-import { h, link, logsPath, type MarkupContent, remark, resourcePath, verbatim, withTimes } from "../parts/markup.ts";
+import { formatTimes, h, link, logsPath, type MarkupContent, remark, resourcePath, verbatim } from "../parts/markup.ts";
 
 /** Each is an option of `fleetctl logs`, which checks its value. */
 const LIMITS: readonly ActionField[] = [
@@ -30,7 +30,7 @@ const LOGS = {
 };
 
 export async function logsPage(visit: Visit, name: string, run: RunCommand): Promise<Page> {
-  const device = visit.live.view.devices.get(name) ?? await visit.storedResource("Device", name);
+  const device = visit.live.view.devices.get(name) ?? await visit.readStoredResource("Device", name);
   if (device === null) return messagePage(404, "Not found", `There is no device named ${name}.`);
   const [container, host, previous] = ["container", "host", "previous"].map((key) => visit.query(key));
   const form = new URLSearchParams(visit.url.searchParams);
@@ -67,11 +67,13 @@ export async function logsPage(visit: Visit, name: string, run: RunCommand): Pro
     <div class="panel" id="logs">
       <nav class="counts tabs" aria-label="Logs">${tabs}</nav>
       <form class="filter">${inputs}<button class="button primary">Read again</button></form>
-      ${notes.split("\n").map((note) => note && h`<p class="banner">${withTimes(note.replace(/^fleetctl: /, ""))}</p>`)}
+      ${
+    notes.split("\n").map((note) => note && h`<p class="banner">${formatTimes(note.replace(/^fleetctl: /, ""))}</p>`)
+  }
       ${(ok || output !== "") && logLines(output)}
       <p>${copyable(shellText(command.argv))}</p>
     </div>`;
-  return { title, body, isStill: true, status: ok ? 200 : 422 };
+  return { title, body, isStatic: true, status: ok ? 200 : 422 };
 }
 
 function logLines(output: string): MarkupContent {

@@ -16,13 +16,13 @@ import { findingCard, foldedFinding } from "../parts/blocks.ts";
 import { curveChart, isMoving, progressLine } from "../parts/curves.ts";
 import { heading, type Page } from "../parts/layout.ts";
 import {
-  amount,
   DAY_MS,
   endedRunPath,
+  formatCount,
+  formatNumber,
   h,
   link,
   type MarkupContent,
-  number,
   panel,
   parseSubject,
   READING,
@@ -43,17 +43,19 @@ export async function nowPage(visit: Visit): Promise<Page> {
   const { urgent = [], later = [] } = Object.groupBy(report.findings, ({ urgent }) => urgent ? "urgent" : "later");
   const cards = (findings: Finding[], card = findingCard) => [
     findings.slice(0, SHOWN_MAX.findings).map((finding) => card(visit, finding)),
-    omitted(findings.length - SHOWN_MAX.findings),
+    omissionRemark(findings.length - SHOWN_MAX.findings),
   ];
   const laterCard = report.findings.length > SHOWN_MAX.unfolded ? foldedFinding : findingCard;
   const title = titleOf(visit, report);
   const online = report.devices === 0
     ? `A device appears in the fleet when its agent first reports. ${IF_IT_HAD_DEVICES}.`
-    : `${number(report.liveness.Online)} of ${amount(report.devices, "device")} online${statesText(report, number)}.`;
+    : `${formatNumber(report.liveness.Online)} of ${formatCount(report.devices, "device")} online${
+      statesText(report, formatNumber)
+    }.`;
   const lead = [
     later.length > 0 &&
     [
-      link("#can-wait-until-morning", `${amount(later.length, urgent.length > 0 ? "other" : "thing")} can wait`),
+      link("#can-wait-until-morning", `${formatCount(later.length, urgent.length > 0 ? "other" : "thing")} can wait`),
       " until morning. ",
     ],
     visit.live.isLoaded && online,
@@ -63,7 +65,7 @@ export async function nowPage(visit: Visit): Promise<Page> {
       <div>
         ${urgent.length > 0 && h`<section id="urgent"><h2 class="unseen">Urgent</h2>${cards(urgent)}</section>`}
         ${later.length > 0 && panel("Can wait until morning", cards(later, laterCard))}
-        ${panel("Under way", await underWay(visit, report))}
+        ${panel("Under way", await renderUnderWay(visit, report))}
       </div>
       <div>${[
     fleetPanel(visit, report),
@@ -82,11 +84,11 @@ function titleOf({ live, notes }: Visit, report: FindingsReport): string {
   return headline(report, notes.size > 0 || live.isStoreUnused || live.view.unreadable.size > 0).text;
 }
 
-function omitted(count: number): MarkupContent {
-  return count > 0 && remark(`And ${number(count)} more, which 'fleetctl status' lists.`);
+function omissionRemark(count: number): MarkupContent {
+  return count > 0 && remark(`And ${formatNumber(count)} more, which 'fleetctl status' lists.`);
 }
 
-async function underWay(visit: Visit, { at, underWay }: FindingsReport): Promise<MarkupContent> {
+async function renderUnderWay(visit: Visit, { at, underWay }: FindingsReport): Promise<MarkupContent> {
   const { isLoaded, view } = visit.live;
   if (!isLoaded) {
     // Curves need the devices, but the operator's counts are already here.
@@ -108,7 +110,7 @@ async function underWay(visit: Visit, { at, underWay }: FindingsReport): Promise
     lines.map((one) => progressLine(one, nowMs)),
     // A release can take weeks, which must not flatten tonight's curves.
     curves.length > 0 && curveChart(curves, nowMs, DAY_MS / 2),
-    omitted(underWay.length - lines.length - curves.length),
+    omissionRemark(underWay.length - lines.length - curves.length),
   ];
 }
 
@@ -122,12 +124,14 @@ function fleetPanel(
 ): MarkupContent {
   return view.devices.size > 0 && panel(
     "The fleet",
-    shares(AGENT_STATES.map(([state, text, style]) => [`agent ${text}`, style, states.get(state) ?? 0, { state }])),
-    shares(DEVICE_STATES.map((health) => [health, STATE_STYLES[health], report.states[health], { health }])),
+    renderShares(
+      AGENT_STATES.map(([state, text, style]) => [`agent ${text}`, style, states.get(state) ?? 0, { state }]),
+    ),
+    renderShares(DEVICE_STATES.map((health) => [health, STATE_STYLES[health], report.states[health], { health }])),
   );
 }
 
-function shares(all: readonly Share[]): MarkupContent {
+function renderShares(all: readonly Share[]): MarkupContent {
   const parts = all.filter(([, , count]) => count > 0);
   const total = parts.reduce((sum, [, , count]) => sum + count, 0);
   let x = 0;
@@ -138,7 +142,9 @@ function shares(all: readonly Share[]): MarkupContent {
     return h`<rect class="${style}" x="${(x - width).toFixed(1)}%" width="${width.toFixed(1)}%" height="14"/>`;
   });
   const items = parts.map(([text, style, count, query]) =>
-    h`<li><a href="${withQuery("/devices", query)}"><i class="${style}"></i>${text} <b>${number(count)}</b></a></li>`
+    h`<li><a href="${withQuery("/devices", query)}"><i class="${style}"></i>${text} <b>${
+      formatNumber(count)
+    }</b></a></li>`
   );
   return h`<svg class="bar" height="14" aria-hidden="true">${segments}</svg><ul class="shares">${items}</ul>`;
 }
@@ -153,8 +159,8 @@ function sitesPanel({ sites }: FindingsReport): MarkupContent {
   const trouble = ({ devices, failed, states: { down, silent } }: SiteCounts) =>
     Math.max(failed, down + silent) / devices;
   const text = ({ devices, failed, states: { down, silent } }: SiteCounts) =>
-    `${amount(devices, "device")}: ${number(down)} down, ${number(silent)} silent, ${
-      amount(failed, "failed agent upgrade")
+    `${formatCount(devices, "device")}: ${formatNumber(down)} down, ${formatNumber(silent)} silent, ${
+      formatCount(failed, "failed agent upgrade")
     }`;
   const worstFirst = sites.toSorted((a, b) => trouble(b) - trouble(a));
   const tiles = worstFirst.slice(0, SHOWN_MAX.siteTiles).map((site) => {
@@ -184,7 +190,7 @@ function nextPanel({ nowMs }: Visit, { upcoming }: FindingsReport): MarkupConten
   return panel(
     "Coming next",
     items.length === 0 ? remark("Nothing is scheduled.") : h`<ul class="rows">${items}</ul>`,
-    omitted(upcoming.length - items.length),
+    omissionRemark(upcoming.length - items.length),
   );
 }
 
@@ -193,11 +199,11 @@ function endedPanel({ nowMs }: Visit, ended: readonly TaskHistoryRecord[] | unde
   const items = ended.slice(0, SHOWN_MAX.runs).map((run) => {
     const [style, sign] = runMark(run);
     const outcome = run.phase === "Complete"
-      ? `all ${number(run.targets)} succeeded in ${age(Date.parse(run.completedAt) - Date.parse(run.createdAt))}`
-      : `${number(run.succeeded)} of ${number(run.targets)} succeeded; ${
+      ? `all ${formatNumber(run.targets)} succeeded in ${age(Date.parse(run.completedAt) - Date.parse(run.createdAt))}`
+      : `${formatNumber(run.succeeded)} of ${formatNumber(run.targets)} succeeded; ${
         reasonsText(run.reasons?.slice(0, 1)) ?? run.reason
       }`;
-    const leftOut = run.incapable > 0 && `; ${number(run.incapable)} left out`;
+    const leftOut = run.incapable > 0 && `; ${formatNumber(run.incapable)} left out`;
     return h`<li>${link(endedRunPath(run), run.name)} ${time(run.completedAt, nowMs)}
       <small><b class="${style}" aria-hidden="true">${sign}</b> ${outcome}${leftOut}</small></li>`;
   });

@@ -31,17 +31,17 @@ import {
   TASK_PHASE_NAMES,
   taskDeviceColumns,
 } from "../../fleet/tasks/device_list.ts";
-import { cellText, paged, table } from "../parts/blocks.ts";
+import { cellText, paginate, table } from "../parts/blocks.ts";
 import { type Curve, curveChart, isMoving } from "../parts/curves.ts";
 import {
-  amount,
-  capitalized,
+  capitalize,
   endedRunPath,
   foldedPanel,
+  formatCount,
+  formatNumber,
   h,
   link,
   type MarkupContent,
-  number,
   panel,
   READING,
   remark,
@@ -61,7 +61,7 @@ export async function releaseProgress(visit: Visit, release: AgentRelease): Prom
     const record = rolloutOf(release, await visit.rollouts(name) ?? []);
     const { at, failed = 0 } = record?.progress.at(-1) ?? {};
     return record &&
-      await outcome(visit, {
+      await renderProgress(visit, {
         ...activity,
         ...record,
         state: "Replaced",
@@ -71,7 +71,7 @@ export async function releaseProgress(visit: Visit, release: AgentRelease): Prom
       });
   }
   const endedAt = counts.pending + counts.upgrading === 0 ? activity.progress.at(-1)?.at : undefined;
-  return await outcome(visit, { ...activity, endedAt, waves: release.status?.rollout?.waves }, {
+  return await renderProgress(visit, { ...activity, endedAt, waves: release.status?.rollout?.waves }, {
     counts: (["targets", ...TARGET_STATES] as const).map((state) => [kebab(state), counts[state]]),
     inPhase: (phase) =>
       devicesInPhase(live.devices(), name, phase, {}).map((device) => ({ deviceId: device.metadata.name, device })),
@@ -95,7 +95,7 @@ export async function runProgress(visit: Visit, run: TaskRun): Promise<MarkupCon
       };
     }),
     visit.endedRuns(),
-    visit.tally(run),
+    visit.loadTally(run),
   ]);
   const activity = runActivity(visit.live.view, run, visit.nowMs);
   // The history record is preferred, because it also counts devices that never answered, and outlives the devices'
@@ -103,10 +103,10 @@ export async function runProgress(visit: Visit, run: TaskRun): Promise<MarkupCon
   const { progress = activity.progress, reasons = activity.reasons } = history?.find(({ runId }) => runId === uid) ??
     {};
   const curve = { ...activity, progress, reasons, endedAt: status?.completedAt };
-  if (listing === undefined) return [await outcome(visit, curve), panel("Devices", READING)];
+  if (listing === undefined) return [await renderProgress(visit, curve), panel("Devices", READING)];
   const inPhase = (phase: string) =>
     phase === "left-out" ? listing.leftOut : listing.targets.filter((target) => isInPhase(target, phase, run));
-  return await outcome(visit, curve, {
+  return await renderProgress(visit, curve, {
     counts: TASK_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
     inPhase,
     failure: (target) =>
@@ -117,7 +117,7 @@ export async function runProgress(visit: Visit, run: TaskRun): Promise<MarkupCon
 
 export function endedRunProgress(visit: Visit, run: TaskHistoryRecord): Promise<MarkupContent> {
   const { completedAt: endedAt, createdAt: startedAt, expiresAt: deadline, name, reason: state } = run;
-  return outcome(visit, {
+  return renderProgress(visit, {
     progress: [],
     reasons: [],
     ...run,
@@ -134,7 +134,7 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
   const { uid } = resourceIdentity(deployment.metadata);
   const [listing] = await Promise.all([
     visit.read(`targets ${uid}`, (fleet) => fleet.deployments({ deploymentId: uid })),
-    visit.tally(deployment),
+    visit.loadTally(deployment),
   ]);
   if (listing === undefined || !visit.live.view.deploymentTallies.has(uid)) return panel("Progress", READING);
   const targets = targetsOfDeployment(deployment, listing.found, visit.live.view.devices);
@@ -143,7 +143,7 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
   const [succeeded, failed] = [inPhase("ready").length, inPhase("failed").length];
   const endedAt = succeeded === targets.length ? activity.progress.at(-1)?.at : undefined;
   const waves = deployment.status?.rollout?.waves;
-  return await outcome(visit, { ...activity, targets: targets.length, succeeded, failed, endedAt, waves }, {
+  return await renderProgress(visit, { ...activity, targets: targets.length, succeeded, failed, endedAt, waves }, {
     counts: DEPLOYMENT_PHASE_NAMES.map((phase) => [phase, inPhase(phase).length]),
     inPhase,
     failure: ({ state, status }) => state === "failed" && reportedValue(status)?.reason,
@@ -152,7 +152,7 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
 }
 
 /** @param devices Undefined if they are no longer known */
-async function outcome<T extends { readonly deviceId: string }>(
+async function renderProgress<T extends { readonly deviceId: string }>(
   visit: Visit,
   curve: Curve & { readonly waves?: readonly WaveStatus[] | undefined },
   devices?: Targets<T>,
@@ -163,15 +163,15 @@ async function outcome<T extends { readonly deviceId: string }>(
     const path = devices ? `${withQuery(url.pathname, { reason })}#devices` : undefined;
     const example = deviceId && withDetail(deviceId, familiarName(visit.live.view.devices.get(deviceId)));
     const percent = Math.ceil(100 * count / (reasons[0]?.devices ?? count));
-    return h`<li><b>${link(path, `${reason} on ${amount(count, "device")}`)}</b>
+    return h`<li><b>${link(path, `${reason} on ${formatCount(count, "device")}`)}</b>
       <svg height="6" aria-hidden="true"><rect class="failure" width="${percent}%" height="6" rx="3"/></svg>
       ${deviceId && h`<small>${link(resourcePath("Device", deviceId), example)}${error && `: ${error}`}</small>`}</li>`;
   });
-  const trait = common && h`<p>${number(common.failed)} of the failed devices have <b>${common.trait}</b>,
-    against ${number(common.succeeded)} of those that succeeded. ${
-    amount(common.unfinished, "such device")
+  const trait = common && h`<p>${formatNumber(common.failed)} of the failed devices have <b>${common.trait}</b>,
+    against ${formatNumber(common.succeeded)} of those that succeeded. ${
+    formatCount(common.unfinished, "such device")
   } still to go.</p>`;
-  const waves = curve.endedAt === undefined && curve.waves?.map((wave) => h`<p>${capitalized(waveText(wave))}</p>`);
+  const waves = curve.endedAt === undefined && curve.waves?.map((wave) => h`<p>${capitalize(waveText(wave))}</p>`);
   const findings = await visit.findingsAbout(curve.subject);
   const isCurveShown = curve.endedAt !== undefined || isMoving(curve, nowMs);
   const progress = targets > 0 && (isCurveShown ? panel : foldedPanel)("Progress", waves, curveChart([curve], nowMs));
@@ -195,11 +195,11 @@ const FAILED_PHASES = ["failed", "rolled-back", "quarantined", "lost", "late", "
 /** A longer list would bury the rest of the page, so it is shown only once the user has chosen a count. */
 const UNASKED_ROWS_MAX = 20;
 
-/** @param said The lines of the findings above the list */
+/** @param findingLines The lines of the findings above the list */
 async function deviceList<T extends { readonly deviceId: string }>(
   visit: Visit,
   { columns, counts, failure, inPhase }: Targets<T>,
-  said: readonly string[],
+  findingLines: readonly string[],
 ): Promise<MarkupContent> {
   const { live, nowMs, url } = visit;
   const reason = visit.query("reason");
@@ -211,14 +211,14 @@ async function deviceList<T extends { readonly deviceId: string }>(
     h`<a href="${withQuery(url.pathname, { phase: name })}#devices" data-key="${name}" ${
       name === phase && !reason && h`aria-current="true"`
     }>
-      <b class="${FAILED_PHASES.includes(name) && "bad"}">${number(count)}</b> ${name}</a>`
+      <b class="${FAILED_PHASES.includes(name) && "bad"}">${formatNumber(count)}</b> ${name}</a>`
   );
   const tabs = h`<nav class="counts" aria-label="Devices by phase">${links}</nav>`;
   if (phase === undefined) return panel("Devices", tabs, remark("Choose a count to list its devices."));
   const found = inPhase(phase).filter((target) => !reason || (failure(target) ?? "Unknown") === reason);
   const deviceOf = ({ deviceId }: T) => live.view.devices.get(deviceId);
   const sorted = sortedBySiteAndHost(found, deviceOf);
-  const { pager, rows } = paged(visit, sorted, "#devices", chosen ? undefined : UNASKED_ROWS_MAX);
+  const { pager, rows } = paginate(visit, sorted, "#devices", chosen ? undefined : UNASKED_ROWS_MAX);
   const devices = await visit.deviceRows(rows.flatMap((row) => deviceOf(row) ?? []));
   const byName = new Map(devices.map((device) => [device.metadata.name, device]));
   const liveness = livenessColumns<T>(nowMs, ({ deviceId }) => byName.get(deviceId));
@@ -227,21 +227,23 @@ async function deviceList<T extends { readonly deviceId: string }>(
     ...hostAndSiteColumns(deviceOf),
     ...columns(liveness, nowMs),
   ];
-  const shown = all.map((column) => column.title === "ERROR" ? withoutRepeats(column, said) : column);
+  const shown = all.map((column) => column.title === "ERROR" ? withoutRepeats(column, findingLines) : column);
   const list = table("Devices", shown, rows, ({ deviceId }) => resourcePath("Device", deviceId));
   return panel(
     "Devices",
     tabs,
-    reason && h`<h3>${amount(found.length, "device")} failed with ${reason}</h3>`,
+    reason && h`<h3>${formatCount(found.length, "device")} failed with ${reason}</h3>`,
     list ?? remark("No device matches."),
     pager,
   );
 }
 
-function withoutRepeats<T>(column: Column<T>, said: readonly string[]): Column<T> {
+function withoutRepeats<T>(column: Column<T>, findingLines: readonly string[]): Column<T> {
   const cell = (row: T) => {
     const error = cellText(column.cell(row));
-    return error && said.some((line) => line.endsWith(`: ${error}`)) ? toned("as above", "faint") : column.cell(row);
+    return error && findingLines.some((line) => line.endsWith(`: ${error}`))
+      ? toned("as above", "faint")
+      : column.cell(row);
   };
   return { ...column, cell };
 }

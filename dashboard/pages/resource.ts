@@ -33,15 +33,15 @@ import {
   controls,
   description,
   findingCard,
-  paged,
+  paginate,
   table,
 } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
 import {
-  amount,
-  capitalized,
+  capitalize,
   endedRunPath,
   foldedPanel,
+  formatCount,
   h,
   link,
   logsPath,
@@ -128,13 +128,13 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   const fields = new Map(blocks.flatMap((block) => "fields" in block ? block.fields : []));
   const awaited = isStaged(resource) && shortWaitingText(awaitedBy(resource));
   const lead = [
-    capitalized(word),
+    capitalize(word),
     [" ", knownAs(resource)],
     leadFields.map((field) => fields.get(field) && [" · ", cell(fields.get(field))]),
     awaited && ` · waits for ${awaited}`,
   ];
-  const isUnsaid = ([field]: Field) => field !== "Name" && !leadFields.includes(field);
-  const details = blocks.map((block) => "fields" in block ? { fields: block.fields.filter(isUnsaid) } : block);
+  const isDetailField = ([field]: Field) => field !== "Name" && !leadFields.includes(field);
+  const details = blocks.map((block) => "fields" in block ? { fields: block.fields.filter(isDetailField) } : block);
   // A finding says what to do, so the advice would mostly repeat it.
   const advice = described && advicePanel(visit, described.advice, findings.length > 0 ? foldedPanel : panel);
   const logs = kind === "Device" && h`<a class="button" href="${logsPath(name)}">Logs</a>`;
@@ -212,10 +212,10 @@ export async function listPage(visit: Visit, kind: ResourceKind): Promise<Page> 
   const newestFirst = [...visit.live.resources(kind).values()].sort((a, b) =>
     Date.parse(b.metadata.creationTimestamp) - Date.parse(a.metadata.creationTimestamp)
   );
-  const { pager, rows } = paged(visit, newestFirst);
-  const title = capitalized(plural);
+  const { pager, rows } = paginate(visit, newestFirst);
+  const title = capitalize(plural);
   const body = h`${
-    heading(title, `${amount(newestFirst.length, singular)}. Each is ${summary}.`, controls(visit, [APPLY]))
+    heading(title, `${formatCount(newestFirst.length, singular)}. Each is ${summary}.`, controls(visit, [APPLY]))
   }
     <div class="panel">${await resourceTable(visit, kind, rows) ?? remark(`None yet; ${emptyHint}.`)}${pager}</div>`;
   return { title, body };
@@ -262,7 +262,7 @@ async function upgradePhases(visit: Visit, { metadata: { name }, status }: Devic
 async function rolloutHistory(visit: Visit, kind: StagedKind, name: string, exists: boolean): Promise<MarkupContent> {
   const [rollouts, changes] = await Promise.all([
     visit.rollouts(name, kind),
-    visit.history(`changes ${kind} ${name}`, (fleet) => STAGED[kind].changes(fleet, name)),
+    visit.readHistory(`changes ${kind} ${name}`, (fleet) => STAGED[kind].changes(fleet, name)),
   ]);
   if (rollouts === undefined || changes === undefined) return READING;
   if (rollouts.length + changes.length === 0) return undefined;
@@ -272,11 +272,11 @@ async function rolloutHistory(visit: Visit, kind: StagedKind, name: string, exis
 
 async function scheduleHistory(visit: Visit, name: string): Promise<MarkupContent> {
   const [ticks, runs] = await Promise.all([
-    visit.history(`ticks ${name}`, (fleet) => fleet.ticks(name)),
+    visit.readHistory(`ticks ${name}`, (fleet) => fleet.ticks(name)),
     visit.endedRuns(),
   ]);
   if (ticks === undefined || runs === undefined) return READING;
-  const { pager, rows } = paged(visit, tickOutcomes(ticks, runs), "#history", DASHBOARD_RUNS_MAX);
+  const { pager, rows } = paginate(visit, tickOutcomes(ticks, runs), "#history", DASHBOARD_RUNS_MAX);
   const list = table(
     "Ticks",
     TICK_COLUMNS,

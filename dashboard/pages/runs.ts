@@ -13,15 +13,15 @@ import { activeStop } from "../../fleet/schedules/schedule_plan.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { START_RUN } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
-import { controls, paged, table } from "../parts/blocks.ts";
+import { controls, paginate, table } from "../parts/blocks.ts";
 import { heading, type Page } from "../parts/layout.ts";
 import {
-  amount,
   endedRunPath,
+  formatCount,
+  formatNumber,
   h,
   link,
   type MarkupContent,
-  number,
   panel,
   READING,
   remark,
@@ -48,7 +48,7 @@ const failures = (runs: readonly Run[]) => runs.filter(({ phase }) => phase === 
 
 export async function runsPage(visit: Visit): Promise<Page> {
   const { live: { view }, nowMs } = visit;
-  const [history, ticks] = await Promise.all([visit.endedRuns(), visit.history("ticks", (fleet) => fleet.ticks())]);
+  const [history, ticks] = await Promise.all([visit.endedRuns(), visit.readHistory("ticks", (fleet) => fleet.ticks())]);
   const ended = history ?? [];
   const active = [...view.runs.values()].filter(({ status }) => status?.completedAt === undefined);
   const scheduleOf = new Map(ticks?.map(({ name, run }) => [run, name]));
@@ -58,17 +58,17 @@ export async function runsPage(visit: Visit): Promise<Page> {
     yearRow(visit, name, bySchedule.get(name) ?? [])
   );
   const month = visit.query("month");
-  const { pager, rows } = paged(
+  const { pager, rows } = paginate(
     visit,
     ended.filter((run) => !month || monthOf(run) === month),
     "#ended-runs",
     DASHBOARD_RUNS_MAX,
   );
   const reboots = ended.length - upgrades(ended).length;
-  const andReboots = reboots === 0 ? "" : ` and ${amount(reboots, "reboot")}`;
+  const andReboots = reboots === 0 ? "" : ` and ${formatCount(reboots, "reboot")}`;
   const lead = history &&
-    `${amount(upgrades(ended).length, "system upgrade")}${andReboots} ended in the past year; ${
-      number(failures(ended).length)
+    `${formatCount(upgrades(ended).length, "system upgrade")}${andReboots} ended in the past year; ${
+      formatNumber(failures(ended).length)
     } failed.`;
   const body = [
     heading("Runs", lead, controls(visit, [START_RUN])),

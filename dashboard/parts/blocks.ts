@@ -13,19 +13,19 @@ import type { ShellCommand } from "../../lib/shell_command.ts";
 import { type Action, actionPath, actionsFor, commandLine, RESTART, shellText } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";
 import {
+  formatNumber,
+  formatTimes,
   h,
   link,
   logsPath,
   type Markup,
   type MarkupContent,
-  number,
   panel,
   parseSubject,
   remark,
   resourcePath,
   time,
   withQuery,
-  withTimes,
 } from "./markup.ts";
 import { withFamiliarNames } from "../../fleet/devices/familiar_names.ts";
 
@@ -34,7 +34,9 @@ const DASHBOARD_ROWS_MAX = 100;
 
 export function cell(value: CellValue): MarkupContent {
   if (value === undefined) return h`<span class="faint">–</span>`;
-  return typeof value === "string" ? withTimes(value) : h`<span class="${value.tone}">${withTimes(value.text)}</span>`;
+  return typeof value === "string"
+    ? formatTimes(value)
+    : h`<span class="${value.tone}">${formatTimes(value.text)}</span>`;
 }
 
 export function cellText(value: CellValue): string | undefined {
@@ -73,7 +75,7 @@ export function table<Row>(
 }
 
 /** The rows that `?page=` selects, and the links to their neighbours. */
-export function paged<Row>(visit: Visit, all: readonly Row[], anchor = "", size = DASHBOARD_ROWS_MAX) {
+export function paginate<Row>(visit: Visit, all: readonly Row[], anchor = "", size = DASHBOARD_ROWS_MAX) {
   const { pathname, searchParams } = visit.url;
   const last = Math.max(1, Math.ceil(all.length / size));
   // A list can shrink while somebody is on its last page.
@@ -84,7 +86,9 @@ export function paged<Row>(visit: Visit, all: readonly Row[], anchor = "", size 
     h`<a class="button" href="${
       withQuery(pathname, { ...Object.fromEntries(searchParams), page: `${to}` })
     }${anchor}">${text}</a>`;
-  const range = `${number((page - 1) * size + 1)}–${number((page - 1) * size + rows.length)} of ${number(all.length)}`;
+  const range = `${formatNumber((page - 1) * size + 1)}–${formatNumber((page - 1) * size + rows.length)} of ${
+    formatNumber(all.length)
+  }`;
   return {
     rows,
     pager: last > 1 && h`<p class="pager">${range} ${step(page - 1, "Previous")} ${step(page + 1, "Next")}</p>`,
@@ -99,13 +103,13 @@ export function description(
 ): MarkupContent {
   return blocks.map((block) => {
     const title = "title" in block ? block.title : "Details";
-    const content = contents("title" in block ? block.blocks : [block], title, controlsOf);
+    const content = renderBlocks("title" in block ? block.blocks : [block], title, controlsOf);
     const hint = "hint" in block && block.hint && remark(block.hint);
     return content.length > 0 && frame(title, hint, content);
   });
 }
 
-function contents(
+function renderBlocks(
   blocks: readonly Block[],
   label: string,
   controlsOf?: RowControls<readonly CellValue[]>,
@@ -119,7 +123,7 @@ function contents(
       return fields.length > 0 &&
         h`<dl>${fields.map(([name, value]) => h`<dt>${name}</dt><dd>${cell(value)}</dd>`)}</dl>`;
     }
-    const inner = contents(block.blocks, block.title);
+    const inner = renderBlocks(block.blocks, block.title);
     return inner.length > 0 && h`<h3>${block.title}</h3>${inner}`;
   }).filter(Boolean);
 }
@@ -130,13 +134,13 @@ export function lines(texts: readonly string[]): Markup {
 
 export function advicePanel(visit: Visit, advice: readonly Advice[], frame = panel): MarkupContent {
   const item = (step: Step) => {
-    if (typeof step === "string") return h`<li>${withTimes(step)}</li>`;
+    if (typeof step === "string") return h`<li>${formatTimes(step)}</li>`;
     return h`<li>${step.words}: ${link(logsPathOf(visit, step.action), h`<code>${step.command}</code>`)}</li>`;
   };
   return advice.length > 0 &&
     frame(
       "What to do next",
-      advice.map(({ problem, steps }) => h`<h3>${withTimes(problem)}</h3><ol class="steps">${steps.map(item)}</ol>`),
+      advice.map(({ problem, steps }) => h`<h3>${formatTimes(problem)}</h3><ol class="steps">${steps.map(item)}</ol>`),
     );
 }
 
@@ -218,7 +222,7 @@ export function findingCard(visit: Visit, original: Finding): Markup {
     <p class="about">
       ${tag} ${!isOwnPage && h`<span>${word} <b>${link(path, name)}</b></span>`} ${sinceNote(visit, since)}
     </p>
-    <h3>${grouped(what)}</h3>${explanation(visit, finding)}
+    <h3>${formatCountsAndTimes(what)}</h3>${explanation(visit, finding)}
   </article>`;
 }
 
@@ -228,7 +232,7 @@ export function foldedFinding(visit: Visit, original: Finding): Markup {
   const { code, since, subject, what } = finding;
   const { name, path, word } = parseSubject(subject);
   return h`<details class="finding" data-key="${code} ${subject}">
-    <summary>${name && h`<span class="faint">${word}</span> <b>${name}</b>: `}${grouped(what)}</summary>
+    <summary>${name && h`<span class="faint">${word}</span> <b>${name}</b>: `}${formatCountsAndTimes(what)}</summary>
     <p class="about">${path && link(path, `Open ${word} ${name}`)} ${sinceNote(visit, since)}</p>
     ${explanation(visit, finding)}
   </details>`;
@@ -259,8 +263,8 @@ function explanation(visit: Visit, finding: Finding): Markup {
     logs && h`<a class="button" href="${logs}">Show logs</a>`,
     !isCommandNeedless && copyable(command),
   ];
-  return h`<div class="why">${why.map((line) => h`<p>${grouped(line)}</p>`)}</div>
-    <p><b>If nobody acts:</b> ${grouped(next)}</p>
+  return h`<div class="why">${why.map((line) => h`<p>${formatCountsAndTimes(line)}</p>`)}</div>
+    <p><b>If nobody acts:</b> ${formatCountsAndTimes(next)}</p>
     ${answers.some(Boolean) && h`<p class="controls">${answers}</p>`}`;
 }
 
@@ -277,9 +281,11 @@ function subcommandOf({ noun, verb }: SuggestedAction): string {
 }
 
 /** Adds thousands separators to counts. What follows ": " may quote a device, and stays as it is. */
-function grouped(text: string): MarkupContent {
+function formatCountsAndTimes(text: string): MarkupContent {
   const counts = /(?<=^| )[1-9]\d{3,6}(?= (?:of|more|such|that|have|devices)\b)/g;
-  return withTimes(text.replace(/^.*?(?=: |$)/s, (own) => own.replace(counts, (digits) => number(Number(digits)))));
+  return formatTimes(
+    text.replace(/^.*?(?=: |$)/s, (own) => own.replace(counts, (digits) => formatNumber(Number(digits)))),
+  );
 }
 
 /** The page that shows what the finding's command would list. */

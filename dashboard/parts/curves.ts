@@ -6,7 +6,17 @@
  */
 import { shortWaitingText } from "../../fleet/display/waiting_text.ts";
 import type { Activity } from "../../fleet/status/report.ts";
-import { DAY_MS, dayText, h, link, type Markup, type MarkupContent, number, parseSubject, timeText } from "./markup.ts";
+import {
+  DAY_MS,
+  dayText,
+  formatNumber,
+  h,
+  link,
+  type Markup,
+  type MarkupContent,
+  parseSubject,
+  timeText,
+} from "./markup.ts";
 
 export type Curve = Omit<Activity, "estimatedEnd" | "commonTrait"> & Partial<Activity> & {
   /** Default the page of its subject. */
@@ -92,8 +102,10 @@ function caption(
   return h`<figcaption>
     <span><span class="faint">${word}</span> <b>${link(path, name)}</b> <span class="pill">${state}</span></span>
     <span class="figures">
-      <span><b>${Math.floor(100 * succeeded / (targets || 1))}%</b> ${number(succeeded)} of ${number(targets)}</span>
-      ${failed > 0 && h`<a class="bad" href="${path}#devices">${number(failed)} failed</a>`}
+      <span><b>${Math.floor(100 * succeeded / (targets || 1))}%</b> ${formatNumber(succeeded)} of ${
+    formatNumber(targets)
+  }</span>
+      ${failed > 0 && h`<a class="bad" href="${path}#devices">${formatNumber(failed)} failed</a>`}
       ${estimatedEnd && h`<span>ends ${timeText(estimatedEnd, nowMs)} at this pace</span>`}
       ${waitingFor && h`<span>waits for ${shortWaitingText(waitingFor)}</span>`}
       ${isLate && h`<b class="bad">after its deadline</b>`}
@@ -121,10 +133,10 @@ function plot(curve: Curve, axis: TimeAxis, nowMs: number): Markup {
     "first failure": progress.find((point) => point.failed > 0)?.at,
     "deadline": deadline,
   }).flatMap(([what, at]) => at ? `${what} ${timeText(at, nowMs)}` : []);
-  const upright = (style: string, x: number) =>
+  const verticalLine = (style: string, x: number) =>
     h`<line class="${style}" x1="${x}%" x2="${x}%" y1="${TOP}" y2="${HEIGHT}"/>`;
   return h`<svg class="plot" height="${HEIGHT}" role="img" aria-label="${events.join(", ")}">
-    ${axis.ticks.map((atMs) => upright("grid", axis.x(atMs)))}
+    ${axis.ticks.map((atMs) => verticalLine("grid", axis.x(atMs)))}
     <svg viewBox="0 0 100 ${HEIGHT}" preserveAspectRatio="none">
       <path class="grid" d="M0 ${TOP}H100M0 ${BASE}H100"/>
       ${hasTimes && h`<path class="area" d="${line}V${BASE}Z"/><path class="curve" d="${line}"/>`}
@@ -139,7 +151,7 @@ function plot(curve: Curve, axis: TimeAxis, nowMs: number): Markup {
     deadline && !(endedAt && axis.x(deadline) > 100) &&
     marker(axis.x(deadline), `deadline ${timeText(deadline, nowMs)}`, BASE - 6)
   }
-    ${!endedAt && [upright("now", endX), h`<circle cx="${endX}%" cy="${y(succeeded)}" r="4"/>`]}
+    ${!endedAt && [verticalLine("now", endX), h`<circle cx="${endX}%" cy="${y(succeeded)}" r="4"/>`]}
   </svg>`;
 }
 

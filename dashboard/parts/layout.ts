@@ -7,14 +7,14 @@ import { age } from "../../fleet/display/format.ts";
 import { KINDS } from "../../fleet/kinds/registry.ts";
 import { DASHBOARD_OLD_AFTER_MS, DASHBOARD_POLL_MS } from "../model/live_fleet.ts";
 import type { Visit } from "../model/visit.ts";
-import { amount, h, type Markup, type MarkupContent, timeText } from "./markup.ts";
+import { formatCount, h, type Markup, type MarkupContent, timeText } from "./markup.ts";
 
 export interface Page {
   readonly title: string;
   readonly body: MarkupContent;
   readonly status?: 200 | 404 | 409 | 422 | 500 | 503;
   /** A question or its result, which must not change under the reader. */
-  readonly isStill?: true;
+  readonly isStatic?: true;
 }
 
 const TABS = [["/", "Now"], ["/releases", "Releases"], ["/deployments", "Deployments"], ["/runs", "Runs"], [
@@ -44,7 +44,7 @@ export function withRelativeLinks(page: Markup, pathname: string): string {
 }
 
 /** `visit` is undefined if there is no fleet to show. */
-export async function layout({ body, isStill, title }: Page, fleetName: string, visit?: Visit): Promise<Markup> {
+export async function layout({ body, isStatic, title }: Page, fleetName: string, visit?: Visit): Promise<Markup> {
   const findings = (await visit?.report())?.findings ?? [];
   const urgent = findings.filter(({ urgent }) => urgent).length;
   const operator = findings.find(({ code }) => code === "OperatorDown");
@@ -71,7 +71,7 @@ export async function layout({ body, isStill, title }: Page, fleetName: string, 
   <link rel="stylesheet" href="/style.css">
   <script type="module" src="/live.js"></script>
 </head>
-<body ${!isStill && h`data-poll-ms="${DASHBOARD_POLL_MS}" data-timeout-ms="${DASHBOARD_OLD_AFTER_MS}"`}>
+<body ${!isStatic && h`data-poll-ms="${DASHBOARD_POLL_MS}" data-timeout-ms="${DASHBOARD_OLD_AFTER_MS}"`}>
   <div id="offline" role="alert"></div>
   <div id="spoken" class="unseen" role="status"></div>
   <div id="page">
@@ -80,7 +80,7 @@ export async function layout({ body, isStill, title }: Page, fleetName: string, 
       <span class="brand"><img src="/icon.svg" alt="" width="22" height="22">Harmony Fleet</span>
       <nav aria-label="Pages">${tabs}</nav>
       <p class="pulse">${fleetName}${visit && !visit.canAct && " · read-only"}${
-    visit && !isStill && !outage && pulse(visit)
+    visit && !isStatic && !outage && liveIndicator(visit)
   }</p>
     </header>
     <div id="outage" role="alert">${outage}</div>
@@ -90,7 +90,7 @@ export async function layout({ body, isStill, title }: Page, fleetName: string, 
 </html>`;
 }
 
-function pulse({ lagMs, nowMs }: Visit): Markup {
+function liveIndicator({ lagMs, nowMs }: Visit): Markup {
   return h` <span class="live">Live at ${timeText(nowMs, nowMs)} UTC${
     lagMs > 0 && `, details ${age(lagMs)} old`
   }</span>`;
@@ -99,13 +99,13 @@ function pulse({ lagMs, nowMs }: Visit): Markup {
 function* caveats({ live, notes }: Visit): Iterable<string> {
   if (!live.isLoaded) {
     yield `Still reading the fleet: ${
-      amount(live.view.devices.size, "device")
+      formatCount(live.view.devices.size, "device")
     } so far. Counts and lists are incomplete.`;
   }
   if (live.isStoreUnused) yield "This dashboard reads a store or namespace that the operator does not use";
   for (const [kind, problems] of live.unreadable) {
     const [first] = problems.values();
-    if (first) yield `${amount(problems.size, `unreadable ${KINDS[kind].singular}`)} left out. ${first}`;
+    if (first) yield `${formatCount(problems.size, `unreadable ${KINDS[kind].singular}`)} left out. ${first}`;
   }
   yield* notes;
 }

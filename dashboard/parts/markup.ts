@@ -16,9 +16,9 @@ export type MarkupContent = Markup | string | number | false | undefined | reado
 
 /** Escapes every string, and makes visible the characters that could hide or reorder text. */
 export function h(strings: TemplateStringsArray, ...values: MarkupContent[]): Markup {
-  const visible = (value: MarkupContent): MarkupContent =>
-    typeof value === "string" ? printable(value) : Array.isArray(value) ? value.map(visible) : value;
-  return html(strings, ...values.map(visible)) as Markup;
+  const makePrintable = (value: MarkupContent): MarkupContent =>
+    typeof value === "string" ? printable(value) : Array.isArray(value) ? value.map(makePrintable) : value;
+  return html(strings, ...values.map(makePrintable)) as Markup;
 }
 
 /** Escapes markup but keeps every character, for a form value that must come back unchanged. */
@@ -27,16 +27,16 @@ export function verbatim(text: string): Markup {
 }
 
 /** `12,480` */
-export function number(count: number): string {
+export function formatNumber(count: number): string {
   return String(count).replace(/\B(?=(\d{3})+$)/g, ",");
 }
 
 /** `12,480 devices` */
-export function amount(count: number, noun: string): string {
-  return `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
+export function formatCount(count: number, noun: string): string {
+  return `${formatNumber(count)} ${noun}${count === 1 ? "" : "s"}`;
 }
 
-export function capitalized(text: string): string {
+export function capitalize(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
@@ -62,7 +62,7 @@ export function time(at: string, nowMs: number): Markup {
 const INSTANT = /(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z)/;
 
 /** Rewrites the timestamps in a text that was made for a terminal, as in `9 Jun 2025 03:07`. */
-export function withTimes(text: string): MarkupContent {
+export function formatTimes(text: string): MarkupContent {
   return text.split(INSTANT).map((part, index) => {
     const atMs = index % 2 === 0 ? NaN : Date.parse(part);
     if (Number.isNaN(atMs)) return part;

@@ -63,7 +63,7 @@ interface InspectOptions {
   readonly signal: AbortSignal;
 }
 
-interface Fetched {
+interface FetchedArtifact {
   readonly sha256: string;
   readonly sizeBytes: number;
   readonly head: Uint8Array;
@@ -74,7 +74,7 @@ async function fetchWhole(
   url: string,
   sha256: string,
   { report, signal }: InspectOptions,
-): Promise<Fetched> {
+): Promise<FetchedArtifact> {
   const digest = new Sha256Stream(ARTIFACT_MAX_BYTES);
   const head = new Uint8Array(ARTIFACT_HEAD_BYTES);
   for await (const chunk of fetcher.fetch({ url, sha256, maxBytes: ARTIFACT_MAX_BYTES }, signal)) {
@@ -120,14 +120,14 @@ export async function inspectArtifact(text: string, options: InspectOptions): Pr
 }
 
 /** Returns fetch options with a fixed time limit. A device would wait out an outage, but here a person is waiting. */
-function attended({ fetching }: InspectOptions): FetchOptions {
+function interactiveFetchOptions({ fetching }: InspectOptions): FetchOptions {
   return { ...fetching, followsProgress: false };
 }
 
 async function inspectFile(url: string, options: InspectOptions): Promise<Inspection> {
-  let found: Fetched;
+  let found: FetchedArtifact;
   try {
-    found = await fetchWhole(httpsFetcher(attended(options)), url, "", options);
+    found = await fetchWhole(httpsFetcher(interactiveFetchOptions(options)), url, "", options);
   } catch (error) {
     const problem = problemOf(error);
     return { kind: "file", agents: ARCHITECTURES.map((arch) => ({ arch, url, problem })) };
@@ -182,7 +182,12 @@ async function inspectAgent(
     version: manifest.annotations?.[OCI_VERSION_ANNOTATION],
   });
   try {
-    const { sha256, head } = await fetchWhole(ociFetcher({ arch, ...attended(options) }), url, known.sha256, options);
+    const { sha256, head } = await fetchWhole(
+      ociFetcher({ arch, ...interactiveFetchOptions(options) }),
+      url,
+      known.sha256,
+      options,
+    );
     if (sha256 !== known.sha256) return { ...known, problem: `its bytes have the SHA-256 ${sha256}` };
     return { ...known, ...kindProblem(head, arch) };
   } catch (error) {

@@ -12,7 +12,7 @@ import type { FleetctlWorld } from "../runner.ts";
 import { inspectArtifact, type Inspection } from "./inspect_artifact.ts";
 import { fetchOptions, pushArtifact, type PushResult } from "./push_artifact.ts";
 import type { PushPlan } from "./push_plan.ts";
-import { registryAccess, registryCaFile } from "./registry_access.ts";
+import { registryCaFile, resolveRegistryAccess } from "./registry_access.ts";
 
 export interface RegistryOptions {
   readonly force?: boolean;
@@ -25,7 +25,7 @@ export interface RegistryOptions {
 /**
  * Pushes a plan's agents to a registry, and shows progress.
  *
- * @throws {FleetError} as {@link pushArtifact} and {@link registryAccess}
+ * @throws {FleetError} as {@link pushArtifact} and {@link resolveRegistryAccess}
  */
 export async function pushAgents(
   reference: OciReference,
@@ -39,7 +39,7 @@ export async function pushAgents(
     passwordFile: options.registryPasswordFile,
     authFile: options.registryAuthFile,
   });
-  const access = await registryAccess(flags, environment, reference.host);
+  const access = await resolveRegistryAccess(flags, environment, reference.host);
   const force = options.force ?? false;
   const push = (report: ProgressReporter) => pushArtifact(reference, plan, { access, force, report, signal });
   const result = await withProgress(terminal, `pushing to ${ociReferenceText(reference)}`, push);

@@ -80,7 +80,7 @@ export async function pushArtifact(
   const session = new RegistrySession(run, reference, { actions: "pull,push", login: access.login });
   const uploader = new Uploader(run, session);
   const tag = ociTargetName(reference);
-  const before = await withRetries(run, () => uploader.tagged(tag));
+  const before = await withRetries(run, () => uploader.readTag(tag));
   const unchanged = before !== null && `sha256:${sha256Hex(before)}` === plan.top.digest;
   if (before !== null && !unchanged && !force) {
     throw new FleetError(
@@ -88,18 +88,20 @@ export async function pushArtifact(
       { code: "E_TAG_TAKEN", failureClass: "policy" },
     );
   }
-  await withRetries(run, () => uploader.blob(plan.empty));
+  await withRetries(run, () => uploader.uploadBlob(plan.empty));
   const sent = new Set<string>();
   for (const { path, sha256, sizeBytes } of new Map(plan.agents.map(({ file }) => [file.sha256, file])).values()) {
     if (await withRetries(run, () => uploader.has(`sha256:${sha256}`))) continue;
-    if (sent.size === 0) await withRetries(run, () => uploader.sample(plan.sample));
+    if (sent.size === 0) await withRetries(run, () => uploader.probeMediaTypes(plan.sample));
     const onUploaded = (uploadedBytes: number) =>
       report(`${path}: ${byteSize(uploadedBytes)} of ${byteSize(sizeBytes)}`);
-    await uploader.file(path, `sha256:${sha256}`, sizeBytes, onUploaded);
+    await uploader.uploadFile(path, `sha256:${sha256}`, sizeBytes, onUploaded);
     sent.add(sha256);
   }
-  for (const manifest of plan.manifests) await withRetries(run, () => uploader.manifest(manifest, manifest.digest));
-  await withRetries(run, () => uploader.manifest(plan.top, tag));
+  for (const manifest of plan.manifests) {
+    await withRetries(run, () => uploader.uploadManifest(manifest, manifest.digest));
+  }
+  await withRetries(run, () => uploader.uploadManifest(plan.top, tag));
   const stored = await withRetries(run, () => session.readDocument(tag));
   if (stored.digest !== plan.top.digest) {
     const problem = `the tag points to ${stored.digest}, not ${plan.top.digest}: someone else is pushing to it`;
@@ -107,7 +109,7 @@ export async function pushArtifact(
   }
   const result = { digest: stored.digest, sent, unchanged };
   try {
-    for (const referrer of plan.referrers) await withRetries(run, () => uploader.referrer(referrer));
+    for (const referrer of plan.referrers) await withRetries(run, () => uploader.attachReferrer(referrer));
   } catch (error) {
     if (signal.aborted) throw error;
     return { ...result, indexProblem: errorText(error) };
@@ -137,7 +139,7 @@ class Uploader {
     this.#session = session;
   }
 
-  async file(path: string, digest: string, sizeBytes: number, onUploaded: OnUploaded): Promise<void> {
+  async uploadFile(path: string, digest: string, sizeBytes: number, onUploaded: OnUploaded): Promise<void> {
     const bytes = await Deno.readFile(path);
     if (bytes.length !== sizeBytes) {
       throw inputError(`Cannot push ${path}: it changed during the push`);
@@ -146,8 +148,8 @@ class Uploader {
     for (let failures = 0;;) {
       try {
         onUploaded(0);
-        if (inPieces) return await this.#pieces(digest, bytes, onUploaded);
-        if (await this.#whole(digest, bytes)) return;
+        if (inPieces) return await this.#uploadInChunks(digest, bytes, onUploaded);
+        if (await this.#uploadWhole(digest, bytes)) return;
         inPieces = true;
       } catch (error) {
         if (!(error instanceof BusyError) && ++failures >= PUSH_STARTS_MAX) throw error;
@@ -157,42 +159,44 @@ class Uploader {
   }
 
   /** Uploads a small blob unless the registry has it. */
-  async blob({ digest, bytes }: PushDocument): Promise<void> {
-    if (!await this.has(digest) && !await this.#whole(digest, bytes)) {
-      throw this.#refused("it rejects even a tiny blob as too large");
+  async uploadBlob({ digest, bytes }: PushDocument): Promise<void> {
+    if (!await this.has(digest) && !await this.#uploadWhole(digest, bytes)) {
+      throw this.#rejectionError("it rejects even a tiny blob as too large");
     }
   }
 
   /** Writes a manifest or index under a digest or tag. */
-  async manifest(document: PushDocument, name: string): Promise<void> {
+  async uploadManifest(document: PushDocument, name: string): Promise<void> {
     const answer = await this.#putManifest(document, name);
-    if (!ACCEPTED.includes(answer.status)) throw this.#unexpected(answer);
+    if (!ACCEPTED.includes(answer.status)) throw this.#unexpectedAnswerError(answer);
   }
 
   /**
    * Attaches a block index to an agent's manifest. A registry that sends no `OCI-Subject` header does not track
    * referrers, so this also updates the list under the referrers tag.
    */
-  async referrer({ subjectDigest, manifest, blob }: PushReferrer): Promise<void> {
-    await this.blob(blob);
+  async attachReferrer({ subjectDigest, manifest, blob }: PushReferrer): Promise<void> {
+    await this.uploadBlob(blob);
     const answer = await this.#putManifest(manifest, manifest.digest);
-    if (!ACCEPTED.includes(answer.status)) throw this.#unexpected(answer);
+    if (!ACCEPTED.includes(answer.status)) throw this.#unexpectedAnswerError(answer);
     if (answer.headers.has("oci-subject")) return;
     const tag = referrersTag(subjectDigest);
-    await this.manifest(withReferrer(await this.tagged(tag), manifest), tag);
+    await this.uploadManifest(withReferrer(await this.readTag(tag), manifest), tag);
   }
 
   /** Checks that the registry accepts the agent media types, which it would otherwise reveal only after the upload. */
-  async sample(document: PushDocument): Promise<void> {
+  async probeMediaTypes(document: PushDocument): Promise<void> {
     const answer = await this.#putManifest(document, document.digest);
     if (ACCEPTED.includes(answer.status)) return;
-    if (answer.status !== 400 && answer.status !== 415 && answer.status !== 422) throw this.#unexpected(answer);
+    if (answer.status !== 400 && answer.status !== 415 && answer.status !== 422) {
+      throw this.#unexpectedAnswerError(answer);
+    }
     const advice = "push to another registry or serve the files over https";
-    throw this.#refused(`it refuses the media types of agents${codeOf(answer)}, as GitLab does; ${advice}`);
+    throw this.#rejectionError(`it refuses the media types of agents${codeOf(answer)}, as GitLab does; ${advice}`);
   }
 
   /** The document that a tag points to; null when there is no such tag. */
-  async tagged(tag: string): Promise<Uint8Array | null> {
+  async readTag(tag: string): Promise<Uint8Array | null> {
     const url = this.#session.url(`manifests/${tag}`);
     const headers = {
       accept: "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json, */*",
@@ -218,22 +222,22 @@ class Uploader {
     const url = this.#session.url("blobs/uploads/");
     const answer = await this.#expect([202, 404], { method: "POST", url, body: new Uint8Array(0) });
     if (answer.status === 404) {
-      throw this.#refused(`the repository does not exist${codeOf(answer)}: create it first`);
+      throw this.#rejectionError(`the repository does not exist${codeOf(answer)}: create it first`);
     }
     const wanted = Number(answer.headers.get("oci-chunk-min-length") ?? 0);
     return { location: this.#location(url, answer), pieceBytes: Math.max(PUSH_PIECE_BYTES, wanted) };
   }
 
   /** Uploads a blob in one request. Returns false if the registry rejects the request as too large. */
-  async #whole(digest: string, body: Uint8Array<ArrayBuffer>): Promise<boolean> {
+  async #uploadWhole(digest: string, body: Uint8Array<ArrayBuffer>): Promise<boolean> {
     const { location } = await this.#begin();
     return (await this.#finish(location, digest, body, [TOO_LARGE])).status !== TOO_LARGE;
   }
 
-  async #pieces(digest: string, bytes: Uint8Array<ArrayBuffer>, onUploaded: OnUploaded): Promise<void> {
+  async #uploadInChunks(digest: string, bytes: Uint8Array<ArrayBuffer>, onUploaded: OnUploaded): Promise<void> {
     let { location, pieceBytes } = await this.#begin();
     if (pieceBytes > PUSH_PIECE_MAX_BYTES) {
-      throw this.#refused(
+      throw this.#rejectionError(
         `it requires chunks of at least ${pieceBytes} bytes, the largest supported is ${PUSH_PIECE_MAX_BYTES}`,
       );
     }
@@ -264,7 +268,9 @@ class Uploader {
   #location(from: string, { headers }: WholeResponse): string {
     const target = redirectTarget(from, 307, headers.get("location"));
     if (target.kind === "follow") return target.url;
-    throw this.#refused(`its upload leads ${target.kind === "refused" ? target.problem : "to an invalid location"}`);
+    throw this.#rejectionError(
+      `its upload leads ${target.kind === "refused" ? target.problem : "to an invalid location"}`,
+    );
   }
 
   /** Sends a request, following redirects of uploads. */
@@ -282,19 +288,19 @@ class Uploader {
   async #expect(statuses: readonly number[], request: ServerRequest): Promise<WholeResponse> {
     const answer = await this.#send(request);
     if (statuses.includes(answer.status)) return answer;
-    throw this.#unexpected(answer);
+    throw this.#unexpectedAnswerError(answer);
   }
 
-  #unexpected(answer: WholeResponse): FleetError {
+  #unexpectedAnswerError(answer: WholeResponse): FleetError {
     const { status, headers } = answer;
     if (status === 401 || status === 403) {
       return fetchError(this.#run, "E_FETCH_LOGIN", `the registry refuses the login${codeOf(answer)}`, "policy");
     }
     if (status >= 500 || status === 429) return statusError(this.#run, status, headers);
-    return this.#refused(`it answered with status ${status}${codeOf(answer)}`);
+    return this.#rejectionError(`it answered with status ${status}${codeOf(answer)}`);
   }
 
-  #refused(problem: string): FleetError {
+  #rejectionError(problem: string): FleetError {
     return fetchError(this.#run, "E_FETCH_STATUS", `the registry rejected the push: ${problem}`, "policy");
   }
 }

@@ -135,7 +135,7 @@ function agentsOf(file: PushFile, arches: readonly Architecture[]): PushAgent[] 
  * @param arches The architectures to publish a script for; empty for all
  * @throws {FleetError} `E_USAGE`
  */
-export function pushPlan(files: readonly PushFile[], version: string, arches: readonly Architecture[]): PushPlan {
+export function planPush(files: readonly PushFile[], version: string, arches: readonly Architecture[]): PushPlan {
   const agents = files.flatMap((file) => agentsOf(file, arches));
   for (const arch of ARCHITECTURES) {
     const same = agents.filter((agent) => agent.arch === arch);

@@ -3,7 +3,7 @@ import { FleetError } from "../../contracts/core/errors.ts";
 import { ARTIFACT_MAX_BYTES } from "../../contracts/core/limits.ts";
 import { agentLayer, manifestFor, ociDocument } from "../../contracts/releases/oci_artifact.ts";
 import type { ArtifactKind } from "./inspect_artifact.ts";
-import { type PushDocument, type PushFile, pushPlan } from "./push_plan.ts";
+import { planPush, type PushDocument, type PushFile } from "./push_plan.ts";
 
 const file = (path: string, kind: ArtifactKind | null, sizeBytes = 7): PushFile => ({
   path,
@@ -16,27 +16,27 @@ const ARM = file("b", { form: "compiled", arch: "aarch64" });
 const SCRIPT = file("c", { form: "script" });
 const read = ({ bytes }: PushDocument) => ociDocument(JSON.parse(new TextDecoder().decode(bytes)), undefined);
 
-Deno.test("pushPlan() is deterministic, and uses a manifest for one agent and an index for several", () => {
-  const one = pushPlan([AMD], "1.4.0", []);
+Deno.test("planPush() is deterministic, and uses a manifest for one agent and an index for several", () => {
+  const one = planPush([AMD], "1.4.0", []);
   const document = read(one.top);
   assertEquals(document.kind === "manifest" ? agentLayer(document.manifest).digest : "", `sha256:${AMD.sha256}`);
-  assertEquals([one.manifests.length, one.top.digest], [0, pushPlan([AMD], "1.4.0", []).top.digest]);
-  const two = pushPlan([AMD, ARM], "1.4.0", []);
+  assertEquals([one.manifests.length, one.top.digest], [0, planPush([AMD], "1.4.0", []).top.digest]);
+  const two = planPush([AMD, ARM], "1.4.0", []);
   const index = read(two.top);
   assertEquals(index.kind === "index" ? manifestFor(index.entries, "aarch64").digest : "", two.manifests[1]?.digest);
   assertEquals(two.manifests[0]?.digest, one.top.digest);
 });
 
-Deno.test("pushPlan() offers a script for all architectures, or only the named ones", () => {
+Deno.test("planPush() offers a script for all architectures, or only the named ones", () => {
   const archesOf = (...arches: ("x86_64" | "aarch64")[]) =>
-    pushPlan([SCRIPT], "1.4.0", arches).agents.map(({ arch, form }) => `${arch} ${form}`);
+    planPush([SCRIPT], "1.4.0", arches).agents.map(({ arch, form }) => `${arch} ${form}`);
   assertEquals(archesOf(), ["x86_64 script", "aarch64 script"]);
   assertEquals(archesOf("aarch64"), ["aarch64 script"]);
 });
 
-Deno.test("pushPlan() rejects an artifact that no device could use", () => {
+Deno.test("planPush() rejects an artifact that no device could use", () => {
   const problemOf = (files: PushFile[], ...arches: ("x86_64" | "aarch64")[]) => {
-    const error = assertThrows(() => pushPlan(files, "1.4.0", arches), FleetError);
+    const error = assertThrows(() => planPush(files, "1.4.0", arches), FleetError);
     assertEquals(error.code, "E_USAGE");
     return error.message;
   };
@@ -53,8 +53,8 @@ Deno.test("pushPlan() rejects an artifact that no device could use", () => {
 });
 
 for (const extra of [-1, 0, 1]) {
-  Deno.test(`pushPlan() applies its size limit to ${ARTIFACT_MAX_BYTES + extra} bytes`, () => {
-    const push = () => pushPlan([file("a", AMD.kind, ARTIFACT_MAX_BYTES + extra)], "1.4.0", []);
+  Deno.test(`planPush() applies its size limit to ${ARTIFACT_MAX_BYTES + extra} bytes`, () => {
+    const push = () => planPush([file("a", AMD.kind, ARTIFACT_MAX_BYTES + extra)], "1.4.0", []);
     if (extra <= 0) assertEquals(push().agents.length, 1);
     else assertThrows(push, FleetError, "devices accept at most");
   });

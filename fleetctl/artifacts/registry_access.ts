@@ -46,7 +46,7 @@ export function registryCaFile(flag: string | undefined, environment: Environmen
  *
  * @throws {FleetError} `E_USAGE`
  */
-export async function registryAccess(
+export async function resolveRegistryAccess(
   flags: RegistryFlags,
   environment: Environment,
   host: string,

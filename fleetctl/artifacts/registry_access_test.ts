@@ -1,10 +1,10 @@
 import { assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../contracts/core/errors.ts";
-import { registryAccess } from "./registry_access.ts";
+import { resolveRegistryAccess } from "./registry_access.ts";
 
-Deno.test("registryAccess() reads a password saved on Windows, and names a file that is not text", async () => {
+Deno.test("resolveRegistryAccess() reads a password saved on Windows, and names a file that is not text", async () => {
   const passwordFile = await Deno.makeTempFile();
-  const access = () => registryAccess({ user: "ci", passwordFile }, () => undefined, "registry.example");
+  const access = () => resolveRegistryAccess({ user: "ci", passwordFile }, () => undefined, "registry.example");
   try {
     await Deno.writeTextFile(passwordFile, "\ufeffpäss\r\n");
     assertEquals(await access(), { login: { user: "ci", password: "päss" } });

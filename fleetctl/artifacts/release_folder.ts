@@ -17,7 +17,7 @@ import {
 } from "../../contracts/core/formats.ts";
 import { decodeWrittenText } from "../../lib/config/written_text.ts";
 import { inputError } from "../../lib/program.ts";
-import { type PushFile, type PushPlan, pushPlan, readPushFile } from "./push_plan.ts";
+import { planPush, type PushFile, type PushPlan, readPushFile } from "./push_plan.ts";
 
 /** Maximum number of artifacts in `release.json`: far more than every program in every build type. */
 const ARTIFACTS_MAX = 100;
@@ -35,13 +35,13 @@ const releaseJson = object({
     ARTIFACTS_MAX,
   ),
 });
-type Listed = ReturnType<typeof releaseJson>["artifacts"][number];
+type ListedArtifact = ReturnType<typeof releaseJson>["artifacts"][number];
 
 export interface ReleaseFolder {
   readonly path: string;
   readonly version: string;
   /** One push plan for each build type. */
-  readonly builds: readonly { readonly form: Listed["form"]; readonly plan: PushPlan }[];
+  readonly builds: readonly { readonly form: ListedArtifact["form"]; readonly plan: PushPlan }[];
 }
 
 /**
@@ -57,7 +57,7 @@ export async function readReleaseFolder(path: string): Promise<ReleaseFolder> {
     const builds = [];
     for (const [form, listed] of Map.groupBy(agents, ({ form }) => form)) {
       const files = await Promise.all(listed.map((agent) => readAgent(path, agent)));
-      builds.push({ form, plan: pushPlan(files, version, listed.flatMap(({ architectures }) => architectures)) });
+      builds.push({ form, plan: planPush(files, version, listed.flatMap(({ architectures }) => architectures)) });
     }
     return { path, version, builds: builds.sort((a, b) => a.form.localeCompare(b.form)) };
   } catch (error) {
@@ -66,12 +66,12 @@ export async function readReleaseFolder(path: string): Promise<ReleaseFolder> {
 }
 
 async function readListing(folder: string) {
-  const bytes = await Deno.readFile(join(folder, "release.json")).catch(unlessMissing);
+  const bytes = await Deno.readFile(join(folder, "release.json")).catch(ignoreMissing);
   if (bytes === null) {
-    const problem = await Deno.stat(folder).catch(unlessMissing) === null ? "does not exist" : "has no release.json";
+    const problem = await Deno.stat(folder).catch(ignoreMissing) === null ? "does not exist" : "has no release.json";
     throw new Error(`it ${problem}; --from takes a release folder, such as dist/release`);
   }
-  const sums = await Deno.readTextFile(join(folder, "SHA256SUMS")).catch(unlessMissing);
+  const sums = await Deno.readTextFile(join(folder, "SHA256SUMS")).catch(ignoreMissing);
   if (sums?.includes(`${digestOf(bytes)}  release.json`) === false) {
     throw new Error("release.json does not match SHA256SUMS; copy or build the folder again");
   }
@@ -82,14 +82,14 @@ async function readListing(folder: string) {
   }
 }
 
-async function readAgent(folder: string, { path, sha256 }: Listed): Promise<PushFile> {
-  const isThere = await Deno.stat(join(folder, path)).catch(unlessMissing) !== null;
+async function readAgent(folder: string, { path, sha256 }: ListedArtifact): Promise<PushFile> {
+  const isThere = await Deno.stat(join(folder, path)).catch(ignoreMissing) !== null;
   const file = isThere ? await readPushFile(join(folder, path)) : undefined;
   if (file?.sha256 === sha256) return file;
   throw new Error(`${path} ${isThere ? "does not match release.json" : "is missing"}; copy or build the folder again`);
 }
 
-function unlessMissing(error: unknown): null {
+function ignoreMissing(error: unknown): null {
   if (error instanceof Deno.errors.NotFound || error instanceof Deno.errors.NotADirectory) return null;
   throw error;
 }

@@ -10,7 +10,7 @@ import { printable } from "../../lib/printable.ts";
 import { renderFields } from "../render/description.ts";
 import { yamlText } from "../render/output.ts";
 import { type Layout, renderTable } from "../render/table.ts";
-import { hanging } from "../render/wrap.ts";
+import { wrapAfterPrefix } from "../render/wrap.ts";
 import type { InspectedAgent, Inspection } from "./inspect_artifact.ts";
 import type { PushResult } from "./push_artifact.ts";
 import type { PushPlan } from "./push_plan.ts";
@@ -54,7 +54,7 @@ export function renderInspection(reference: string, inspection: Inspection, layo
     ["Layer", agents.find((agent) => agent.mediaType !== undefined)?.mediaType],
   ];
   const problems = agents.flatMap(({ arch, problem }) =>
-    problem === undefined ? [] : [hanging(`  ${arch}: `, printable(problem), layout.width)]
+    problem === undefined ? [] : [wrapAfterPrefix(`  ${arch}: `, printable(problem), layout.width)]
   );
   const table = agents.length === 0 ? "" : `\n${renderTable(COLUMNS, agents, layout)}`;
   const why = problems.length === 0
@@ -68,7 +68,7 @@ function entryText(artifacts: readonly ReleaseArtifact[], { paint }: Layout): st
   return `\n${paint("In the spec of an AgentRelease:", "strong")}\n\n${yamlText({ artifacts })}`;
 }
 
-export interface Pushed {
+export interface PushedRelease {
   readonly reference: string;
   readonly version: string;
   readonly plan: PushPlan;
@@ -76,7 +76,7 @@ export interface Pushed {
   readonly artifacts: readonly ReleaseArtifact[];
 }
 
-export function renderPushed({ reference, version, plan, result, artifacts }: Pushed, layout: Layout): string {
+export function renderPushed({ reference, version, plan, result, artifacts }: PushedRelease, layout: Layout): string {
   const rows: readonly Column<PushPlan["agents"][number]>[] = [
     { title: "ARCH", cell: ({ arch }) => arch },
     { title: "BUILD", cell: ({ form }) => form },

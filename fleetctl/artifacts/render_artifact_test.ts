@@ -4,7 +4,7 @@ import { assertGolden } from "../../testing/assert/golden.ts";
 import { assertFits } from "../../testing/assert/fits.ts";
 import { plainPaint } from "../render/terminal.ts";
 import type { Inspection } from "./inspect_artifact.ts";
-import { pushPlan } from "./push_plan.ts";
+import { planPush } from "./push_plan.ts";
 import { inspectionProblem, releaseArtifacts, renderInspection, renderPushed } from "./render_artifact.ts";
 
 const LAYOUT = { width: null, paint: plainPaint };
@@ -29,7 +29,7 @@ const FILES = [
 ] as const;
 
 Deno.test("a push is shown with the artifact's entry for a release", async () => {
-  const plan = pushPlan(FILES, "1.5.0", []);
+  const plan = planPush(FILES, "1.5.0", []);
   const { digest } = plan.top;
   const url = `oci://registry.example/fleet/agent@${digest}`;
   const artifacts = plan.agents.map(({ arch, form, file }) => (

@@ -23,7 +23,7 @@ import { byName, type FleetState, inWriteOrder, keyOf, ofKind, whyOutdated } fro
 import { planAll, removalText } from "./preview.ts";
 import { type ChangeOptions, reviewConsequence, willAsk } from "./question.ts";
 import { noteRemovals, readPlacement } from "./removals.ts";
-import { hasEarlierOperator, predictRemoval, presentRemoval } from "./retention.ts";
+import { currentRemoval, hasEarlierOperator, predictRemoval } from "./retention.ts";
 import { exchangedVolumes, warnOfVolumeExchanges } from "./volume_exchanges.ts";
 
 /**
@@ -43,7 +43,7 @@ export async function reviewRemovals(
   if (placing.length === 0) return inputs;
   const before = await readPlacement((deployments) => concernedDevices(placing, deployments), context);
   if (before.length === 0) return inputs;
-  const applied = untilConflict(placing, before);
+  const applied = inputsBeforeConflict(placing, before);
   const delayed = [...(await delayedRemovals(applied, before, fleet)).values()];
   const itemized = ofKind(before, "FleetDeployment").map(({ kind, metadata: { name } }) => ({ kind, name }));
   const after = planAll(withConfirmations(applied, delayed), before).after;
@@ -70,7 +70,7 @@ export async function reviewRemovals(
     await noteRemovals(removals, terminal);
     return options.yes ? withConfirmations(inputs, delayed) : inputs;
   }
-  const atOnce = removalsAtOnce(applied, shown, before, fleet.nowMs());
+  const atOnce = countImmediateRemovals(applied, shown, before, fleet.nowMs());
   await noteRemovals(atOnce, terminal);
   if (removals > atOnce) await note(terminal, `after a delay, this will ${removalText(removals - atOnce)}`);
   for (const { stored, warning } of shown) await note(terminal, `warning: ${keyOf(stored)}: ${warning}`);
@@ -78,7 +78,7 @@ export async function reviewRemovals(
 }
 
 /** Counts the devices that lose containers immediately, leaving out the removals that the operator delays. */
-function removalsAtOnce(
+function countImmediateRemovals(
   inputs: readonly ManifestInput[],
   delayed: readonly DelayedRemoval[],
   before: FleetState,
@@ -137,7 +137,7 @@ function whyDelayed({ deployment, devices, formerDevices, stored }: Edit, nowMs:
       formerDevices.some((device) => isPlacedOn(stored, device));
     return isRunning ? "it is left without targets" : undefined;
   }
-  const { placement } = presentRemoval(stored, formerDevices, nowMs);
+  const { placement } = currentRemoval(stored, formerDevices, nowMs);
   if (predictRemoval(deployment, devices, nowMs, placement).reason === undefined) return undefined;
   const granted = new Set(devices.flatMap(grantedGroups));
   const empty = addedGroups(deployment.spec, placement).filter((group) => !granted.has(group));
@@ -192,7 +192,7 @@ function renamesVolume(inputs: readonly ManifestInput[], fleet: FleetState): boo
 }
 
 /** Returns the documents that precede the first outdated one. `apply` writes those before it reports the conflict. */
-function untilConflict(inputs: readonly ManifestInput[], before: FleetState): ManifestInput[] {
+function inputsBeforeConflict(inputs: readonly ManifestInput[], before: FleetState): ManifestInput[] {
   const stored = new Map(before.map((resource) => [keyOf(resource), resource]));
   const ordered = inWriteOrder(inputs);
   const conflict = ordered.findIndex((input) => {

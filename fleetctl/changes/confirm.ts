@@ -16,7 +16,7 @@ import { FLEETCTL_PROBLEMS_MAX } from "../manifest/read_manifest.ts";
 import { note, say, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { type FleetImpact, fleetImpact, GROUPS_FROM } from "./impact.ts";
-import { type FleetState, withChanged, withGeneration } from "./plan.ts";
+import { changeResources, type FleetState, withGeneration } from "./plan.ts";
 import { impactText } from "./preview.ts";
 import { type ChangeOptions, confirmChange, reviewConsequence, willAsk } from "./question.ts";
 import { noteRemovals, predictLosses, readSkippedDeployments } from "./removals.ts";
@@ -107,7 +107,7 @@ export async function predictChange<K extends ResourceKind>(
   const { fleet } = context;
   const readable = await readFleet(["Device", "AgentRelease", "FleetDeployment"], context);
   const before = [...readable, ...await readSkippedDeployments(context)];
-  const after = withChanged(before, { kind, names }, change);
+  const after = changeResources(before, { kind, names }, change);
   return fleetImpact(before, after, [], fleet.nowMs(), await readRolloutSources(fleet, { before, after }));
 }
 

@@ -21,7 +21,7 @@ export interface ContainerEffect {
 }
 
 /** A deployment that a device runs, according to its report or to the spec that operators have been rolling out. */
-export interface Running extends Partial<ReportedDeployment> {
+export interface RunningDeployment extends Partial<ReportedDeployment> {
   readonly uid: string;
   readonly spec?: FleetDeployment["spec"];
 }
@@ -41,7 +41,7 @@ interface Situation {
  */
 export function containerEffects(
   name: string,
-  running: Running | undefined,
+  running: RunningDeployment | undefined,
   wanted: FleetDeployment | undefined,
   situation: Situation,
 ): ContainerEffect[] {
@@ -55,14 +55,18 @@ export function containerEffects(
   return [{ verb: "check", object: `deployment/${name}, and update it unless it is current,` }];
 }
 
-function runsWorkload({ generation = 0, spec, version }: Running, wanted: FleetDeployment): boolean {
+function runsWorkload({ generation = 0, spec, version }: RunningDeployment, wanted: FleetDeployment): boolean {
   if (spec !== undefined) return sameContainers(spec.podmanV0, wanted.spec.podmanV0);
   if (version !== undefined) return version === deploymentChange(wanted).content;
   // An older agent reports only the generation.
   return generation >= workloadGenerationOf(wanted) && generation <= resourceIdentity(wanted.metadata).generation;
 }
 
-function workloadEffect(running: Running, wanted: FleetDeployment, { restoredAt }: Situation): ContainerEffect[] {
+function workloadEffect(
+  running: RunningDeployment,
+  wanted: FleetDeployment,
+  { restoredAt }: Situation,
+): ContainerEffect[] {
   if (runsWorkload(running, wanted)) return [];
   const { metadata: { name }, spec, status } = wanted;
   const images = imageChangeText(running.images ?? [], imagesOf(spec.podmanV0));
@@ -86,7 +90,11 @@ function imageChangeText(from: readonly string[], to: readonly string[]): string
  * Predicts the effect of changed secrets and labels. A report has one digest for all secrets and labels, so the effect
  * names each of them that could be the cause.
  */
-function valuesEffect(running: Running, wanted: FleetDeployment, { restoredAt, source }: Situation): ContainerEffect[] {
+function valuesEffect(
+  running: RunningDeployment,
+  wanted: FleetDeployment,
+  { restoredAt, source }: Situation,
+): ContainerEffect[] {
   const { metadata: { name }, spec: { podmanV0 } } = wanted;
   if (source === undefined || restoredAt === undefined || areLatestValues(running.values, podmanV0, source)) return [];
   const { labels, secrets } = namedBy(podmanV0);
@@ -94,9 +102,9 @@ function valuesEffect(running: Running, wanted: FleetDeployment, { restoredAt, s
     const latest = source.catalog.candidates("secret", secret, source)[0]?.versions[0];
     return latest === undefined || Date.parse(latest.setAt) < Date.parse(restoredAt);
   };
-  const named = (some: readonly string[]) =>
+  const describeValues = (some: readonly string[]) =>
     [...some.map((secret) => `the secret ${secret}`), ...labels.map((label) => `the label ${label}`)].join(" or ");
-  const restored = named(secrets.filter(isFromBackup));
+  const restored = describeValues(secrets.filter(isFromBackup));
   const hasNewerValues = running.values !== undefined && (running.receivedAtMs ?? 0) >= Date.parse(restoredAt);
   const isSameWorkload = runsWorkload(running, wanted);
   if (hasNewerValues && restored !== "") {
@@ -106,5 +114,8 @@ function valuesEffect(running: Running, wanted: FleetDeployment, { restoredAt, s
     return [{ verb: "revert", object: `${restored} of deployment/${name} to the backup's value${condition}` }];
   }
   if (!isSameWorkload) return [];
-  return [{ verb: "replace", object: `the containers of deployment/${name} for a new value of ${named(secrets)}` }];
+  return [{
+    verb: "replace",
+    object: `the containers of deployment/${name} for a new value of ${describeValues(secrets)}`,
+  }];
 }

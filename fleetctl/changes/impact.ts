@@ -17,7 +17,7 @@ import { isAvailable } from "../../fleet/releases/staged_release.ts";
 import { isCanary } from "../../fleet/rollout/target.ts";
 import { comingVersion, deviceChanges, obstacle, type Outlook, type OutlookChange } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
-import { type Course, predictCourses, type RolloutStart } from "./rollout_preview.ts";
+import { forecastRollouts, type RolloutForecast, type RolloutStart } from "./rollout_preview.ts";
 import type { RolloutSources } from "./rollout_targets.ts";
 import { findVolumeExchanges, type VolumeExchange } from "./volume_exchanges.ts";
 
@@ -129,7 +129,7 @@ export function fleetImpact(
   let workloadsChanged = 0;
   let removals = 0;
   const changes = [...deviceChanges(before, after, nowMs)];
-  const courses = predictCourses({ before, after, changes, itemized, sources, nowMs });
+  const courses = forecastRollouts({ before, after, changes, itemized, sources, nowMs });
   for (const change of changes) {
     const { device, was, will } = change;
     if (startsUpgrade(change, courses)) {
@@ -162,7 +162,7 @@ export function fleetImpact(
   return { groupsFrom: GROUPS_FROM, releases, deployments, devices, rollouts, ...totals };
 }
 
-function startsUpgrade({ was, will }: OutlookChange, courses: ReadonlyMap<string, Course>): boolean {
+function startsUpgrade({ was, will }: OutlookChange, courses: ReadonlyMap<string, RolloutForecast>): boolean {
   const course = courses.get(qualifiedName("AgentRelease", will.release ?? ""));
   const version = comingVersion(will);
   if (version === undefined || course?.isStopped) return false;
@@ -170,7 +170,7 @@ function startsUpgrade({ was, will }: OutlookChange, courses: ReadonlyMap<string
   return version !== comingVersion(was) || course?.isRenewed === true;
 }
 
-function changesContainers(change: OutlookChange, courses: ReadonlyMap<string, Course>): boolean {
+function changesContainers(change: OutlookChange, courses: ReadonlyMap<string, RolloutForecast>): boolean {
   const { device, will, deployments: { changed, gained } } = change;
   const affected = [...will.deployments].filter(([name, { status }]) => {
     const course = courses.get(qualifiedName("FleetDeployment", name));

@@ -20,7 +20,7 @@ import {
 import { selectRelease } from "../../fleet/releases/desired_release.ts";
 import { memberOf, namedBy } from "../../fleet/secrets/device_values.ts";
 import { byName, type FleetState, isEdited, ofKind } from "./plan.ts";
-import { hasNewerWorkload, retainedAround } from "./retention.ts";
+import { hasNewerWorkload, retainedBeforeAndAfter } from "./retention.ts";
 
 /** What the operator would decide for one device. */
 export interface Outlook {
@@ -50,7 +50,7 @@ export interface OutlookChange {
 export function* deviceChanges(before: FleetState, after: FleetState, nowMs: number): Iterable<OutlookChange> {
   const [outlookBefore, outlookAfter] = [outlookIn(before, nowMs), outlookIn(after, nowMs)];
   const formerDevices = byName(ofKind(before, "Device"));
-  const [retainedBefore, retainedAfter] = retainedAround(before, after, nowMs);
+  const [retainedBefore, retainedAfter] = retainedBeforeAndAfter(before, after, nowMs);
   const newer = byName(ofKind(after, "FleetDeployment").filter(hasNewerWorkload));
   for (const device of ofKind(after, "Device")) {
     const former = formerDevices.get(device.metadata.name);

@@ -132,7 +132,7 @@ export function ofKind<K extends ResourceKind>(fleet: FleetState, kind: K): Reso
  *
  * @param change Returns a named resource as it would be afterwards, or null if it would be gone
  */
-export function withChanged<K extends ResourceKind>(
+export function changeResources<K extends ResourceKind>(
   fleet: FleetState,
   { kind, names }: { readonly kind: K; readonly names: readonly string[] },
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,

@@ -14,7 +14,7 @@ import { qualifiedName } from "../../fleet/kinds/registry.ts";
 import { printable } from "../../lib/printable.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { ManifestInput, ReleaseInput } from "../manifest/decode_manifest.ts";
-import { indentedLines } from "../render/description.ts";
+import { indentLines } from "../render/description.ts";
 import type { Paint } from "../render/terminal.ts";
 import {
   type DeploymentImpact,
@@ -98,18 +98,18 @@ export function renderPreview(
 ): string {
   const effects = new Map<string, string>();
   const add = (kind: ResourceKind, name: string, text: string) => effects.set(qualifiedName(kind, name), text);
-  for (const one of impact.releases) add("AgentRelease", one.release, indentedLines(releaseLines(one)));
-  for (const one of impact.deployments) add("FleetDeployment", one.deployment, indentedLines(deploymentLines(one)));
-  for (const one of impact.devices) add("Device", one.device, indentedLines(deviceLines(one)));
+  for (const one of impact.releases) add("AgentRelease", one.release, indentLines(releaseLines(one)));
+  for (const one of impact.deployments) add("FleetDeployment", one.deployment, indentLines(deploymentLines(one)));
+  for (const one of impact.devices) add("Device", one.device, indentLines(deviceLines(one)));
   for (const one of tasks) add("TaskRun", one.task, renderTaskPreview(one, paint));
   for (const one of schedules) add("TaskSchedule", one.schedule, renderTaskPreview(one, paint));
   const starts = new Map(impact.rollouts.map((start) => [qualifiedName(start.kind, start.name), start]));
   const parts = results.map(({ kind, name, action, changes }) => {
     const resource = qualifiedName(kind, name);
-    const diff = indentedLines(changes.map((change) => changeLine(change, paint)));
+    const diff = indentLines(changes.map((change) => changeLine(change, paint)));
     const start = starts.get(resource);
     starts.delete(resource);
-    const order = indentedLines(startLines(start ? [start] : [], paint, resource));
+    const order = indentLines(startLines(start ? [start] : [], paint, resource));
     return `${resource} ${action} (dry run)\n${diff}${effects.get(resource) ?? ""}${order}`;
   });
   // The remaining rollouts are those that the devices in the manifests would join.
@@ -151,7 +151,7 @@ export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpac
     const obstacles = reasonCounts(rest);
     const why = joined([`no target can upgrade (${obstacles})`, retryText({ others, release })], "; ");
     explain(key, targets, wouldUpgrade === 0 && !upgrading && obstacles && why);
-    if (targets === 0 && outrankedBy) reasons.set(key, `its devices follow ${higherText(outrankedBy)}`);
+    if (targets === 0 && outrankedBy) reasons.set(key, `its devices follow ${higherPriorityText(outrankedBy)}`);
     if (targets === 0 && tied > 0) reasons.set(key, "another release of the same priority matches its devices");
   }
   for (const { deployment, targets, unfit = [] } of deployments) {
@@ -170,7 +170,7 @@ function retryText({ others, release }: Pick<ReleaseImpact, "others" | "release"
   return `it has failed before on ${counted(failed, "device")}; to try again there, run: ${retry}`;
 }
 
-function higherText(releases: readonly string[]): string {
+function higherPriorityText(releases: readonly string[]): string {
   return `${releases.length === 1 ? "a release" : "releases"} of higher priority (${someNames(releases.toSorted())})`;
 }
 
@@ -218,7 +218,7 @@ function* releaseLines(impact: ReleaseImpact): Iterable<string> {
   if (retry !== undefined) yield retry;
   if (gained > 0) yield `${counted(gained, "device")} would move to this release`;
   if (lost > 0) yield `${counted(lost, "device")} would leave this release`;
-  if (outrankedBy !== undefined) yield `some matching devices would follow ${higherText(outrankedBy)}`;
+  if (outrankedBy !== undefined) yield `some matching devices would follow ${higherPriorityText(outrankedBy)}`;
   if (tied > 0) yield `${counted(tied, "device")} would also match a release of the same priority, and install neither`;
 }
 
@@ -234,8 +234,8 @@ function* deploymentLines(impact: DeploymentImpact): Iterable<string> {
 
 function* deviceLines({ before, after, deployments: { changed, gained, lost } }: DeviceImpact): Iterable<string> {
   yield before === after ? `release: ${after}` : `release: ${before} -> ${after}`;
-  const marked = (sign: string, names: readonly string[]) => names.map((name) => sign + name);
-  const names = [...marked("+", gained), ...marked("~", changed), ...marked("-", lost)];
+  const prefixNames = (sign: string, names: readonly string[]) => names.map((name) => sign + name);
+  const names = [...prefixNames("+", gained), ...prefixNames("~", changed), ...prefixNames("-", lost)];
   if (names.length > 0) yield `deployments: ${bounded(names.join(" "), FIELD_CHANGE_MAX_CHARS)}`;
 }
 
@@ -243,7 +243,7 @@ function* deviceLines({ before, after, deployments: { changed, gained, lost } }:
 // released under the same version would show as complete without reaching any device.
 
 /** A stored release, or one that is about to be applied and has no status yet. */
-type Released = Pick<AgentRelease, "status"> & {
+type ReleaseWithStatus = Pick<AgentRelease, "status"> & {
   readonly name: string;
   readonly spec: Pick<AgentRelease["spec"], "version" | "artifacts">;
 };
@@ -269,7 +269,7 @@ export function refuseRebuiltVersions(
   releases: readonly AgentRelease[],
   devices: readonly Device[],
 ): void {
-  const released: Released[] = releases.map(({ metadata, spec, status }) =>
+  const released: ReleaseWithStatus[] = releases.map(({ metadata, spec, status }) =>
     defined({ name: metadata.name, spec, status })
   );
   for (const input of inputs) {
@@ -281,7 +281,7 @@ export function refuseRebuiltVersions(
 
 function rebuiltVersion(
   { spec: { version, artifacts } }: ReleaseInput,
-  releases: readonly Released[],
+  releases: readonly ReleaseWithStatus[],
   devices: readonly Device[],
 ): string | undefined {
   const raise = `raise the version (${version.split("+")[0]}+build.2 is enough)`;
@@ -314,7 +314,7 @@ function isRebuilt(
 }
 
 /** Whether no target managed to install the release, so that a wrong SHA-256 can safely be corrected. */
-function reachedNobody({ status }: Released): boolean {
+function reachedNobody({ status }: ReleaseWithStatus): boolean {
   if (status === undefined) return false;
   const { current, failed, ineligible, rollout, targets } = status;
   // The other targets get no attempt until the canaries have passed.

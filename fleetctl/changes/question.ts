@@ -7,7 +7,7 @@
 import type { Command } from "commander";
 import { FleetError } from "../../contracts/core/errors.ts";
 import { inputError } from "../../lib/program.ts";
-import { indentedLines } from "../render/description.ts";
+import { indentLines } from "../render/description.ts";
 import { say, sayAside, type Terminal } from "../render/terminal.ts";
 
 export interface ChangeOptions {
@@ -45,7 +45,7 @@ export function requireConfirmation(
 }
 
 /** Asks a yes-or-no question that the user may decline without ending the command. */
-export async function agrees(question: string, terminal: Terminal): Promise<boolean> {
+export async function askYesOrNo(question: string, terminal: Terminal): Promise<boolean> {
   return await terminal.confirm(question) === true;
 }
 
@@ -61,7 +61,7 @@ export async function confirmChange(
   terminal: Terminal,
   declined = "Nothing was changed",
 ): Promise<void> {
-  if (details.length > 0) await sayAside(terminal, indentedLines(details));
+  if (details.length > 0) await sayAside(terminal, indentLines(details));
   if (await terminal.confirm(question) === false) throw new FleetError(declined, { code: "E_NOT_CONFIRMED" });
 }
 
@@ -83,6 +83,6 @@ export async function reviewConsequence(
   options: ChangeOptions,
   terminal: Terminal,
 ): Promise<void> {
-  if (options.dryRun) await say(terminal, `${action} (dry run): this would ${effect}\n${indentedLines(details)}`);
+  if (options.dryRun) await say(terminal, `${action} (dry run): this would ${effect}\n${indentLines(details)}`);
   if (willAsk(options, terminal)) await confirmChange(`${action}? This would ${effect}.`, details, terminal);
 }

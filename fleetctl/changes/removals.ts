@@ -15,9 +15,9 @@ import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { readNamed } from "./batch.ts";
 import { type FleetImpact, fleetImpact } from "./impact.ts";
-import { type FleetState, withChanged } from "./plan.ts";
+import { changeResources, type FleetState } from "./plan.ts";
 import { removalText } from "./preview.ts";
-import { standIn } from "./retention.ts";
+import { placeholderForUnreadable } from "./retention.ts";
 
 /**
  * Reads the deployments and the devices. Resources that the login's role may not read are left out.
@@ -32,7 +32,7 @@ export async function readPlacement(
   const deployments: FleetDeployment[] = [];
   try {
     const readable = await store.list("FleetDeployment", ({ remains }) => {
-      if (remains !== undefined) deployments.push(...standIn(remains));
+      if (remains !== undefined) deployments.push(...placeholderForUnreadable(remains));
     });
     deployments.push(...readable);
     if (deployments.length === 0) return [];
@@ -56,10 +56,10 @@ export async function readSkippedDeployments(context: CommandContext): Promise<F
   const prefix = qualifiedName("FleetDeployment", "");
   const skipped = [...context.malformed?.keys() ?? []].filter((key) => key.startsWith(prefix));
   const found = await readNamed("FleetDeployment", skipped.map((key) => key.slice(prefix.length)), context);
-  return [...found.values()].flatMap((one) => one !== null && isUnreadable(one) ? standIn(one) : []);
+  return [...found.values()].flatMap((one) => one !== null && isUnreadable(one) ? placeholderForUnreadable(one) : []);
 }
 
-/** Predicts which containers and volumes a change takes from devices. @param change See {@link withChanged} */
+/** Predicts which containers and volumes a change takes from devices. @param change See {@link changeResources} */
 export async function predictLosses<K extends ResourceKind>(
   { kind, names }: NamedResources<K>,
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,
@@ -67,7 +67,7 @@ export async function predictLosses<K extends ResourceKind>(
 ): Promise<Pick<FleetImpact, "removals" | "volumeExchanges">> {
   if (kind !== "Device" && kind !== "FleetDeployment") return {};
   const before = await readPlacement(() => kind === "Device" ? names : undefined, context);
-  const after = withChanged(before, { kind, names }, change);
+  const after = changeResources(before, { kind, names }, change);
   return fleetImpact(before, after, [], context.fleet.nowMs());
 }
 

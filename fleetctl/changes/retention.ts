@@ -31,7 +31,7 @@ export function predictRemoval(
 }
 
 /** Like {@link predictRemoval}, for a stored deployment, whose status shows whether any device really retains it. */
-export function presentRemoval(deployment: FleetDeployment, devices: readonly Device[], nowMs: number): RemovalVerdict {
+export function currentRemoval(deployment: FleetDeployment, devices: readonly Device[], nowMs: number): RemovalVerdict {
   const { metadata, status } = deployment;
   const isUnobserved = status?.placement !== undefined && status.observedGeneration !== metadata.generation;
   if (isUnobserved || status?.retained !== undefined) return predictRemoval(deployment, devices, nowMs);
@@ -51,7 +51,7 @@ export function hasNewerWorkload(deployment: FleetDeployment): boolean {
 /**
  * Represents an unreadable deployment as a deployment whose spec is not accepted. Empty if it has never been placed.
  */
-export function standIn(
+export function placeholderForUnreadable(
   { apiVersion, kind, metadata, status }: UnreadableResource<"FleetDeployment">,
 ): FleetDeployment[] {
   if (status?.placement === undefined) return [];
@@ -73,10 +73,10 @@ type Retained = (device: Device) => string[];
  * Returns the deployments that each device retains before a change, and after it. An edit that starts a delayed removal
  * counts as that removal. A delay that was already running is not an effect of the change.
  */
-export function retainedAround(before: FleetState, after: FleetState, nowMs: number): [Retained, Retained] {
+export function retainedBeforeAndAfter(before: FleetState, after: FleetState, nowMs: number): [Retained, Retained] {
   const [formerDevices, devices] = [ofKind(before, "Device"), ofKind(after, "Device")];
   const former = byName(ofKind(before, "FleetDeployment"));
-  const was = new Map(former.entries().map(([name, one]) => [name, presentRemoval(one, formerDevices, nowMs)]));
+  const was = new Map(former.entries().map(([name, one]) => [name, currentRemoval(one, formerDevices, nowMs)]));
   const will = new Map<string, RemovalVerdict>();
   for (const [name, deployment] of byName(ofKind(after, "FleetDeployment"))) {
     const [stored, earlier] = [former.get(name), was.get(name)];

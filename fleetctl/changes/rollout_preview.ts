@@ -60,7 +60,7 @@ export interface RolloutStart {
 }
 
 /** The prediction of how one rollout continues after a change. */
-export interface Course {
+export interface RolloutForecast {
   readonly start: RolloutStart;
   /** Whether the change affects this resource itself, and not only another release. */
   readonly isShown: boolean;
@@ -75,7 +75,7 @@ export interface Course {
   readonly isAltered: (deviceId: string) => boolean;
 }
 
-interface CourseFacts {
+interface ForecastFacts {
   readonly before: FleetState;
   readonly after: FleetState;
   readonly changes: readonly OutlookChange[];
@@ -85,8 +85,10 @@ interface CourseFacts {
 }
 
 /** Predicts each rollout that has a source, keyed by its resource's qualified name. */
-export function predictCourses({ after, before, changes, itemized, nowMs, sources }: CourseFacts): Map<string, Course> {
-  const courses = new Map<string, Course>();
+export function forecastRollouts(
+  { after, before, changes, itemized, nowMs, sources }: ForecastFacts,
+): Map<string, RolloutForecast> {
+  const courses = new Map<string, RolloutForecast>();
   const former = new Map(before.filter(isStaged).map((resource) => [keyOf(resource), resource]));
   for (const resource of after.filter(isStaged)) {
     const { kind, metadata: { name } } = resource;

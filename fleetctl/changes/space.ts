@@ -46,7 +46,7 @@ export async function checkSpace(change: Change, context: CommandContext): Promi
   const former = new Map(change.before.map((resource) => [keyOf(resource), resource]));
   const edited = change.after.filter((resource) => isEdited(former.get(keyOf(resource)), resource));
   if (!edited.some(({ kind }) => kind === "FleetDeployment" || kind === "Device")) return;
-  const tight = forecasts(change, await readUsage(context)).filter(({ maxBytes, neededBytes, usedBytes }) =>
+  const tight = forecastBuckets(change, await readUsage(context)).filter(({ maxBytes, neededBytes, usedBytes }) =>
     100 * Math.max(neededBytes, usedBytes) > BUCKET_FULL_PERCENT * maxBytes
   );
   const line = ({ bucket, maxBytes, neededBytes, usedBytes }: Forecast) =>
@@ -54,7 +54,12 @@ export async function checkSpace(change: Change, context: CommandContext): Promi
       remedy(tight)
     }`;
   for (const forecast of tight.filter(({ maxBytes, neededBytes }) => neededBytes > maxBytes)) {
-    const names = await toRefuse(ofKind(edited, "FleetDeployment"), forecast.bucket, change, context.fleet);
+    const names = await findDeploymentsToRefuse(
+      ofKind(edited, "FleetDeployment"),
+      forecast.bucket,
+      change,
+      context.fleet,
+    );
     if (names.length > 0) {
       throw new FleetError(`Cannot apply ${someNames(names)}: ${line(forecast)}`, { code: "E_STATE" });
     }
@@ -81,7 +86,7 @@ async function readUsage({ fleet, terminal }: CommandContext): Promise<ReadonlyM
  * Forecasts the space that each bucket needs. Recomputes every deployment's needs, because a bucket's current size does
  * not include rollouts that are under way.
  */
-function forecasts({ after, before }: Change, usage: ReadonlyMap<BucketName, BucketUsage>): Forecast[] {
+function forecastBuckets({ after, before }: Change, usage: ReadonlyMap<BucketName, BucketUsage>): Forecast[] {
   const targetsOf = targetCounter(after);
   const needs = ofKind(after, "FleetDeployment").map((one) =>
     deploymentNeeds(one.spec.podmanV0, Math.max(targetsOf(one), entriesWhileRetained(one)))
@@ -110,7 +115,7 @@ function targetCounter(state: FleetState): (deployment: FleetDeployment) => numb
 /**
  * The edited deployments that need more of an overfull bucket than before, unless they roll back to a stable version.
  */
-async function toRefuse(
+async function findDeploymentsToRefuse(
   edited: readonly FleetDeployment[],
   bucket: BucketName,
   { after, before }: Change,

@@ -14,7 +14,7 @@ import { grantedGroups, isAsRegistered, placementSubject } from "../../fleet/res
 import { isAccepted, recordedPlacement, retains } from "../../fleet/deployments/removal.ts";
 import type { SecretCatalog } from "../../fleet/secrets/catalog.ts";
 import { sourceOf } from "../../fleet/secrets/device_values.ts";
-import { type ContainerEffect, containerEffects, type Running } from "./container_effects.ts";
+import { type ContainerEffect, containerEffects, type RunningDeployment } from "./container_effects.ts";
 import { comingVersion, obstacle, type Outlook, outlookIn } from "./outlook.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 import { PLACEHOLDER_METADATA } from "./preview.ts";
@@ -71,10 +71,10 @@ export function takeoverEffects(takeover: Takeover): DeviceEffects[] {
   const known = new Set([...deleted, ...byName(ofKind(after, "FleetDeployment")).keys()]);
   return Array.from(new Set([...listed.keys(), ...reports.keys()]), (id) => {
     const [report, earlier] = [reports.get(id), former.get(id)];
-    const device = asReported(listed.get(id) ?? newDevice(id), report);
-    const was = earlier && outlookBefore(asReported(earlier, report));
+    const device = mergeReport(listed.get(id) ?? newDevice(id), report);
+    const was = earlier && outlookBefore(mergeReport(earlier, report));
     const will = outlookAfter(device);
-    const running = new Map<string, Running>();
+    const running = new Map<string, RunningDeployment>();
     for (const { name, ...identity } of report?.deployments ?? []) {
       if (was === undefined || !formerUids.has(identity.uid)) running.set(name, identity);
     }
@@ -106,7 +106,7 @@ function newDevice(name: string): Device {
  * Merges a device's report into its status, which is out of date if it comes from a file or a backup. The rest of the
  * old status is kept, because only the status records which releases have failed.
  */
-function asReported(device: Device, report: DeviceReport | undefined): Device {
+function mergeReport(device: Device, report: DeviceReport | undefined): Device {
   if (report === undefined) return device;
   const { upgrade, ...status } = device.status ?? UNREPORTED;
   // The upgrade on record may have ended long ago, or been followed by others.
@@ -120,7 +120,7 @@ function agentEffect({ status }: Device, was: Outlook | undefined, will: Outlook
   const from = status?.agentVersion;
   if (desired.kind !== "release" || from === undefined) return [];
   if (upgradeTo === undefined || upgradeTo === comingVersion(was)) return [];
-  const held = continuedRollout(desired.release)?.hold === undefined ? "" : ", which is held for now";
-  const object = `the agent from ${from} to ${upgradeTo} (release/${desired.release.metadata.name}${held})`;
+  const rolloutHoldNote = continuedRollout(desired.release)?.hold === undefined ? "" : ", which is held for now";
+  const object = `the agent from ${from} to ${upgradeTo} (release/${desired.release.metadata.name}${rolloutHoldNote})`;
   return [{ verb: downgradeTo === undefined ? "upgrade" : "downgrade", object }];
 }

@@ -13,7 +13,7 @@ import { readAndPlan } from "../../fleet/schedules/past_ticks.ts";
 import { runDeadlineMs } from "../../fleet/tasks/run_state.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { printable } from "../../lib/printable.ts";
-import { indentedLines } from "../render/description.ts";
+import { indentLines } from "../render/description.ts";
 import { note, plainPaint, sayAside, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { fleetImpact } from "./impact.ts";
@@ -44,7 +44,7 @@ export async function reviewTakeover(
   try {
     const { lines, total } = await withProgress(terminal, "reading what the devices run", preview);
     if (lines.length === 0 && !dryRun) return;
-    await sayAside(terminal, `This would ${total}\n${indentedLines(lines.map(printable))}`);
+    await sayAside(terminal, `This would ${total}\n${indentLines(lines.map(printable))}`);
     question = `${action}?`;
   } catch (error) {
     if (!isFleetError(error)) throw error;
@@ -79,11 +79,11 @@ const RECHECK = "an agent rechecks its containers' reports within 10 minutes of 
 
 const VERBS = ["downgrade", "revert", "remove", "replace", "upgrade", "start", "check"];
 
-function named(ids: readonly string[]): string {
+function describeDevices(ids: readonly string[]): string {
   return `${counted(ids.length, "device")} (${someNames(ids.toSorted())})`;
 }
 
-function required<T>({ found, problem }: Listing<T>): T {
+function requireListing<T>({ found, problem }: Listing<T>): T {
   if (problem !== undefined) throw new FleetError(problem, { code: "E_STATE" });
   return found;
 }
@@ -91,7 +91,7 @@ function required<T>({ found, problem }: Listing<T>): T {
 export async function previewTakeover(fleet: FleetAccess, handover: Handover): Promise<TakeoverPreview> {
   const { restoredAt } = handover;
   const nowMs = fleet.nowMs();
-  const reports = required(await fleet.deviceReports());
+  const reports = requireListing(await fleet.deviceReports());
   const { restarted, silent, unchanged } = await withoutFreshReports(fleet, reports, restoredAt);
   const unconfirmed = new Set([...silent, ...restarted]);
   const catalog = restoredAt === undefined ? undefined : await readCatalog(fleet);
@@ -101,11 +101,11 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   const idOf = ({ device }: DeviceEffects) => device.metadata.name;
   const lines = [
     ...effectLines(affected),
-    ...runs.map(({ label, spec, targets }) => `${label}: ${workloadOf(spec).words.action} ${named(targets)}`),
+    ...runs.map(({ label, spec, targets }) => `${label}: ${workloadOf(spec).words.action} ${describeDevices(targets)}`),
   ];
   if (affected.length > 0 && restoredAt === undefined) lines.push(...await rolloutLines(fleet, handover, devices));
   const remark = (some: readonly DeviceEffects[], text: string) => {
-    if (some.length > 0) lines.push(`${text}: ${named(some.map(idOf))}`);
+    if (some.length > 0) lines.push(`${text}: ${describeDevices(some.map(idOf))}`);
   };
   remark(affected.filter(({ isUnlisted }) => isUnlisted), "not among the resources, and so in no group");
   remark(devices.filter(({ awaitsGroups }) => awaitsGroups), "in no group, so their containers run unmanaged");
@@ -136,10 +136,13 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
     const unknown = `${counted(unreported, "device")} with no report since the restore`;
     return { lines, total: `have an unknown effect on ${unknown}, and change no other device` };
   }
-  const reached = (member: keyof TaskRun["spec"]) =>
+  const countReached = (member: keyof TaskRun["spec"]) =>
     new Set(runs.flatMap(({ spec, targets }) => spec[member] ? targets : [])).size;
   const losses = { downgrades: count("downgrade"), removals: count("remove") };
-  return { lines, total: impactText({ ...impact, ...losses }, reached("systemUpgradeV1"), reached("rebootV1")) };
+  return {
+    lines,
+    total: impactText({ ...impact, ...losses }, countReached("systemUpgradeV1"), countReached("rebootV1")),
+  };
 }
 
 /** Classifies the devices that have reported on no container since a restore, by what else they have sent. */
@@ -176,7 +179,7 @@ function effectLines(affected: readonly DeviceEffects[]): string[] {
     .sort((a, b) => VERBS.indexOf(a.verb) - VERBS.indexOf(b.verb));
   return Array.from(
     Map.groupBy(all, ({ object, verb }) => `${verb} ${object}`),
-    ([text, some]) => `${text} on ${named(some.map(({ device }) => device.metadata.name))}`,
+    ([text, some]) => `${text} on ${describeDevices(some.map(({ device }) => device.metadata.name))}`,
   );
 }
 

@@ -15,7 +15,7 @@ import { grantedGroups } from "../../fleet/resources/placement.ts";
 import { Ticks, tickText } from "../../fleet/schedules/ticks.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { missingCanaries, TargetCollector } from "../../fleet/tasks/targets.ts";
-import { indentedLines, renderFields } from "../render/description.ts";
+import { indentLines, renderFields } from "../render/description.ts";
 import type { Paint } from "../render/terminal.ts";
 import { GROUPS_FROM } from "./impact.ts";
 
@@ -163,7 +163,7 @@ export function renderTaskPreview(preview: RunPreview | ScheduleImpact, paint: P
       ? "These are the targets today. Each run chooses its own when it starts."
       : "The task starts immediately and cannot be canceled. Deleting it stops only devices that have not accepted it.",
   ];
-  return renderFields(fields, { paint, width: null }, "  ") + indentedLines(outcome);
+  return renderFields(fields, { paint, width: null }, "  ") + indentLines(outcome);
 }
 
 function missingCanariesText({ canariesOnHold = 0, incapableCanaries, reboot }: RunPreview): string | undefined {

@@ -39,7 +39,7 @@ export function retryOnConflict<K extends ResourceKind, T>(
   name: string,
   update: (stored: ResourceOf[K] | null) => Promise<T | "retry">,
 ): Promise<T> {
-  return untilWritten(verb, kind, name, async () => await update(await store.get(kind, name)));
+  return retryUntilWritten(verb, kind, name, async () => await update(await store.get(kind, name)));
 }
 
 /**
@@ -55,7 +55,7 @@ export function retryOverwrite<K extends ResourceKind, T>(
   update: (stored: MaybeReadable<K> | null) => Promise<T | "retry">,
   known?: MaybeReadable<K> | null,
 ): Promise<T> {
-  return untilWritten(
+  return retryUntilWritten(
     verb,
     kind,
     name,
@@ -64,7 +64,7 @@ export function retryOverwrite<K extends ResourceKind, T>(
   );
 }
 
-async function untilWritten<T>(
+async function retryUntilWritten<T>(
   verb: string,
   kind: ResourceKind,
   name: string,

@@ -49,7 +49,7 @@ export function addDashboard(root: Command, runner: CommandRunner, fleetctl: Fle
   root.command("dashboard").description("serve a live web page of the fleet on this machine")
     .option("--port <number>", "listen on this port (default: any free one)", parsePort)
     .addHelpText("after", HELP)
-    .action((options: { port?: number }) => runner.untilInterrupted(dashboardCommand, options));
+    .action((options: { port?: number }) => runner.runUntilInterrupted(dashboardCommand, options));
 }
 
 function parsePort(text: string): number {

@@ -20,7 +20,7 @@ import type { BusCore } from "../../lib/bus/messaging/bus_core.ts";
 import { NatsBucket } from "../../lib/bus/buckets/kv_bucket.ts";
 import { inputError } from "../../lib/program.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { checked, checkedName } from "../arguments.ts";
+import { decodeArgument, parseResourceName } from "../arguments.ts";
 import { note, type Terminal, withProgress } from "../render/terminal.ts";
 import { type CommandRunner, requireActiveStore } from "../runner.ts";
 
@@ -28,9 +28,9 @@ import { type CommandRunner, requireActiveStore } from "../runner.ts";
 export function parseContainers(command: Command, text: string): RestartTarget {
   const [name = "", container, ...more] = text.split("/");
   if (more.length > 0) throw new InvalidArgumentError("Expected one or two names, such as web or web/nginx.");
-  const deployment = checkedName(command, "FleetDeployment", name);
+  const deployment = parseResourceName(command, "FleetDeployment", name);
   if (container === undefined) return { deployment };
-  return { deployment, container: checked(command, () => containerName(container, JSON.stringify(container))) };
+  return { deployment, container: decodeArgument(command, () => containerName(container, JSON.stringify(container))) };
 }
 
 /**

@@ -17,13 +17,13 @@ import { readRollbackTargets } from "../../fleet/history/way_back.ts";
 import { rolloutsSection } from "../../fleet/rollout/rollout_history.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { printableJson } from "../../lib/printable.ts";
-import { checkedName, outputOption, type OutputOptions } from "../arguments.ts";
+import { outputOption, type OutputOptions, parseResourceName } from "../arguments.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";
 import { renderTable } from "../render/table.ts";
 import { note } from "../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
-import { notFound, tableLayout } from "./listing.ts";
+import { reportNotFound, tableLayout } from "./listing.ts";
 
 type HistoryOptions = OutputOptions & { readonly name: string };
 
@@ -37,11 +37,11 @@ Examples:
   fleetctl ${noun} history ${exampleName}
   fleetctl ${noun} history ${exampleName} -o json  include each spec and progress curve`;
   parent.command("history").description(`show who changed a ${noun}, and how each rollout went`)
-    .argument("<name>", `${noun} name`, (name) => checkedName(parent, kind, name))
+    .argument("<name>", `${noun} name`, (name) => parseResourceName(parent, kind, name))
     .addOption(outputOption(["table", "json", "wide"]))
     .addHelpText("after", help)
     .action((name: string, options: OutputOptions) =>
-      runner.connected(rolloutHistoryCommand, { ...options, kind, name })
+      runner.runConnected(rolloutHistoryCommand, { ...options, kind, name })
     );
 }
 
@@ -49,10 +49,12 @@ export function addScheduleHistory(schedule: Command, runner: CommandRunner): vo
   schedule.command("history").description(
     "list the past year's scheduled runs, and how each run ended or why it was skipped",
   )
-    .argument("<name>", "schedule name", (name) => checkedName(schedule, "TaskSchedule", name))
+    .argument("<name>", "schedule name", (name) => parseResourceName(schedule, "TaskSchedule", name))
     .addOption(outputOption(["table", "json"]))
     .addHelpText("after", "\nExamples:\n  fleetctl schedule history saturday")
-    .action((name: string, options: OutputOptions) => runner.connected(scheduleHistoryCommand, { ...options, name }));
+    .action((name: string, options: OutputOptions) =>
+      runner.runConnected(scheduleHistoryCommand, { ...options, name })
+    );
 }
 
 async function rolloutHistoryCommand(
@@ -131,7 +133,7 @@ async function checkRecords(
     return EXIT.error;
   }
   if (histories.some(({ found }) => found.length > 0)) return EXIT.ok;
-  if (await fleet.store.get(kind, name) === null) return await notFound(kind, name, context);
+  if (await fleet.store.get(kind, name) === null) return await reportNotFound(kind, name, context);
   await note(terminal, `nothing has been recorded about ${name} in the past year`);
   return EXIT.ok;
 }

@@ -72,7 +72,7 @@ export async function similarName(
 }
 
 /** Reports a missing resource, suggesting a similar name, and returns the exit code for it. */
-export async function notFound(
+export async function reportNotFound(
   kind: ResourceKind,
   name: string,
   context: CommandContext,

@@ -14,7 +14,7 @@ import { printable, printableJson, redactedJson } from "../../lib/printable.ts";
 import { EXIT, type ExitCode } from "../errors.ts";
 import { renderDescription } from "../render/description.ts";
 import { note, withProgress } from "../render/terminal.ts";
-import { hanging } from "../render/wrap.ts";
+import { wrapAfterPrefix } from "../render/wrap.ts";
 import { type Layout } from "../render/table.ts";
 import { outputOption, type OutputOptions } from "../arguments.ts";
 import type { CommandContext, CommandRunner } from "../runner.ts";
@@ -37,7 +37,7 @@ export function addStatus(root: Command, runner: CommandRunner): void {
     .option("-q, --quiet", "print nothing unless something is urgent")
     .addOption(outputOption(["table", "json"]))
     .addHelpText("after", HELP)
-    .action((options: StatusOptions) => runner.connected(statusCommand, options));
+    .action((options: StatusOptions) => runner.runConnected(statusCommand, options));
 }
 
 async function statusCommand(
@@ -93,7 +93,7 @@ function render(report: StatusReport, hasGaps: boolean, layout: Layout): string 
   const online = `${liveness.Online} of ${counted(devices, "device")} online${statesText(report)}`;
   const isEmpty = devices === 0 && now.length === 0 && !hasGaps;
   const summary = paint(`${text}.`, tone) + (isEmpty ? ` ${IF_IT_HAD_DEVICES}.${waiting}` : `${waiting} ${online}.`);
-  return hanging("", summary, width) +
+  return wrapAfterPrefix("", summary, width) +
     group("Now:", now) + group("Can wait until morning:", later) +
     renderDescription({ data: {}, blocks, advice: [] }, layout);
 }
@@ -103,10 +103,10 @@ function renderFinding(
   nowMs: number,
   { paint, width }: Layout,
 ): string {
-  const line = (label: string, text: string) => hanging(`    ${label.padEnd(7)}`, printable(text), width);
+  const line = (label: string, text: string) => wrapAfterPrefix(`    ${label.padEnd(7)}`, printable(text), width);
   const title = `${paint(printable(subject), urgent ? "bad" : "busy")}: ${printable(what)}`;
   return [
-    hanging("  ", `${title} ${paint(`(${code})`, "faint")}`, width),
+    wrapAfterPrefix("  ", `${title} ${paint(`(${code})`, "faint")}`, width),
     ...why.map((text, index) => line(index === 0 ? "Why:" : "", text)),
     since === undefined ? "" : line("Since:", instantWithAge(since, nowMs)),
     line("Next:", next),

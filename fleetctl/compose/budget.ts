@@ -38,7 +38,7 @@ export class Budget {
     if (this.#spentBytes <= PROJECT_MAX_BYTES) return;
     const problem =
       `with its includes, extends, variables and files, it expands to more than ${PROJECT_MAX_BYTES} bytes`;
-    throw unreadable(`${this.#project}: ${problem}`);
+    throw conversionError(`${this.#project}: ${problem}`);
   }
 
   spendOnFile(content: Uint8Array): void {
@@ -46,12 +46,12 @@ export class Budget {
   }
 
   /** Charges one use of a text to the budget, and returns the text. */
-  counted<T extends string | undefined>(text: T): T {
+  spendOnText<T extends string | undefined>(text: T): T {
     this.spend({ sizeBytes: text?.length ?? 0 });
     return text;
   }
 }
 
-export function unreadable(problem: string): FleetError {
+export function conversionError(problem: string): FleetError {
   return new FleetError(`Cannot convert ${problem}`, { code: "E_MANIFEST", failureClass: "policy" });
 }

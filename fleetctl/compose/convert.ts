@@ -15,14 +15,14 @@ import { environmentOf, type SecretOptions } from "./environment.ts";
 import type { Field } from "./field.ts";
 import type { Finding } from "./findings.ts";
 import { EXTENSION_KEY, withContainerFields } from "./manifest_fields.ts";
-import { mountedBy, mountsOf } from "./mounts.ts";
+import { convertMounts, mountsOf } from "./mounts.ts";
 import { checkNetworks, containerNameOf, linksOf, networkOf } from "./network.ts";
 import { notePing } from "./ping.ts";
 import { healthCheckOf, lifecycleOf, programOf, resourcesOf, rightsOf } from "./process.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
 import { withRunnableScripts } from "./read_only_root.ts";
 import { reportAtRolloutKey, rolloutSettingsOf } from "./rollout_settings.ts";
-import { truth } from "./units.ts";
+import { parseBoolean } from "./units.ts";
 import { reportUnread } from "./unsupported.ts";
 
 export interface ConvertOptions extends ProjectOptions, Partial<SecretOptions> {
@@ -58,7 +58,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
       ...resourcesOf(service),
       ...rightsOf(service),
       labels: labelsOf(service),
-      ...await mountedBy(service, mounts[index] ?? [], context),
+      ...await convertMounts(service, mounts[index] ?? [], context),
     };
     notePing(container, service);
     containers.push(withRunnableScripts(container, service));
@@ -75,8 +75,8 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     if (!isUsed) root.error(`--secret ${key} matches no variable; correct it, or list the variable under environment`);
   }
   checkNetworks(root.get("networks"), services);
-  for (const section of ["volumes", "configs", "secrets"]) root.get(section).settleUnused();
-  const converted = packed(containers.map(pruned));
+  for (const section of ["volumes", "configs", "secrets"]) root.get(section).markUnusedHandled();
+  const converted = packFilesToFit(containers.map(pruneEmpty));
   const extended = services.map((service, index) => withContainerFields(converted[index] ?? {}, service));
   reportUnread(root);
 
@@ -99,21 +99,21 @@ function isKept(service: Field, waivers: readonly string[]): boolean {
   if (!service.get("build").isSet || service.get("image").isSet) return true;
   service.get("build").loss("devices build nothing, so the service would be left out; push an image, and name it");
   if (!waivers.includes("build") && !waivers.includes(`${service.key}.build`)) return true;
-  service.settle();
+  service.markHandled();
   return false;
 }
 
 function dependenciesOf(service: Field, services: readonly Field[], root: Field) {
   const links = linksOf(service).map(({ field, name }) => ({ field, name, condition: undefined, isRequired: true }));
   const listed = service.get("depends_on").pairs(/=/, PLAIN_DEPENDENCY).map((field) => {
-    if (field.get("restart").read(truth)) {
+    if (field.get("restart").read(parseBoolean)) {
       field.get("restart").note(`a change of ${field.key} does not restart this one`);
     }
     const condition = field.get("condition").read((name) => {
       if (!CONDITIONS.has(name)) throw new SyntaxError(`must be one of ${[...CONDITIONS.keys()].join(", ")}`);
       return CONDITIONS.get(name);
     });
-    return { field, name: field.key, condition, isRequired: field.get("required").read(truth) ?? true };
+    return { field, name: field.key, condition, isRequired: field.get("required").read(parseBoolean) ?? true };
   });
   const dependencies = new Map([...links, ...listed].map((dependency) => [dependency.name, dependency]));
   return [...dependencies.values()].flatMap(({ condition, field, isRequired, name }) => {
@@ -150,9 +150,9 @@ function labelsOf(service: Field): Record<string, string> {
 }
 
 /** Removes undefined members, empty lists and empty mappings, also from nested mappings. */
-function pruned<T extends object>(value: T): Partial<T> {
+function pruneEmpty<T extends object>(value: T): Partial<T> {
   const members = Object.entries(value).flatMap(([key, member]) => {
-    const inner = typeof member === "object" && !Array.isArray(member) ? pruned(member) : member;
+    const inner = typeof member === "object" && !Array.isArray(member) ? pruneEmpty(member) : member;
     return inner === undefined || typeof inner === "object" && Object.keys(inner).length === 0 ? [] : [[key, inner]];
   });
   return Object.fromEntries(members);
@@ -162,7 +162,7 @@ function pruned<T extends object>(value: T): Partial<T> {
  * Moves containers' files into `packedFiles` until the workload fits its size limit. The container with the most file
  * data goes first, and the remaining files stay readable.
  */
-function packed(containers: { files?: ContainerFile[]; packedFiles?: string }[]): object[] {
+function packFilesToFit(containers: { files?: ContainerFile[]; packedFiles?: string }[]): object[] {
   const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value)).length;
   for (const container of containers.toSorted((a, b) => bytes(b.files) - bytes(a.files))) {
     if (container.files === undefined || bytes({ containers }) <= WORKLOAD_MAX_BYTES) break;

@@ -6,10 +6,10 @@
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { readInput } from "../manifest/read_input.ts";
 import { readYamlDocuments, type YamlDocument } from "../manifest/yaml_documents.ts";
-import { FILE_MAX_BYTES, unreadable } from "./budget.ts";
+import { conversionError, FILE_MAX_BYTES } from "./budget.ts";
 import type { ComposeFile, Layer } from "./field.ts";
 import type { Finding } from "./findings.ts";
-import { type Resets, TAGS, untagged } from "./resets.ts";
+import { extractResets, type Resets, TAGS } from "./resets.ts";
 
 const YAML_BOUNDS = { maxBytes: FILE_MAX_BYTES, maxDocuments: 16, numbersAsText: true, tags: TAGS };
 
@@ -31,8 +31,8 @@ export async function readDocuments(
     for (const document of parse(name, bytes)) {
       check(name, document, findings);
       // Aliases may have made the document much larger than the file.
-      project.budget.counted(JSON.stringify(document.value));
-      const { resets, value } = untagged(document.value);
+      project.budget.spendOnText(JSON.stringify(document.value));
+      const { resets, value } = extractResets(document.value);
       documents.push({ layer: { value, path: [], file: { ...project, name, lineOf: document.lineOf } }, resets });
     }
   }
@@ -43,7 +43,7 @@ function parse(name: string, bytes: Uint8Array): YamlDocument[] {
   try {
     return readYamlDocuments(bytes, YAML_BOUNDS);
   } catch (error) {
-    throw isFleetError(error, "E_DECODE") ? unreadable(error.message.replace(/^file/, () => name)) : error;
+    throw isFleetError(error, "E_DECODE") ? conversionError(error.message.replace(/^file/, () => name)) : error;
   }
 }
 
@@ -52,9 +52,9 @@ function check(name: string, { invisible, problem, value }: YamlDocument, findin
   if (pasted !== undefined) {
     const [place, message] = [`${name}:${pasted.line}`, `has a ${pasted.name}, which is not whitespace in YAML`];
     const isRecognized = ["services", "include"].some((key) => Object.hasOwn(value ?? {}, key));
-    if (!isRecognized) throw unreadable(`${place}: ${message}`);
+    if (!isRecognized) throw conversionError(`${place}: ${message}`);
     // The invisible character may be harmless, for example in a comment.
     findings.push({ kind: "note", place, path: [], message });
   }
-  if (problem !== undefined) throw unreadable(`${name}:${problem.line}: ${problem.message}`);
+  if (problem !== undefined) throw conversionError(`${name}:${problem.line}: ${problem.message}`);
 }

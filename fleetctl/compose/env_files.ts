@@ -6,7 +6,7 @@
 import { join, relative } from "node:path";
 import { decodeWrittenText } from "../../lib/config/written_text.ts";
 import { readInput } from "../manifest/read_input.ts";
-import { FILE_MAX_BYTES, unreadable } from "./budget.ts";
+import { conversionError, FILE_MAX_BYTES } from "./budget.ts";
 import type { ComposeFile } from "./field.ts";
 import type { Finding } from "./findings.ts";
 import { statIfPresent } from "./local_files.ts";
@@ -41,15 +41,15 @@ export async function readVariables(
  */
 export async function readEnvFile(name: string, outer: Variables, parse = parseEnvFile): Promise<Map<string, string>> {
   const bytes = await readInput(name, FILE_MAX_BYTES);
-  if (bytes.length > FILE_MAX_BYTES) throw unreadable(`${name}: has more than ${FILE_MAX_BYTES} bytes`);
+  if (bytes.length > FILE_MAX_BYTES) throw conversionError(`${name}: has more than ${FILE_MAX_BYTES} bytes`);
   outer.budget.spendOnFile(bytes);
   const text = decodeWrittenText(bytes);
-  if (/[\0\ufffd]/.test(text)) throw unreadable(`${name}: is not UTF-8`);
+  if (/[\0\ufffd]/.test(text)) throw conversionError(`${name}: is not UTF-8`);
   try {
     const values = parse(text, outer);
     outer.budget.spend({ uses: values.size });
     return values;
   } catch (error) {
-    throw error instanceof SyntaxError ? unreadable(`${name}: ${error.message}`) : error;
+    throw error instanceof SyntaxError ? conversionError(`${name}: ${error.message}`) : error;
   }
 }

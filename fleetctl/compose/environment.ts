@@ -8,14 +8,14 @@ import { shell } from "../../lib/shell_command.ts";
 import { readEnvFile } from "./env_files.ts";
 import type { Field } from "./field.ts";
 import { accessOf, statIfPresent } from "./local_files.ts";
-import { truth } from "./units.ts";
+import { parseBoolean } from "./units.ts";
 
 const SECRET_NAME_REGEXP = /(?:pass(?:word|wd|phrase)|secret|token|(?:^|[_.-])(?:pass|pwd|psk)|(?:api|[_.-])key)$/i;
 /** A private key, a login in a URL, or a setting such as `password = …` or `--token=…`. */
 const SECRET_TEXT_REGEXP =
   /PRIVATE KEY-----|:\/\/[^\s/:@]*:[^\s/@]+@|^[^#\n]{0,80}(?:password|secret|token)"? ?[=:] ?["']?[^\s"'$]/im;
 
-export function holdsPassword(text: string): boolean {
+export function containsPassword(text: string): boolean {
   return SECRET_TEXT_REGEXP.test(text);
 }
 
@@ -42,12 +42,12 @@ export async function environmentOf(service: Field, root: Field, { group, secret
     }
   }
   for (const field of listed.values()) {
-    variables.set(field.key, { field, value: () => field.isSet ? field.text() : passedOn(field) });
+    variables.set(field.key, { field, value: () => field.isSet ? field.text() : readProjectVariable(field) });
   }
 
   const env = new Map<string, string>();
   const secrets: { name: string; env?: string }[] = service.get("secrets").distinctItems(secretTarget).map((item) =>
-    mountedSecret(item, root.get("secrets"), group)
+    convertSecretMount(item, root.get("secrets"), group)
   );
   for (const [name, { field, value }] of variables) {
     const secret = delivered?.get(`${service.key}.${name}`) ?? delivered?.get(name);
@@ -55,7 +55,7 @@ export async function environmentOf(service: Field, root: Field, { group, secret
     const text = secret === undefined ? value() : undefined;
     if (text === undefined) continue;
     env.set(name, text);
-    if (SECRET_NAME_REGEXP.test(name) && !/^(?:true|false|)$/i.test(text) || holdsPassword(text)) {
+    if (SECRET_NAME_REGEXP.test(name) && !/^(?:true|false|)$/i.test(text) || containsPassword(text)) {
       const suggested = name.toLowerCase().replaceAll(/[_.]+/g, "-");
       field.note(
         `${name} looks like a password, and manifests are not secret; ` +
@@ -67,9 +67,9 @@ export async function environmentOf(service: Field, root: Field, { group, secret
 }
 
 /** Returns the project's value for a variable that a service lists without a value. */
-function passedOn(field: Field): string | undefined {
+function readProjectVariable(field: Field): string | undefined {
   const { budget, variables } = field.file;
-  return budget.counted(variables.get(field.key)) ??
+  return budget.spendOnText(variables.get(field.key)) ??
     field.note(`has no value, so it is not set; pass --env ${field.key}=VALUE`);
 }
 
@@ -78,7 +78,7 @@ function envFileName(item: Field): string {
 }
 
 async function envFileOf(item: Field, get: (name: string) => string | undefined): Promise<Map<string, string>> {
-  const isRequired = !item.isMapping || (item.get("required").read(truth) ?? true);
+  const isRequired = !item.isMapping || (item.get("required").read(parseBoolean) ?? true);
   const isRaw = item.isMapping && item.get("format").text() === "raw";
   const path = relative(".", resolve(item.file.folder, envFileName(item)));
   if ((await statIfPresent(path))?.isFile) {
@@ -98,10 +98,10 @@ function secretTarget(item: Field): string {
   return resolve("/run/secrets", name ?? "");
 }
 
-function mountedSecret(item: Field, declared: Field, groups: readonly string[]) {
+function convertSecretMount(item: Field, declared: Field, groups: readonly string[]) {
   const source = (item.isMapping ? item.get("source") : item).text() ?? "";
   // The value is never read here, wherever Compose would find it.
-  const declaration = declared.get(source).settle();
+  const declaration = declared.get(source).markHandled();
   if (!declaration.isSet) item.error(`names ${JSON.stringify(source)}, which is not under the top-level secrets`);
   const name = declaration.get("name").text() ?? source;
   item.note(`the value stays out of the manifest; deliver it with '${setCommand(name, groups)}'`);

@@ -100,7 +100,7 @@ export class Field {
     const winners = new Map<string, Field>();
     for (const item of this.items()) {
       const identity = identityOf(item);
-      winners.get(identity)?.settle();
+      winners.get(identity)?.markHandled();
       winners.set(identity, item);
     }
     return [...winners.values()];
@@ -120,7 +120,7 @@ export class Field {
     };
     for (const item of this.layers.flatMap(itemsOf)) {
       if (isMapping(item.value)) {
-        for (const key of Object.keys(item.value)) add(key, below(item, key));
+        for (const key of Object.keys(item.value)) add(key, childLayers(item, key));
         continue;
       }
       const text = new Field(item.path, [item], this.findings).text();
@@ -192,14 +192,14 @@ export class Field {
   }
 
   /** Marks this field as handled, so that no key below it is reported as unread. */
-  settle(): this {
+  markHandled(): this {
     this.#isSettled = true;
     return this;
   }
 
   /** Marks the unread members as handled, such as declarations that no service uses. */
-  settleUnused(): void {
-    for (const key of this.keys()) if (!this.#members.has(key)) this.get(key).settle();
+  markUnusedHandled(): void {
+    for (const key of this.keys()) if (!this.#members.has(key)) this.get(key).markHandled();
   }
 
   /**
@@ -215,7 +215,7 @@ export class Field {
   }
 
   #layersOf(key: string): Layer[] {
-    const layers = this.layers.flatMap((layer) => below(layer, key));
+    const layers = this.layers.flatMap((layer) => childLayers(layer, key));
     const [section, , ...inService] = [...this.path, key];
     if (section === "services" && REPLACED_REGEXP.test(inService.join("."))) return layers.slice(-1);
     // A key without a value leaves the earlier value in force.
@@ -244,8 +244,8 @@ function keysOf({ file, value }: Layer): string[] {
   return keys;
 }
 
-function below({ value, file, path }: Layer, key: string): Layer[] {
-  file.budget.counted(key);
+function childLayers({ value, file, path }: Layer, key: string): Layer[] {
+  file.budget.spendOnText(key);
   return isMapping(value) && Object.hasOwn(value, key) ? [{ value: value[key], file, path: [...path, key] }] : [];
 }
 

@@ -12,7 +12,7 @@ import { type ContainerFile, gzipText } from "../../lib/packed_files.ts";
 import { inputError } from "../../lib/program.ts";
 import { readInput } from "../manifest/read_input.ts";
 import type { Field } from "./field.ts";
-import { decimal, fileMode } from "./units.ts";
+import { parseDecimal, parseFileMode } from "./units.ts";
 
 /** Git's own files, and placeholders that keep an empty folder in Git. They are not copied into the manifest. */
 const GIT_NAMES = [".git", ".gitignore", ".gitkeep", ".keep"];
@@ -33,9 +33,9 @@ export async function statIfPresent(path: string): Promise<Deno.FileInfo | undef
 export function accessOf(item: Field): Pick<ContainerFile, "mode" | "uid" | "gid"> {
   if (!item.isMapping) return {};
   return defined({
-    mode: item.get("mode").read(fileMode),
-    uid: item.get("uid").read(decimal),
-    gid: item.get("gid").read(decimal),
+    mode: item.get("mode").read(parseFileMode),
+    uid: item.get("uid").read(parseDecimal),
+    gid: item.get("gid").read(parseDecimal),
   });
 }
 
@@ -70,7 +70,7 @@ async function readFiles(
   const skipped = new Set(hidden.map((inner) => join(path, posix.relative(target, inner))));
   for await (const found of walk(path, await Deno.stat(path), skipped)) {
     const shown = relative(field.file.folder, found.path);
-    field.file.budget.counted(found.path);
+    field.file.budget.spendOnText(found.path);
     if (files.length === FILES_MAX) return field.loss(`has more than ${FILES_MAX} files; ${TOO_MUCH}`) ?? [];
     if (!found.info.isFile) {
       if (found.info.isDirectory) field.note(`${shown} is left out, since it holds no file`);

@@ -9,7 +9,7 @@ import { type Schema, schemaOf } from "../../contracts/core/schema.ts";
 import { fleetDeploymentSpec } from "../../contracts/deployments/fleet_deployment.ts";
 import { nearestName } from "../../lib/manifest/nearest_name.ts";
 import { type Field, isMapping } from "./field.ts";
-import { decimal, truth } from "./units.ts";
+import { parseBoolean, parseDecimal } from "./units.ts";
 
 export const EXTENSION_KEY = "x-harmony-fleet";
 
@@ -27,18 +27,18 @@ const TOP_LEVEL_KEYS = [...Object.values(SHORT_KEYS), ...Object.keys(DEPLOYMENT_
 
 /** Returns the file's top-level `x-harmony-fleet`, and reports the keys in it that do not belong there. */
 export function deploymentExtension(root: Field): Field {
-  return checkedExtension(root, TOP_LEVEL_KEYS, Object.keys(CONTAINER_FIELDS), "inside a service");
+  return readExtension(root, TOP_LEVEL_KEYS, Object.keys(CONTAINER_FIELDS), "inside a service");
 }
 
 /** Returns the converted container with the fields that its service sets under `x-harmony-fleet`. */
 export function withContainerFields(container: object, service: Field): unknown {
-  const own = checkedExtension(service, Object.keys(CONTAINER_FIELDS), TOP_LEVEL_KEYS, "at the top level of the file");
-  return merged(container, readFields(own, CONTAINER_FIELDS));
+  const own = readExtension(service, Object.keys(CONTAINER_FIELDS), TOP_LEVEL_KEYS, "at the top level of the file");
+  return mergeValues(container, readFields(own, CONTAINER_FIELDS));
 }
 
-function checkedExtension(parent: Field, known: string[], misplaced: string[], rightPlace: string): Field {
+function readExtension(parent: Field, known: string[], misplaced: string[], rightPlace: string): Field {
   warnOfMisspelledExtension(parent);
-  const own = parent.get(EXTENSION_KEY).settle();
+  const own = parent.get(EXTENSION_KEY).markHandled();
   for (const field of own.members()) {
     if (misplaced.includes(field.key)) field.error(`belongs under ${EXTENSION_KEY} ${rightPlace}`);
     else refuseUnknownKey(field, known);
@@ -50,7 +50,7 @@ function checkedExtension(parent: Field, known: string[], misplaced: string[], r
 function warnOfMisspelledExtension(parent: Field): void {
   for (const key of parent.keys().filter((key) => key.startsWith("x-") && key !== EXTENSION_KEY)) {
     if (/^x-(?:harmony|fleet)$/.test(key) || nearestName(key, [EXTENSION_KEY]) !== undefined) {
-      parent.get(key).settle().warning(`is ignored; did you mean ${EXTENSION_KEY}?`);
+      parent.get(key).markHandled().warning(`is ignored; did you mean ${EXTENSION_KEY}?`);
     }
   }
 }
@@ -80,8 +80,8 @@ export function readFields(parent: Field, schemas: Schemas): Record<string, unkn
  */
 function readValue(field: Field, { additionalProperties = {}, items = {}, properties, type }: Schema): unknown {
   if (!field.isSet) return undefined;
-  if (type === "integer") return field.read(decimal);
-  if (type === "boolean") return field.read(truth);
+  if (type === "integer") return field.read(parseDecimal);
+  if (type === "boolean") return field.read(parseBoolean);
   if (type === "array" && isCommandLine(field.key) && !Array.isArray(field.written)) {
     return field.error("must be a list of words, as in [sleep, 5]");
   }
@@ -109,9 +109,9 @@ function isCommandLine(key: string): boolean {
 }
 
 /** Merges as an override file does: mappings key by key, and lists other than command lines by appending. */
-function merged(converted: unknown, added: unknown, key = ""): unknown {
+function mergeValues(converted: unknown, added: unknown, key = ""): unknown {
   if (Array.isArray(converted) && Array.isArray(added) && !isCommandLine(key)) return [...converted, ...added];
   if (!isMapping(converted) || !isMapping(added)) return added;
-  const members = Object.entries(added).map(([name, value]) => [name, merged(converted[name], value, name)]);
+  const members = Object.entries(added).map(([name, value]) => [name, mergeValues(converted[name], value, name)]);
   return { ...converted, ...Object.fromEntries(members) };
 }

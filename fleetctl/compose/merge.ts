@@ -10,7 +10,7 @@ import { readVariables } from "./env_files.ts";
 import { Field, type Layer } from "./field.ts";
 import type { Finding } from "./findings.ts";
 import { statIfPresent } from "./local_files.ts";
-import { type Resets, resetsOfService, without } from "./resets.ts";
+import { applyResets, type Resets, resetsOfService } from "./resets.ts";
 import { reportUnread } from "./unsupported.ts";
 
 /** Maximum length of a chain of `extends`. A longer chain is reported as a cycle. */
@@ -19,7 +19,7 @@ const EXTENDS_KEY: Resets = new Map([["extends", "all"]]);
 const REMOTE_REGEXP = /^(?:[a-z]+:\/\/|git@)/;
 
 /** The layers of a project. In each list, later layers override earlier ones. */
-export interface Merged {
+export interface ProjectLayers {
   /** One layer for each whole document. */
   readonly layers: readonly Layer[];
   /** Each service has layers of its own, since it may inherit from others. */
@@ -27,11 +27,11 @@ export interface Merged {
 }
 
 /** Where `extends` looks for a service. */
-interface Source extends Merged {
+interface Source extends ProjectLayers {
   readonly resets: Resets | undefined;
 }
 
-const NOTHING: Merged = { layers: [], services: new Map() };
+const NOTHING: ProjectLayers = { layers: [], services: new Map() };
 
 /**
  * Merges documents in order, after resolving the `include` and `extends` of each.
@@ -43,49 +43,49 @@ export async function mergeDocuments(
   documents: readonly ComposeDocument[],
   findings: Finding[],
   including: readonly string[] = [],
-): Promise<Merged> {
+): Promise<ProjectLayers> {
   const inheritance = new Inheritance(findings);
   let merged = NOTHING;
   for (const { layer, resets } of documents) {
     let included = NOTHING;
     for (const item of new Field([], [layer], findings).get("include").items()) {
       // Of two included projects, the first wins.
-      included = overlaid(await includedBy(item, [...including, resolve(layer.file.name)]), included);
+      included = mergeLayers(await readIncluded(item, [...including, resolve(layer.file.name)]), included);
     }
-    const source = { ...overlaid(included, asWritten(layer, findings), resets), resets };
+    const source = { ...mergeLayers(included, layersOfDocument(layer, findings), resets), resets };
     const services = new Map<string, Layer[]>();
     for (const name of source.services.keys()) services.set(name, await inheritance.layersOf(name, source));
-    merged = overlaid(merged, { layers: source.layers, services }, resets);
+    merged = mergeLayers(merged, { layers: source.layers, services }, resets);
   }
   return merged;
 }
 
-function asWritten(document: Layer, findings: Finding[]): Merged {
+function layersOfDocument(document: Layer, findings: Finding[]): ProjectLayers {
   const services = new Field([], [document], findings).get("services").members();
   return { layers: [document], services: new Map(services.map(({ key, layers }) => [key, layers])) };
 }
 
 /**
- * Merges two projects, so that the layers of `stronger` override those of `weaker`.
+ * Merges two projects, so that the layers of `override` override those of `base`.
  *
- * @param resets The keys that `stronger` resets, which are removed from `weaker`
+ * @param resets The keys that `override` resets, which are removed from `base`
  */
-function overlaid(weaker: Merged, stronger: Merged, resets?: Resets): Merged {
+function mergeLayers(base: ProjectLayers, override: ProjectLayers, resets?: Resets): ProjectLayers {
   const services = new Map<string, Layer[]>();
-  for (const name of new Set([...weaker.services.keys(), ...stronger.services.keys()])) {
-    const kept = without(weaker.services.get(name) ?? [], resetsOfService(resets, name));
-    const layers = [...kept, ...stronger.services.get(name) ?? []];
+  for (const name of new Set([...base.services.keys(), ...override.services.keys()])) {
+    const kept = applyResets(base.services.get(name) ?? [], resetsOfService(resets, name));
+    const layers = [...kept, ...override.services.get(name) ?? []];
     layers[0]?.file.budget.spend({ uses: layers.length });
     if (layers.length > 0) services.set(name, layers);
   }
-  return { layers: [...without(weaker.layers, resets), ...stronger.layers], services };
+  return { layers: [...applyResets(base.layers, resets), ...override.layers], services };
 }
 
 /**
  * Reads the project that an `include` item names. It has its own folder and `.env`, but the variables of the including
  * project take precedence.
  */
-async function includedBy(item: Field, including: readonly string[]): Promise<Merged> {
+async function readIncluded(item: Field, including: readonly string[]): Promise<ProjectLayers> {
   const { file, findings } = item;
   const option = (key: string) => item.isMapping ? item.get(key) : undefined;
   const names = await filesNamedBy(option("path")?.items() ?? [item]);
@@ -127,13 +127,13 @@ class Inheritance {
     const own = source.services.get(name) ?? [];
     const link = new Field(["services", name], own, this.findings).get("extends");
     if (link.layers.length === 0) return [...own];
-    const inherited = link.isSet ? await this.#inherited(link, source, depth) : [];
+    const inherited = link.isSet ? await this.#readInherited(link, source, depth) : [];
     const resets = resetsOfService(source.resets, name);
     // A service that replaces an earlier definition with `!override` still inherits through its own `extends`.
-    return [...without(inherited, resets === "all" ? undefined : resets), ...without(own, EXTENDS_KEY)];
+    return [...applyResets(inherited, resets === "all" ? undefined : resets), ...applyResets(own, EXTENDS_KEY)];
   }
 
-  async #inherited(link: Field, source: Source, depth: number): Promise<Layer[]> {
+  async #readInherited(link: Field, source: Source, depth: number): Promise<Layer[]> {
     if (depth === EXTENDS_MAX) return link.error("leads in a circle") ?? [];
     const name = (link.isMapping ? link.get("service") : link).text() ?? "";
     const home = link.isMapping && link.get("file").isSet ? await this.#read(link.get("file")) : source;
@@ -154,7 +154,7 @@ class Inheritance {
     const documents = await readDocuments([name], { ...field.file, folder: dirname(resolve(name)) }, this.findings);
     let source: Source = { ...NOTHING, resets: undefined };
     for (const { layer, resets } of documents) {
-      source = { ...overlaid(source, asWritten(layer, this.findings), resets), resets };
+      source = { ...mergeLayers(source, layersOfDocument(layer, this.findings), resets), resets };
     }
     this.#files.set(name, source);
     return source;

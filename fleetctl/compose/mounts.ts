@@ -15,12 +15,12 @@ import type { Volume, WorkloadContainer } from "../../contracts/containers/podma
 import { exposedPath, exposureText } from "../../contracts/containers/workload_rules.ts";
 import { bytesOf, type ContainerFile } from "../../lib/packed_files.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { holdsPassword } from "./environment.ts";
+import { containsPassword } from "./environment.ts";
 import type { Field } from "./field.ts";
 import { accessOf, readLocalFiles, statIfPresent } from "./local_files.ts";
 import { isBelow, reportOverlap } from "./nested_mounts.ts";
-import { devicePathAdvice, folderOwner, ownedFiles, type Owner } from "./owners.ts";
-import { fileMode, mebibytes, numericMode, truth } from "./units.ts";
+import { assignFileOwners, devicePathAdvice, folderOwner, type Owner } from "./owners.ts";
+import { parseBoolean, parseFileMode, parseMebibytes, parseNumericMode } from "./units.ts";
 
 /** An item of a service's `volumes`. */
 interface Mount {
@@ -45,7 +45,7 @@ interface MountContext {
   readonly folders: Map<string, string>;
 }
 
-type Mounted = Pick<WorkloadContainer, "volumes" | "files" | "tmpfs" | "devices">;
+type ConvertedMounts = Pick<WorkloadContainer, "volumes" | "files" | "tmpfs" | "devices">;
 
 /** Matches the paths that exist on every device. */
 const STANDARD_PATH_REGEXP = /^\/(?:(?:etc\/localtime|etc\/timezone|tmp)$|(?:proc|sys)(?:\/|$))/;
@@ -63,16 +63,16 @@ export function mountsOf(service: Field): Mount[] {
   );
   const winners = new Map(mounts.map((mount) => [mount.target, mount]));
   for (const { field, target } of mounts.filter((mount) => winners.get(mount.target) !== mount)) {
-    field.settle().note(`is left out, as Compose would: a later mount has the target ${target} too`);
+    field.markHandled().note(`is left out, as Compose would: a later mount has the target ${target} too`);
   }
   return [...winners.values()];
 }
 
 function parseMount(field: Field, service: Field): Mount {
-  const { readOnly, source, target, type } = field.isMapping ? longMount(field) : shortMount(field);
+  const { readOnly, source, target, type } = field.isMapping ? parseLongMount(field) : parseShortMount(field);
   if (!target.startsWith("/")) throw new SyntaxError("needs an absolute path in the container");
   const user = service.get("user").text() || undefined;
-  const hasReadOnlyRoot = service.get("read_only").read(truth) ?? false;
+  const hasReadOnlyRoot = service.get("read_only").read(parseBoolean) ?? false;
   const mount = { field, source, target: posix.resolve(target), readOnly, user, hasReadOnlyRoot };
   if (type === "volume" || type === "tmpfs") return { ...mount, kind: type };
   if (type !== "bind") throw new SyntaxError("must have the type bind, volume or tmpfs");
@@ -82,7 +82,7 @@ function parseMount(field: Field, service: Field): Mount {
   return { ...mount, kind: "local", source: path.replace(/\/$/, "") };
 }
 
-function shortMount(field: Field) {
+function parseShortMount(field: Field) {
   const text = field.text() ?? "";
   if (/^(?:[A-Za-z]:|\.+)\\/.test(text)) throw new SyntaxError("is a Windows path; write a relative one, with slashes");
   const [source = "", target = "", options = "rw", ...rest] = text.includes(":") ? text.split(":") : ["", text];
@@ -98,21 +98,27 @@ function shortMount(field: Field) {
   };
 }
 
-function longMount(field: Field) {
-  // These keys are only marked as read. `mountedBy` reports what happens to a missing folder.
+function parseLongMount(field: Field) {
+  // These keys are only marked as read. `convertMounts` reports what happens to a missing folder.
   for (const key of ["create_host_path", "selinux"]) field.get("bind").get(key);
   field.get("volume");
   const [type = "", source = "", target = ""] = ["type", "source", "target"].map((key) => field.get(key).text());
-  return { type, source, target, readOnly: field.get("read_only").read(truth) ?? false };
+  return { type, source, target, readOnly: field.get("read_only").read(parseBoolean) ?? false };
 }
 
-export async function mountedBy(service: Field, own: readonly Mount[], context: MountContext): Promise<Mounted> {
-  const parts: Mounted[] = [];
+export async function convertMounts(
+  service: Field,
+  own: readonly Mount[],
+  context: MountContext,
+): Promise<ConvertedMounts> {
+  const parts: ConvertedMounts[] = [];
   for (const mount of own) parts.push(await convertMount(mount, service, context));
   for (const item of service.get("configs").distinctItems(configTarget)) {
-    parts.push({ files: await configFiles(item, context.root) });
+    parts.push({ files: await readConfigFiles(item, context.root) });
   }
-  parts.push({ tmpfs: service.get("tmpfs").items().flatMap((item) => item.attempt(() => shortTmpfs(item)) ?? []) });
+  parts.push({
+    tmpfs: service.get("tmpfs").items().flatMap((item) => item.attempt(() => parseShortTmpfs(item)) ?? []),
+  });
   parts.push({ devices: service.get("devices").items().flatMap(deviceOf) });
   const devices = lastByTarget(parts.flatMap(({ devices = [] }) => devices));
   // If the service has no devices, the key is not read here, and so is reported as a loss.
@@ -131,37 +137,42 @@ function lastByTarget<T extends { target?: string; source?: string }>(items: rea
   return [...new Map(items.map((item) => [item.target ?? item.source, item])).values()];
 }
 
-async function convertMount(mount: Mount, service: Field, context: MountContext): Promise<Mounted> {
+async function convertMount(mount: Mount, service: Field, context: MountContext): Promise<ConvertedMounts> {
   const { field, kind, source, target } = mount;
-  if (kind === "local") return await localMount(mount, service, context);
-  if (kind === "device path") return devicePathMount(mount);
+  if (kind === "local") return await convertLocalMount(mount, service, context);
+  if (kind === "device path") return convertDevicePathMount(mount);
   if (kind === "tmpfs") {
     if (mount.readOnly) field.note("read_only is left out: the container can write to a tmpfs");
     noteCopyUp(field, target);
     const options = field.get("tmpfs");
-    const [sizeMiB, mode] = [options.get("size").read(mebibytes), options.get("mode").read(numericMode)];
+    const [sizeMiB, mode] = [options.get("size").read(parseMebibytes), options.get("mode").read(parseNumericMode)];
     return { tmpfs: [defined({ target, sizeMiB, mode })] };
   }
   if (source === "") {
     const name = volumeName(context.deployment, "anonymous", service.key + target);
     field.note(`becomes the named volume ${name}, whose data outlasts the container`);
-    return volume(mount, "named", name);
+    return convertToVolume(mount, "named", name);
   }
   const declared = context.root.get("volumes").get(source);
   if (declared.layers.length === 0) field.error(`names ${source}, which is not under the top-level volumes`);
   const external = declared.get("external");
   // Older files write `external: {name: NAME}`.
-  const isExternal = external.isMapping || external.read(truth);
+  const isExternal = external.isMapping || external.read(parseBoolean);
   if ((declared.get("driver").text() ?? "local") !== "local") {
     declared.get("driver").loss("devices have only local volumes; mount the storage on the device, and name its path");
   }
   const name = (external.isMapping ? external : declared).get("name").text() ??
     (isExternal ? source : `${context.deployment}_${source}`);
   if (isExternal) external.note(`a device that has no volume ${name} creates an empty one`);
-  return volume(mount, "named", name);
+  return convertToVolume(mount, "named", name);
 }
 
-function volume({ readOnly, target }: Mount, type: Volume["type"], source: string, owner: Owner = {}): Mounted {
+function convertToVolume(
+  { readOnly, target }: Mount,
+  type: Volume["type"],
+  source: string,
+  owner: Owner = {},
+): ConvertedMounts {
   return { volumes: [defined({ type, source, target, readOnly: readOnly || undefined, ...owner })] };
 }
 
@@ -174,24 +185,24 @@ function volumeName(deployment: string, kind: "folder" | "anonymous", path: stri
   return `${deployment}_${kind}_${plain.replace(/[^\w.-]/g, (other) => `x${other.charCodeAt(0).toString(16)}`)}`;
 }
 
-function devicePathMount(mount: Mount): Mounted {
+function convertDevicePathMount(mount: Mount): ConvertedMounts {
   const { field, source, target } = mount;
   const exposed = exposedPath(source);
   if (exposed !== undefined) return field.loss(`${exposureText(source, exposed)}; mount only what it needs`) ?? {};
   if (ENGINE_SOCKET_REGEXP.test(source)) return field.loss("no container may control the engine; remove it") ?? {};
   if (source === "/dev") return field.loss("would hand over all hardware; list what it needs under devices") ?? {};
   if (source.startsWith("/dev/") && !/^\/dev\/(?:shm|log|null)\b/.test(source)) {
-    return { devices: [grantedDevice(field, source, target)] };
+    return { devices: [convertDevice(field, source, target)] };
   }
   if (!STANDARD_PATH_REGEXP.test(source)) field.note(devicePathAdvice(mount));
-  return volume(mount, "bind", source);
+  return convertToVolume(mount, "bind", source);
 }
 
-async function localMount(
+async function convertLocalMount(
   mount: Mount,
   service: Field,
   { deployment, folders, mounts, root }: MountContext,
-): Promise<Mounted> {
+): Promise<ConvertedMounts> {
   const { field, source, target } = mount;
   // `~` is a home folder on the machine that runs the stack. Files from this user's home must not be copied into a
   // manifest.
@@ -199,8 +210,8 @@ async function localMount(
   const shown = isHome ? source : `./${relative(root.file.folder, source)}`.replace("./../", "../");
   const info = isHome ? undefined : await statIfPresent(source);
   const hidden = targetsOf(service, mounts).filter((other) => isBelow(other, target));
-  const found = info === undefined ? [] : checked(field, await readLocalFiles(source, target, field, hidden));
-  const files = ownedFiles(found, mount, shown);
+  const found = info === undefined ? [] : checkFiles(field, await readLocalFiles(source, target, field, hidden));
+  const files = assignFileOwners(found, mount, shown);
   const locals = mounts.filter(({ kind }) => kind === "local");
   if (files.length > 0 && shown.startsWith("../")) {
     field.note(`${shown} is outside the project; check that it may be carried`);
@@ -239,7 +250,10 @@ async function localMount(
   );
   const owner = folderOwner(mount, mounts, shown);
   // runc cannot create the mount points of files in a read-only volume.
-  return { files, ...volume({ ...mount, readOnly: mount.readOnly && files.length === 0 }, "named", name, owner) };
+  return {
+    files,
+    ...convertToVolume({ ...mount, readOnly: mount.readOnly && files.length === 0 }, "named", name, owner),
+  };
 }
 
 /** The paths at which the service mounts something. Each mount hides what the mount of a parent folder has there. */
@@ -249,10 +263,10 @@ function targetsOf(service: Field, mounts: readonly Mount[]): string[] {
   return [...own.map(({ target }) => target), ...tmpfs];
 }
 
-function checked(field: Field, files: ContainerFile[]): ContainerFile[] {
+function checkFiles(field: Field, files: ContainerFile[]): ContainerFile[] {
   for (const file of files) {
     const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytesOf(file));
-    if (holdsPassword(text)) {
+    if (containsPassword(text)) {
       field.note(
         `${file.target} seems to hold a password or key, and manifests are not secret; ` +
           "mount it under the service's secrets instead; see docs/guides/compose.md#variables-and-passwords",
@@ -274,7 +288,7 @@ function configTarget(item: Field): string {
   return posix.resolve("/", name ?? "");
 }
 
-async function configFiles(item: Field, root: Field): Promise<ContainerFile[]> {
+async function readConfigFiles(item: Field, root: Field): Promise<ContainerFile[]> {
   const source = (item.isMapping ? item.get("source") : item).text() ?? "";
   const target = configTarget(item);
   const access = accessOf(item);
@@ -282,14 +296,14 @@ async function configFiles(item: Field, root: Field): Promise<ContainerFile[]> {
   declared.get("name");
   const [file, variable] = [declared.get("file"), declared.get("environment")];
   const content = declared.get("content").text() ??
-    variable.read((name) => variable.file.budget.counted(variable.file.variables.get(name)));
-  if (content !== undefined) return checked(item, [{ target, ...access, content }]);
+    variable.read((name) => variable.file.budget.spendOnText(variable.file.variables.get(name)));
+  if (content !== undefined) return checkFiles(item, [{ target, ...access, content }]);
   const path = file.read((name) => resolve(file.file.folder, name));
   if (path === undefined || await statIfPresent(path) === undefined) {
-    declared.settle();
+    declared.markHandled();
     return item.error(`the top-level configs give ${source} no content, variable or file that exists`) ?? [];
   }
-  return checked(item, await readLocalFiles(path, target, file)).map((found) => ({ ...found, ...access }));
+  return checkFiles(item, await readLocalFiles(path, target, file)).map((found) => ({ ...found, ...access }));
 }
 
 /** Notes that Podman copies the image's files into a tmpfs, except under `/tmp` and `/run`, where that is harmless. */
@@ -298,14 +312,14 @@ function noteCopyUp(field: Field, target: string): void {
   field.note(`starts with a copy of what the image has in ${target}, and not empty as under Docker`);
 }
 
-function shortTmpfs(item: Field) {
+function parseShortTmpfs(item: Field) {
   const [target = "", options = ""] = item.text()?.split(":") ?? [];
   noteCopyUp(item, target);
   let sizeMiB: number | undefined;
   let mode: string | undefined;
   for (const [name = "", value = ""] of options.split(",").map((option) => option.split("="))) {
-    if (name === "size") sizeMiB = mebibytes(value);
-    else if (name === "mode") mode = fileMode(value);
+    if (name === "size") sizeMiB = parseMebibytes(value);
+    else if (name === "mode") mode = parseFileMode(value);
     else if (name === "noexec") item.note("noexec is left out: programs in a tmpfs can be run");
     else if (!["", "rw", "exec", "nosuid", "nodev", "noatime"].includes(name)) {
       item.loss(`the option ${name} has no counterpart in a deployment; a tmpfs takes size and mode`);
@@ -328,10 +342,10 @@ function deviceOf(item: Field) {
   const [source = "", target = source] = parts;
   if (!source.startsWith("/dev/")) return item.loss("is not a path under /dev; name the device's node") ?? [];
   if (!permissions?.includes("w")) item.loss("a device cannot be limited to reading; remove the permissions");
-  return [grantedDevice(item, posix.resolve(source), posix.resolve("/", target))];
+  return [convertDevice(item, posix.resolve(source), posix.resolve("/", target))];
 }
 
-function grantedDevice(field: Field, source: string, target: string) {
+function convertDevice(field: Field, source: string, target: string) {
   field.note(`root must grant it on each device: ${shell`install.sh --allow-device ${source}`}`);
   return defined({ source, target: target === source ? undefined : target });
 }

@@ -38,7 +38,7 @@ export function reportOverlap(
     const isCopy = writer.source === mount.source && carried === "file";
     if (!isInside && !isAround && !isCopy) continue;
     const problem = `would not show what ${serviceOf(writer)} writes to ${writer.target}`;
-    const message = mount.field.file.budget.counted(`${problem}; mount the same folder in both, or add :ro there`);
+    const message = mount.field.file.budget.spendOnText(`${problem}; mount the same folder in both, or add :ro there`);
     // A folder that has no files of its own is mounted only to show the other mount's files.
     const isNeeded = isInside || carried === "nothing";
     if (isNeeded && serviceOf(writer) !== serviceOf(mount)) mount.field.loss(message);

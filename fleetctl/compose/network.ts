@@ -6,7 +6,7 @@
 import { PORTS_MAX } from "../../contracts/core/limits.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { Field } from "./field.ts";
-import { truth } from "./units.ts";
+import { parseBoolean } from "./units.ts";
 
 /** A service's name as a DNS label, which a container's name must be. */
 export function containerNameOf(service: string): string {
@@ -78,19 +78,19 @@ export function checkNetworks(declared: Field, services: readonly Field[]): void
     );
   }
   for (const network of declared.members()) {
-    if (!joined.some(({ names }) => names.includes(network.key))) network.settle();
+    if (!joined.some(({ names }) => names.includes(network.key))) network.markHandled();
     for (const key of ["name", "attachable"]) network.get(key);
     if ((network.get("driver").text() ?? "bridge") !== "bridge") {
       network.get("driver").loss("a deployment's network is a bridge; to be on the site's, use network_mode host");
     }
-    if (network.get("enable_ipv6").read(truth)) {
+    if (network.get("enable_ipv6").read(parseBoolean)) {
       network.get("enable_ipv6").loss("a deployment's network has only IPv4; use network_mode host");
     }
   }
 }
 
 function portsOf(field: Field) {
-  const ports = field.items().flatMap((item) => item.attempt(() => portRange(item)) ?? []);
+  const ports = field.items().flatMap((item) => item.attempt(() => convertPortRange(item)) ?? []);
   const lowest = ports.reduce((lowest, { hostPort }) => Math.min(lowest, hostPort), Infinity);
   if (lowest < 1_024) {
     // The option replaces the earlier limit, so a higher value could take a low port away from another stack.
@@ -105,8 +105,8 @@ function portsOf(field: Field) {
 
 const PORT_REGEXP = /^(?:(?:(?<hostIp>.*):)?(?<published>[\d-]*):)?(?<target>[\d-]+)(?:\/(?<protocol>\w+))?$/;
 
-function portRange(item: Field) {
-  const { hostIp, protocol, published, target = "" } = item.isMapping ? longPort(item) : shortPort(item);
+function convertPortRange(item: Field) {
+  const { hostIp, protocol, published, target = "" } = item.isMapping ? parseLongPort(item) : parseShortPort(item);
   const [first, count] = rangeOf(target);
   const isAnyPort = !published || published === "0";
   const [firstOnHost, countOnHost] = isAnyPort ? [first, count] : rangeOf(published);
@@ -125,13 +125,13 @@ function portRange(item: Field) {
   }));
 }
 
-function shortPort(item: Field): Record<string, string | undefined> {
+function parseShortPort(item: Field): Record<string, string | undefined> {
   const parts = PORT_REGEXP.exec(item.text() ?? "")?.groups;
   if (parts === undefined) throw new SyntaxError("must be [[ADDRESS:]HOST_PORT:]PORT[/PROTOCOL]");
   return parts;
 }
 
-function longPort(item: Field): Record<string, string | undefined> {
+function parseLongPort(item: Field): Record<string, string | undefined> {
   // On one machine, both modes publish the port in the same way.
   for (const key of ["mode", "name"]) item.get(key);
   const [hostIp, protocol, published, target] = ["host_ip", "protocol", "published", "target"]

@@ -37,7 +37,7 @@ function ownerOf(user = "root"): Owner | undefined {
 }
 
 /** Gives the files that a mount carries from the project to the service's user. Each container has its own copies. */
-export function ownedFiles(files: ContainerFile[], mount: Mount, shown: string): ContainerFile[] {
+export function assignFileOwners(files: ContainerFile[], mount: Mount, shown: string): ContainerFile[] {
   if (files.length === 0 || mount.readOnly) return files;
   const owner = fileOwner(mount, shown);
   return files.map(({ target, ...file }) => ({ target, ...owner, ...file }));

@@ -13,25 +13,25 @@ import {
   HEALTH_TIMEOUT_MAX_S,
 } from "../../contracts/core/limits.ts";
 import type { Field } from "./field.ts";
-import { decimal, mebibytes, seconds, splitCommand, truth } from "./units.ts";
+import { parseBoolean, parseDecimal, parseMebibytes, parseSeconds, splitCommand } from "./units.ts";
 
 /** Capabilities that stacks add to act on the host, which a rootless container cannot do. */
 const HOST_CAPABILITIES = ["SYS_BOOT", "SYS_MODULE", "SYS_NICE", "SYS_RAWIO", "SYS_TIME"];
 
 /** Completes a name as Docker does: `redis` is `docker.io/library/redis:latest`. */
-function qualifiedImage(name: string): string {
+function qualifyImage(name: string): string {
   const [, registry = "docker.io", path = ""] = /^(?:(localhost|[^/]*[.:][^/]*)\/)?(.*)$/s.exec(name) ?? [];
   const isOfficial = registry === "docker.io" && !path.includes("/");
   return `${registry}/${isOfficial ? "library/" : ""}${path}${/[:@]/.test(path) ? "" : ":latest"}`;
 }
 
 export function programOf(service: Field) {
-  const build = service.get("build").settle();
+  const build = service.get("build").markHandled();
   const image = service.get("image").text();
-  if (image && build.isSet) build.note(`devices build nothing; push ${qualifiedImage(image)} before you apply`);
+  if (image && build.isSet) build.note(`devices build nothing; push ${qualifyImage(image)} before you apply`);
   if (!image && !build.isSet) service.error("has no image");
   return {
-    image: qualifiedImage(image || "missing"),
+    image: qualifyImage(image || "missing"),
     pullPolicy: service.get("pull_policy").read((policy) => {
       if (policy === "always" || policy === "never") return policy;
       if (policy === "missing" || policy === "if_not_present") return undefined;
@@ -65,7 +65,7 @@ export function lifecycleOf(service: Field) {
       Object.keys(STOP_SIGNALS).find((name) => String(STOP_SIGNALS[name]) === signal) ??
         signal.toUpperCase().replace(/^(?:SIG)?/, "SIG")
     ),
-    stopTimeoutSeconds: atMost(service.get("stop_grace_period"), seconds, CONTAINER_STOP_MAX_S),
+    stopTimeoutSeconds: readCapped(service.get("stop_grace_period"), parseSeconds, CONTAINER_STOP_MAX_S),
     healthCheck: healthCheckOf(service.get("healthcheck")),
   };
 }
@@ -100,23 +100,25 @@ function restartPolicyOf(service: Field): string | undefined {
 export function healthCheckOf(check: Field) {
   if (!check.isSet) return undefined;
   const [form, ...words] = wordsOf(check.get("test"), (line) => ["CMD-SHELL", line]) ?? [];
-  if (check.get("disable").read(truth) || form === "NONE") return void check.settle();
-  if (form === undefined) return check.settle().loss("the image's own check is not used; copy its command to test");
+  if (check.get("disable").read(parseBoolean) || form === "NONE") return void check.markHandled();
+  if (form === undefined) {
+    return check.markHandled().loss("the image's own check is not used; copy its command to test");
+  }
   if (form !== "CMD" && form !== "CMD-SHELL") check.get("test").error("must begin with CMD, CMD-SHELL or NONE");
   // Zero stands for the default.
   return {
     command: form === "CMD" ? words : ["/bin/sh", "-c", ...words],
-    intervalSeconds: atMost(check.get("interval"), seconds, HEALTH_INTERVAL_MAX_S) || undefined,
-    timeoutSeconds: atMost(check.get("timeout"), seconds, HEALTH_TIMEOUT_MAX_S) || undefined,
-    retries: atMost(check.get("retries"), decimal, HEALTH_RETRIES_MAX) || undefined,
-    startPeriodSeconds: atMost(check.get("start_period"), seconds, HEALTH_START_MAX_S) || undefined,
+    intervalSeconds: readCapped(check.get("interval"), parseSeconds, HEALTH_INTERVAL_MAX_S) || undefined,
+    timeoutSeconds: readCapped(check.get("timeout"), parseSeconds, HEALTH_TIMEOUT_MAX_S) || undefined,
+    retries: readCapped(check.get("retries"), parseDecimal, HEALTH_RETRIES_MAX) || undefined,
+    startPeriodSeconds: readCapped(check.get("start_period"), parseSeconds, HEALTH_START_MAX_S) || undefined,
   };
 }
 
-function atMost(field: Field, parse: (text: string) => number, max: number): number | undefined {
+function readCapped(field: Field, parse: (text: string) => number, max: number): number | undefined {
   const value = field.read(parse);
   if (value === undefined || value <= max) return value;
-  const unit = parse === seconds ? " s" : "";
+  const unit = parse === parseSeconds ? " s" : "";
   field.loss(`is ${value}${unit}, and would be cut to the limit of ${max}${unit}`);
   return max;
 }
@@ -124,25 +126,27 @@ function atMost(field: Field, parse: (text: string) => number, max: number): num
 export function resourcesOf(service: Field) {
   const deploy = service.get("deploy");
   for (const field of [deploy.get("replicas"), service.get("scale")]) {
-    if ((field.read(decimal) ?? 1) !== 1) field.loss("a device runs one container per service; write one for each");
+    if ((field.read(parseDecimal) ?? 1) !== 1) {
+      field.loss("a device runs one container per service; write one for each");
+    }
   }
   // With one container per device, `global` and `replicated` are the same.
   deploy.get("mode");
   const reserved = deploy.get("resources").get("reservations");
   for (const field of reserved.members()) {
-    if (field.key === "devices") field.settle().loss("devices reserve no GPU; list its nodes under devices");
-    else field.settle().note("is left out: devices reserve nothing; set a limit instead");
+    if (field.key === "devices") field.markHandled().loss("devices reserve no GPU; list its nodes under devices");
+    else field.markHandled().note("is left out: devices reserve nothing; set a limit instead");
   }
   const limits = deploy.get("resources").get("limits");
-  const memoryMiB = [limits.get("memory"), service.get("mem_limit")].map((field) => field.read(mebibytes)).find(
+  const memoryMiB = [limits.get("memory"), service.get("mem_limit")].map((field) => field.read(parseMebibytes)).find(
     Boolean,
   );
-  const cpus = [limits.get("cpus"), service.get("cpus")].map((field) => field.read(decimal)).find(Boolean);
+  const cpus = [limits.get("cpus"), service.get("cpus")].map((field) => field.read(parseDecimal)).find(Boolean);
   return {
     limits: { memoryMiB, cpuPercent: cpus && Math.max(1, Math.round(cpus * 100)) },
-    shmSizeMiB: service.get("shm_size").read(mebibytes) || undefined,
+    shmSizeMiB: service.get("shm_size").read(parseMebibytes) || undefined,
     ulimits: service.get("ulimits").members().flatMap((field) => {
-      const [soft, hard] = ["soft", "hard"].map((key) => (field.isMapping ? field.get(key) : field).read(decimal));
+      const [soft, hard] = ["soft", "hard"].map((key) => (field.isMapping ? field.get(key) : field).read(parseDecimal));
       if (soft !== -1 && hard !== -1) return { name: field.key, soft, hard };
       return field.loss("a rootless container cannot lift a limit; give a number") ?? [];
     }),
@@ -150,25 +154,28 @@ export function resourcesOf(service: Field) {
 }
 
 export function rightsOf(service: Field) {
-  const capability = (item: Field) => item.text()?.toUpperCase().replace(/^CAP_/, "") ?? [];
+  const readCapability = (item: Field) => item.text()?.toUpperCase().replace(/^CAP_/, "") ?? [];
   const add = service.get("cap_add").items().flatMap((item) =>
-    [capability(item)].flat().filter((name) => {
+    [readCapability(item)].flat().filter((name) => {
       if (HOST_CAPABILITIES.includes(name)) item.note(`${name} gives no power over the device; do that on the host`);
       return ADDABLE_CAPABILITIES.includes(name) || item.loss(`${name} is not a capability that a container may have`);
     })
   );
   const noNewPrivileges = service.get("security_opt").items().map((item) => {
     const [, name, value = "true"] = /^([^:=]*)(?:[:=](.*))?$/s.exec(item.text() ?? "") ?? [];
-    if (name === "no-new-privileges") return item.attempt(() => truth(value));
+    if (name === "no-new-privileges") return item.attempt(() => parseBoolean(value));
     return item.loss("containers keep Podman's default confinement; remove it");
   }).findLast((value) => value !== undefined);
   const sysctls = service.get("sysctls").pairs().filter((field) =>
     field.key.startsWith("net.") || field.loss("only the sysctls of the container's network, net.*, can be set")
   );
   return {
-    capabilities: { add: [...new Set(add)], drop: [...new Set(service.get("cap_drop").items().flatMap(capability))] },
+    capabilities: {
+      add: [...new Set(add)],
+      drop: [...new Set(service.get("cap_drop").items().flatMap(readCapability))],
+    },
     sysctls: Object.fromEntries(sysctls.map((field) => [field.key, field.text() ?? ""])),
-    readOnlyRoot: service.get("read_only").read(truth) || undefined,
+    readOnlyRoot: service.get("read_only").read(parseBoolean) || undefined,
     noNewPrivileges: noNewPrivileges || undefined,
   };
 }

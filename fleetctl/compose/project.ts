@@ -5,7 +5,7 @@
  */
 import { dirname, resolve } from "node:path";
 import { DEPLOYMENT_CONTAINERS_MAX } from "../../contracts/core/limits.ts";
-import { Budget, unreadable } from "./budget.ts";
+import { Budget, conversionError } from "./budget.ts";
 import { type ComposeDocument, readDocuments } from "./documents.ts";
 import { readVariables } from "./env_files.ts";
 import { Field } from "./field.ts";
@@ -51,7 +51,7 @@ export async function readProject(options: ProjectOptions, findings: Finding[]):
   const merged = await mergeDocuments(documents, findings);
   const root = new Field([], merged.layers, findings);
   // `name` and `include` have been read above, and Compose itself ignores `version`.
-  for (const key of ["name", "include", "version"]) root.get(key).settle();
+  for (const key of ["name", "include", "version"]) root.get(key).markHandled();
   const override = options.files.join().replace(/\.ya?ml$/, ".override$&");
   if (options.files.length === 1 && override !== options.files[0] && await statIfPresent(override)) {
     findings.push({ kind: "note", place: override, path: [], message: "is not read; to merge it, name it as well" });
@@ -61,17 +61,17 @@ export async function readProject(options: ProjectOptions, findings: Finding[]):
   const all = root.get("services");
   // If an `include` has failed, its error explains the missing services better.
   const hasFailed = findings.some(({ kind, path }) => kind === "error" && path[0] === "include");
-  if (all.members().length === 0 && !hasFailed) throw unreadable(`${options.files.join(", ")}: has no services`);
+  if (all.members().length === 0 && !hasFailed) throw conversionError(`${options.files.join(", ")}: has no services`);
   const services: Field[] = [];
   for (const [name, layers] of merged.services) {
     const service = all.replace(name, layers);
     const own = service.get("profiles").texts();
     if (own.length === 0 || profiles.includes("*") || own.some((name) => profiles.includes(name))) {
       services.push(service);
-    } else service.settle().note(`is left out, as Compose would; to include it, pass --profile ${own[0]}`);
+    } else service.markHandled().note(`is left out, as Compose would; to include it, pass --profile ${own[0]}`);
   }
   if (services.length > DEPLOYMENT_CONTAINERS_MAX) {
-    throw unreadable(`${all.file.name}: has ${services.length} services, at most ${DEPLOYMENT_CONTAINERS_MAX}`);
+    throw conversionError(`${all.file.name}: has ${services.length} services, at most ${DEPLOYMENT_CONTAINERS_MAX}`);
   }
   return { root, services };
 }

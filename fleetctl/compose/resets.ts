@@ -15,19 +15,19 @@ export const TAGS = [RESET, "!override"];
 export type Resets = "all" | ReadonlyMap<string, Resets>;
 
 /** Separates a parsed value from its tags. A value tagged `!reset` is left out of its list or mapping. */
-export function untagged(written: unknown): { value: unknown; resets?: Resets } {
+export function extractResets(written: unknown): { value: unknown; resets?: Resets } {
   if (Array.isArray(written)) {
-    return { value: written.map((item) => untagged(item).value).filter((item) => item !== undefined) };
+    return { value: written.map((item) => extractResets(item).value).filter((item) => item !== undefined) };
   }
   if (!isMapping(written)) return { value: written };
   const [first = "", ...others] = Object.keys(written);
   if (others.length === 0 && TAGS.includes(first)) {
-    return { value: first === RESET ? undefined : untagged(written[first]).value, resets: "all" };
+    return { value: first === RESET ? undefined : extractResets(written[first]).value, resets: "all" };
   }
   const members: [string, unknown][] = [];
   const resets = new Map<string, Resets>();
   for (const [key, member] of Object.entries(written)) {
-    const inner = untagged(member);
+    const inner = extractResets(member);
     if (inner.value !== undefined) members.push([key, inner.value]);
     if (inner.resets !== undefined) resets.set(key, inner.resets);
   }
@@ -40,28 +40,28 @@ export function resetsOfService(resets: Resets | undefined, name: string): Reset
 }
 
 /** Returns copies of the layers without the reset keys. The originals stay, since other services may inherit them. */
-export function without(layers: readonly Layer[], resets: Resets | undefined): Layer[] {
+export function applyResets(layers: readonly Layer[], resets: Resets | undefined): Layer[] {
   if (resets === "all") return [];
   return layers.map((layer) => {
     layer.file.budget.spend({});
-    return resets === undefined ? layer : { ...layer, value: remainder(layer.value, resets, layer) };
+    return resets === undefined ? layer : { ...layer, value: removeResetKeys(layer.value, resets, layer) };
   });
 }
 
-function remainder(value: unknown, resets: ReadonlyMap<string, Resets>, layer: Layer): unknown {
+function removeResetKeys(value: unknown, resets: ReadonlyMap<string, Resets>, layer: Layer): unknown {
   if (typeof value !== "object" || value === null) return value;
   const { budget } = layer.file;
   budget.spend({ uses: Object.keys(value).length });
   if (Array.isArray(value)) {
     // A list of `NAME=VALUE` stands for a mapping. A reset item becomes null, so that the other items keep the indexes
     // by which their lines are found.
-    const isReset = (item: string) => resets.get(budget.counted(item).split("=", 1).join()) === "all";
+    const isReset = (item: string) => resets.get(budget.spendOnText(item).split("=", 1).join()) === "all";
     return value.map((item) => typeof item === "string" && isReset(item) ? null : item);
   }
   const members = Object.entries(value).flatMap(([key, member]) => {
     const inner = resets.get(key);
     if (inner === "all") return [];
-    return [[key, inner === undefined ? member : remainder(member, inner, layer)]];
+    return [[key, inner === undefined ? member : removeResetKeys(member, inner, layer)]];
   });
   return Object.fromEntries(members);
 }

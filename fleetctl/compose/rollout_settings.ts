@@ -15,7 +15,7 @@ import {
   readFields,
   SHORT_KEYS,
 } from "./manifest_fields.ts";
-import { seconds } from "./units.ts";
+import { parseSeconds } from "./units.ts";
 
 /**
  * The fields of the spec other than the workload.
@@ -65,7 +65,7 @@ function labelValue(label: Field): string | undefined {
 }
 
 function soakSeconds(text: string): number {
-  const value = seconds(text);
+  const value = parseSeconds(text);
   if (value > SOAK_MAX_S) throw new SyntaxError(`is ${text}, at most ${SOAK_MAX_S / 3_600}h`);
   return value;
 }

@@ -8,7 +8,7 @@ const UNITS_S: Readonly<Record<string, number>> = { ns: 1e-9, us: 1e-6, µs: 1e-
 const DURATION_PART_REGEXP = /(\d{1,12}(?:\.\d{1,12})?)(ns|us|µs|ms|s|m|h)/g;
 
 /** Parses a duration into seconds, rounded up: `1m30s` is 90. */
-export function seconds(text: string): number {
+export function parseSeconds(text: string): number {
   if (text === "0") return 0;
   if (text === "" || text.replace(DURATION_PART_REGEXP, "") !== "") {
     throw new SyntaxError("must be a duration with its unit, such as 30s or 1m30s");
@@ -18,25 +18,25 @@ export function seconds(text: string): number {
 }
 
 /** Parses a size into MiB, rounded up: `1.5g` is 1,536. A plain number counts bytes. */
-export function mebibytes(text: string): number {
+export function parseMebibytes(text: string): number {
   const [, amount, unit = ""] = /^(\d+(?:\.\d+)?) ?(?:([kmgt])i?)?b?$/.exec(text.toLowerCase()) ?? [];
   if (amount === undefined) throw new SyntaxError("must be a size, such as 64m or 1gb");
   return Math.ceil(Number(amount) * 1_024 ** (["", "k", "m", "g", "t"].indexOf(unit) - 2));
 }
 
-export function decimal(text: string): number {
+export function parseDecimal(text: string): number {
   if (!/^-?(?:\d+|\d*\.\d+)$/.test(text)) throw new SyntaxError("must be a number");
   return Number(text);
 }
 
 /** Parses a boolean. Like Compose, it also accepts the words of YAML 1.1, such as `yes` and `off`. */
-export function truth(text: string): boolean {
+export function parseBoolean(text: string): boolean {
   if (!/^(?:true|yes|y|on|false|no|n|off)$/i.test(text)) throw new SyntaxError("must be true or false");
   return /^(?:t|y|on)/i.test(text);
 }
 
 /** Permission bits, as four octal digits. */
-export function fileMode(text: string): string {
+export function parseFileMode(text: string): string {
   const [, digits] = /^(?:0o?)?([0-7]{3,4})$/.exec(text) ?? [];
   if (digits === undefined) throw new SyntaxError("must be an octal mode, such as 0440");
   return digits.padStart(4, "0");
@@ -46,8 +46,8 @@ export function fileMode(text: string): string {
  * Parses a mode that is written as a number into four octal digits. Compose reads a number without a leading zero as
  * decimal, but whoever writes 1777 means the usual mode of /tmp.
  */
-export function numericMode(text: string): string {
-  return fileMode(/^[1-9]\d*$/.test(text) && text !== "1777" ? Number(text).toString(8).padStart(4, "0") : text);
+export function parseNumericMode(text: string): string {
+  return parseFileMode(/^[1-9]\d*$/.test(text) && text !== "1777" ? Number(text).toString(8).padStart(4, "0") : text);
 }
 
 const WORD_PART_REGEXP =
@@ -61,7 +61,7 @@ export function splitCommand(text: string): string[] {
     if (stray !== undefined && "'\"`".includes(stray)) throw new SyntaxError("has an unclosed quote");
     // Compose fails here too, or silently drops the rest.
     if (stray !== undefined) throw new SyntaxError(`has a ${stray}, but no shell runs it; quote it, or use sh -c '…'`);
-    if (space === undefined) word = (word ?? "") + (single ?? unescaped(double ?? plain));
+    if (space === undefined) word = (word ?? "") + (single ?? expandEscapes(double ?? plain));
     else if (word !== undefined) {
       words.push(word);
       word = undefined;
@@ -70,6 +70,6 @@ export function splitCommand(text: string): string[] {
   return words;
 }
 
-function unescaped(text: string): string {
+function expandEscapes(text: string): string {
   return text.replace(/\\(.)/gs, (_, character) => character === "n" ? "\n" : character === "t" ? "\t" : character);
 }

@@ -30,7 +30,7 @@ const BRACED_REGEXP = /^([A-Za-z_]\w*)(?:(:?)([-+?])(.*))?$/s;
  */
 export function interpolate(text: string, variables: Variables, depth = 0): string {
   if (depth > NESTING_MAX) throw new SyntaxError(`nests variables deeper than ${NESTING_MAX} levels`);
-  variables.budget.counted(text);
+  variables.budget.spendOnText(text);
   let result = "";
   let end = 0;
   for (const { 0: start, 1: bareName, index } of text.matchAll(REFERENCE_REGEXP)) {
@@ -59,12 +59,12 @@ function substitute(reference: string, variables: Variables, depth: number): str
   const isSet = value !== undefined && (value !== "" || !colon);
   const other = () => interpolate(operand, variables, depth + 1);
   if (operator === "+") return isSet ? other() : "";
-  if (isSet) return variables.budget.counted(value);
+  if (isSet) return variables.budget.spendOnText(value);
   if (operator === "-") return other();
   if (operator === "?") {
     throw new SyntaxError(`needs a value for ${name}${operand && ` (${other()})`}; pass --env ${name}=VALUE`);
   }
-  variables.budget.counted(name);
+  variables.budget.spendOnText(name);
   variables.onUnset(name);
   return "";
 }
@@ -95,10 +95,10 @@ export function parseEnvFile(source: string, outer: Variables): Map<string, stri
       const { name, quote, quoted = "", plain = "" } = found.groups ?? {};
       if (name !== undefined) {
         const value = !/[=:]/.test(found[0])
-          ? outer.budget.counted(outer.get(name))
+          ? outer.budget.spendOnText(outer.get(name))
           : quote === "'"
           ? quoted.replaceAll("\\'", "'")
-          : interpolate(quote ? unescaped(quoted) : plain.split(" #", 1).join().trimEnd(), variables);
+          : interpolate(quote ? expandEscapes(quoted) : plain.split(" #", 1).join().trimEnd(), variables);
         if (value !== undefined) values.set(name, value);
       }
       index += found[0].length;
@@ -110,7 +110,7 @@ export function parseEnvFile(source: string, outer: Variables): Map<string, stri
   return values;
 }
 
-function unescaped(text: string): string {
+function expandEscapes(text: string): string {
   return text.replace(/\\(?:([abfnrtv\\"$])|0([0-3][0-7]{2}))/g, (_, letter, octal) => {
     const character = octal ? String.fromCharCode(parseInt(octal, 8)) : CONTROLS[letter] ?? letter;
     return character === "$" ? "$$" : character;

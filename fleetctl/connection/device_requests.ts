@@ -73,7 +73,7 @@ export class DeviceRequests {
     }
     // The server takes minutes to notice that a device has lost its power.
     const heartbeats = new NatsBucket(this.#core, BUCKETS.deviceHeartbeat);
-    const heartbeat = await getHeartbeat(heartbeats, deviceKey(this.#device)).catch(ifNobodyListens);
+    const heartbeat = await getHeartbeat(heartbeats, deviceKey(this.#device)).catch(ignoreNoResponder);
     // After a restart of the server, even an online device may have no heartbeat on record.
     if (heartbeat === null) return;
     const nowMs = await this.brokerNowMs();
@@ -91,9 +91,9 @@ export class DeviceRequests {
 
   async #carriesAnswers(): Promise<boolean> {
     const what = this.#what;
-    if (await this.#core.request({ subject: ANSWERS_PROBE_SUBJECT, what }).catch(ifNobodyListens)) return true;
+    if (await this.#core.request({ subject: ANSWERS_PROBE_SUBJECT, what }).catch(ignoreNoResponder)) return true;
     // A development server has no accounts that an answer would have to cross.
-    const user = await this.#core.apiCall(USER_INFO_SUBJECT, null, what).catch(ifNobodyListens);
+    const user = await this.#core.apiCall(USER_INFO_SUBJECT, null, what).catch(ignoreNoResponder);
     return (user?.data as { account?: string } | undefined)?.account !== ACCOUNTS.fleet;
   }
 
@@ -107,7 +107,7 @@ export class DeviceRequests {
     const options = { timeout: timeoutMs, noMux: true, reply: `${answerPrefix(this.#device)}.${id}` };
     const send = () => this.#core.connection.request(subject, JSON.stringify(body), options);
     const message = await this.#core.call(this.#what, send).catch((error) => {
-      if (!isFleetError(error, "E_BUS_TIMEOUT")) return ifNobodyListens(error);
+      if (!isFleetError(error, "E_BUS_TIMEOUT")) return ignoreNoResponder(error);
       throw this.error("E_DEVICE_OFFLINE", `no answer in ${timeoutMs / 1_000} s; ${ifSilent}`);
     });
     return message?.data ?? null;
@@ -115,7 +115,7 @@ export class DeviceRequests {
 }
 
 /** Turns the error of a request without a responder into null. The bus reports that error as a missing bucket. */
-function ifNobodyListens(error: unknown): null {
+function ignoreNoResponder(error: unknown): null {
   if (isFleetError(error, "E_BUS_NO_BUCKET")) return null;
   throw error;
 }

@@ -56,13 +56,13 @@ export function exportedItem(resource: MaybeReadable<ResourceKind>): object {
     kind,
     metadata: { name, labels, annotations },
     spec,
-    status: status && renumbered(status, generation, 1),
+    status: status && renumberStatus(status, generation, 1),
     unreadable: isUnreadable(resource) ? resource.problem : undefined,
   };
 }
 
 /** Adapts a status to another `metadata.generation`. A status that was out of date stays out of date. */
-export function renumbered<S extends object>(status: S, from: number, to: number): S {
+export function renumberStatus<S extends object>(status: S, from: number, to: number): S {
   const renumber = (member: string, value: unknown) =>
     member === "observedGeneration" && value !== undefined ? (value === from ? to : 0) : value;
   return JSON.parse(JSON.stringify(status, renumber));

@@ -60,8 +60,8 @@ const manifest = object({ schema: oneOf([1]), createdAt: instant, buckets: list(
 type OnBucket = (bucket: BucketName, outcome: string) => Promise<void>;
 
 const archiveName = (bucket: BucketName) => `${bucket}.tar.s2`;
-const entries = (count: unknown) => `${count} ${count === 1 ? "entry" : "entries"}`;
-const conflict = (message: string) => new FleetError(message, { code: "E_STATE" });
+const entryCountText = (count: unknown) => `${count} ${count === 1 ? "entry" : "entries"}`;
+const stateError = (message: string) => new FleetError(message, { code: "E_STATE" });
 
 /**
  * Checks that no restore is in progress or was interrupted.
@@ -70,7 +70,7 @@ const conflict = (message: string) => new FleetError(message, { code: "E_STATE" 
  */
 export async function requireWholeData(core: BusCore, what: string): Promise<void> {
   if (await readRestoreHold(core) !== "restoring") return;
-  throw conflict(`Cannot ${what}: a restore has not finished; run 'fleetctl nats restore --replace' again`);
+  throw stateError(`Cannot ${what}: a restore has not finished; run 'fleetctl nats restore --replace' again`);
 }
 
 interface BackupSteps {
@@ -82,10 +82,10 @@ interface BackupSteps {
 
 export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps): Promise<void> {
   const { beforeWrite, onBucket, saveKeys } = steps;
-  if (folder.list("").length > 0) throw folder.unusable("", "it is not empty; each backup needs a new folder");
+  if (folder.list("").length > 0) throw folder.unusableError("", "it is not empty; each backup needs a new folder");
   await requireWholeData(core, "back up");
   await Deno.mkdir(folder.path, { recursive: true, mode: 0o700 }).catch((error) =>
-    Promise.reject(folder.unusable("", error))
+    Promise.reject(folder.unusableError("", error))
   );
   const createdAt = new Date().toISOString();
   const buckets: Decoded<typeof savedBucket>[] = [];
@@ -114,7 +114,7 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
     // The list of deleted revisions can outgrow a request, and the archive has it too.
     const { deleted: _deleted, ...state } = facts.state;
     buckets.push({ name, config: facts.config, state, sha256: hash.digest("hex") });
-    await onBucket(name, entries(state.messages));
+    await onBucket(name, entryCountText(state.messages));
   }
   if (buckets.length === 0) throw busError("E_BUS_NO_BUCKET", "Cannot back up: the server has no buckets");
   await saveKeys();
@@ -142,7 +142,7 @@ export function isDataLostBetween(earlier: Folder, later: Folder): boolean {
 /** Reads the state of each archived bucket. A damaged manifest gives none, so that it cannot prevent new backups. */
 function archivedStates(folder: Folder): Map<BucketName, StreamFacts["state"]> {
   try {
-    const archived = folder.json(MANIFEST_FILE, manifest)?.buckets.filter(({ sha256 }) => sha256 !== undefined);
+    const archived = folder.readJson(MANIFEST_FILE, manifest)?.buckets.filter(({ sha256 }) => sha256 !== undefined);
     return new Map(archived?.map(({ name, state }) => [name, state]));
   } catch (error) {
     if (!isFleetError(error)) throw error;
@@ -218,7 +218,7 @@ export async function restore(
       await onBucket(bucket, `empty until ${filledWhen}`);
     } else {
       await writeArchive(core, config.name, { config, state }, archive());
-      await onBucket(bucket, entries(state.messages));
+      await onBucket(bucket, entryCountText(state.messages));
     }
   }
   if (buckets.some(({ name }) => name === BUCKETS.logins)) {
@@ -281,7 +281,7 @@ async function* chunksOf(folder: Folder, bucket: BucketName): AsyncIterable<Uint
   try {
     yield* createReadStream(join(folder.path, archiveName(bucket)), { highWaterMark: BACKUP_CHUNK_BYTES });
   } catch (error) {
-    throw folder.unusable(archiveName(bucket), error);
+    throw folder.unusableError(archiveName(bucket), error);
   }
 }
 
@@ -293,16 +293,16 @@ export function whyNotABackup(folder: Folder): string {
 }
 
 async function verifiedManifest(folder: Folder): Promise<Decoded<typeof manifest>> {
-  const backup = folder.json(MANIFEST_FILE, manifest);
-  if (backup === null) throw folder.unusable("", whyNotABackup(folder));
+  const backup = folder.readJson(MANIFEST_FILE, manifest);
+  if (backup === null) throw folder.unusableError("", whyNotABackup(folder));
   const names = new Set<BucketName>();
   for (const { name, sha256 } of backup.buckets) {
-    if (names.has(name)) throw folder.unusable(MANIFEST_FILE, `it lists ${name} twice`);
+    if (names.has(name)) throw folder.unusableError(MANIFEST_FILE, `it lists ${name} twice`);
     names.add(name);
     if (sha256 === undefined) continue;
     const hash = createHash("sha256");
     for await (const chunk of chunksOf(folder, name)) hash.update(chunk);
-    if (hash.digest("hex") !== sha256) throw folder.unusable(archiveName(name), "it does not match its checksum");
+    if (hash.digest("hex") !== sha256) throw folder.unusableError(archiveName(name), "it does not match its checksum");
   }
   return backup;
 }
@@ -313,8 +313,8 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
     const found = await readStreamFacts(core, streamName(name));
     if (found === null) continue;
     if (found.state.messages !== await signsOfLife(core, name) && !replace) {
-      throw conflict(
-        `Cannot restore: ${name} has ${entries(found.state.messages)}; --replace deletes all current data`,
+      throw stateError(
+        `Cannot restore: ${name} has ${entryCountText(found.state.messages)}; --replace deletes all current data`,
       );
     }
     existing.set(name, found);
@@ -333,7 +333,7 @@ export async function isAnybodyWatching(core: BusCore): Promise<boolean> {
 }
 
 export async function requireNobodyWatching(core: BusCore): Promise<void> {
-  if (await isAnybodyWatching(core)) throw conflict(`Cannot restore: ${STILL_CONNECTED}; stop them first`);
+  if (await isAnybodyWatching(core)) throw stateError(`Cannot restore: ${STILL_CONNECTED}; stop them first`);
 }
 
 /**

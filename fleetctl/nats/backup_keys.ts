@@ -58,13 +58,13 @@ export async function readKeys(
 }
 
 async function readFolder(folder: Folder, signal: AbortSignal): Promise<Keys> {
-  if (folder.read(AUTHORITY.key) === null) throw folder.unusable(AUTHORITY.key, "it is missing");
+  if (folder.read(AUTHORITY.key) === null) throw folder.unusableError(AUTHORITY.key, "it is missing");
   const { dataDir } = readPlan(folder);
   const lock = await lockFolder(folder, signal);
   try {
     return { path: folder.path, dataDir, files: [...filesIn(folder, "", dataDir)] };
   } catch (error) {
-    throw isFleetError(error) ? error : folder.unusable("", error);
+    throw isFleetError(error) ? error : folder.unusableError("", error);
   } finally {
     lock.release();
   }
@@ -98,7 +98,7 @@ export async function saveKeys({ files }: Keys, backup: Folder): Promise<void> {
       await replaceFile(osFileSystem, path, bytes, { mode: 0o600 });
       await Deno.utime(path, modifiedAt, modifiedAt);
     } catch (error) {
-      throw backup.unusable(KEYS_FOLDER, error);
+      throw backup.unusableError(KEYS_FOLDER, error);
     }
   }
   // The installer checks this list, because `nats init` would silently replace a key that a bad copy has lost.

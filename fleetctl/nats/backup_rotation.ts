@@ -38,13 +38,13 @@ export async function rotateBackups(
   signal: AbortSignal,
 ): Promise<Folder> {
   const lock = await lockFolder(parent, signal);
-  const dated = () => parent.list("").filter((name) => DATED_NAME.test(name));
+  const listDatedFolders = () => parent.list("").filter((name) => DATED_NAME.test(name));
   const removeUnfinished = () =>
-    remove(parent, dated().filter((name) => !existsSync(join(parent.path, name, MANIFEST_FILE))));
+    remove(parent, listDatedFolders().filter((name) => !existsSync(join(parent.path, name, MANIFEST_FILE))));
   try {
     await removeUnfinished();
     // The earlier backups are listed first, so that the new backup stays even if the clock has been set back.
-    const earlier = dated().reverse();
+    const earlier = listDatedFolders().reverse();
     const folder = new Folder(join(parent.path, new Date().toISOString().replaceAll(":", "")));
     await takeBackup(folder).finally(removeUnfinished);
     const superseded = earlier.filter((name) => {

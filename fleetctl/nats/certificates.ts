@@ -30,7 +30,7 @@ export interface CertifiedKey {
 }
 
 /** Loads the X.509 library on demand, so that other commands start faster. */
-async function library() {
+async function loadX509Library() {
   await import("reflect-metadata");
   return await import("@peculiar/x509");
 }
@@ -41,7 +41,7 @@ function publicKey(privateKey: string) {
   return new Uint8Array(createPublicKey(pem).export({ type: "spki", format: "der" }));
 }
 
-export function newKey(): string {
+export function generatePrivateKey(): string {
   return String(generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey.export({ type: "pkcs8", format: "pem" }));
 }
 
@@ -51,7 +51,7 @@ export async function certify(
   nowMs: number,
   server?: { readonly names: readonly string[]; readonly key: string },
 ): Promise<string> {
-  const x509 = await library();
+  const x509 = await loadX509Library();
   const pkcs8 = x509.PemConverter.decodeFirst(authorityKey);
   const certificate = await x509.X509CertificateGenerator.create({
     issuer: AUTHORITY_NAME,
@@ -85,8 +85,8 @@ export async function certify(
  * Wraps a device's RSA key in a self-signed certificate, for issuers that accept only certificates. An issuer trusts
  * the certificate because an administrator uploads it.
  */
-export async function selfSigned(key: string, deviceId: string): Promise<string> {
-  const x509 = await library();
+export async function createSelfSigned(key: string, deviceId: string): Promise<string> {
+  const x509 = await loadX509Library();
   const algorithm = { name: "RSASSA-PKCS1-v1_5", hash: "SHA-256" };
   const certificate = await x509.X509CertificateGenerator.create({
     issuer: `CN=${deviceId}`,
@@ -107,7 +107,7 @@ export async function certificateProblem(
   hosts: readonly string[],
   atMs: number,
 ): Promise<string | null> {
-  const x509 = await library();
+  const x509 = await loadX509Library();
   try {
     const certificate = parse(x509, certificatesIn(cert)[0] ?? "");
     if (!Buffer.from(certificate.publicKey.rawData).equals(publicKey(key))) return "it does not match the key";
@@ -127,15 +127,15 @@ export async function certificateProblem(
  */
 const PARSED = new Map<string, X509Certificate>();
 
-function parse(x509: Awaited<ReturnType<typeof library>>, pem: string): X509Certificate {
+function parse(x509: Awaited<ReturnType<typeof loadX509Library>>, pem: string): X509Certificate {
   const certificate = PARSED.get(pem) ?? new x509.X509Certificate(pem);
   PARSED.set(pem, certificate);
   return certificate;
 }
 
 /** Parses the certificates in a PEM text, and skips those that cannot be parsed. */
-async function parsed(pem: string): Promise<X509Certificate[]> {
-  const x509 = await library();
+async function parseCertificates(pem: string): Promise<X509Certificate[]> {
+  const x509 = await loadX509Library();
   return certificatesIn(pem).flatMap((text) => {
     try {
       return parse(x509, text);
@@ -146,8 +146,8 @@ async function parsed(pem: string): Promise<X509Certificate[]> {
 }
 
 async function namesIn(chain: string) {
-  const [certificate] = await parsed(chain);
-  return certificate?.getExtension((await library()).SubjectAlternativeNameExtension)?.names.items ?? [];
+  const [certificate] = await parseCertificates(chain);
+  return certificate?.getExtension((await loadX509Library()).SubjectAlternativeNameExtension)?.names.items ?? [];
 }
 
 /** Returns the hosts for which a chain's first certificate is valid. */
@@ -164,13 +164,13 @@ export async function otherNames(chain: string, hosts: readonly string[]): Promi
 function covers({ type, value }: { readonly type: string; readonly value: string }, host: string): boolean {
   if (isIP(host) === 0) return type === "dns" && [host, host.replace(/^[^.]+/, "*")].includes(value.toLowerCase());
   // An IPv6 address has many spellings.
-  const canonical = (address: string) => URL.parse(`http://[${address}]`)?.host ?? address;
-  return type === "ip" && canonical(value) === canonical(host);
+  const normalizeAddress = (address: string) => URL.parse(`http://[${address}]`)?.host ?? address;
+  return type === "ip" && normalizeAddress(value) === normalizeAddress(host);
 }
 
 /** When the first certificate of a chain starts and ends; null if there is none. */
 export async function validity(chain: string): Promise<{ readonly startMs: number; readonly endMs: number } | null> {
-  const [first] = await parsed(chain);
+  const [first] = await parseCertificates(chain);
   return first === undefined ? null : { startMs: first.notBefore.getTime(), endMs: first.notAfter.getTime() };
 }
 
@@ -203,7 +203,7 @@ async function isSignedBy(certificate: X509Certificate, issuer: X509Certificate)
 
 /** Returns the CAs among `authorities` that a certificate chain leads to. Validity dates are ignored. */
 export async function anchorsOf(chain: string, authorities: string): Promise<string[]> {
-  const [first, ...others] = await parsed(chain);
+  const [first, ...others] = await parseCertificates(chain);
   const path = new Set(first && [first]);
   const anchors: string[] = [];
   // The loop also visits what it adds.
@@ -214,7 +214,7 @@ export async function anchorsOf(chain: string, authorities: string): Promise<str
     const named = certificatesIn(authorities).filter((pem) =>
       Buffer.from(pem.split("-----")[2] ?? "", "base64").includes(name)
     );
-    for (const anchor of await parsed(named.join(""))) {
+    for (const anchor of await parseCertificates(named.join(""))) {
       if (await isSignedBy(certificate, anchor)) anchors.push(anchor.toString("pem"));
     }
   }
@@ -223,15 +223,19 @@ export async function anchorsOf(chain: string, authorities: string): Promise<str
 
 /** Returns the issuer's name and key ID of a chain's last certificate, to compare CAs without their certificates. */
 export async function lastIssuer(chain: string): Promise<string> {
-  const last = (await parsed(chain)).at(-1);
-  return `${last?.issuer} ${last?.getExtension((await library()).AuthorityKeyIdentifierExtension)?.keyId}`;
+  const last = (await parseCertificates(chain)).at(-1);
+  return `${last?.issuer} ${last?.getExtension((await loadX509Library()).AuthorityKeyIdentifierExtension)?.keyId}`;
 }
 
 /**
  * Why an agent that trusts these CAs would reject a server's certificate; null if it would not. A handshake on loopback
  * applies all the rules of the agent's TLS, and the public CAs that are built into it.
  */
-export async function rejection(server: CertifiedKey, host: string, authorities: string): Promise<string | null> {
+export async function findRejectionReason(
+  server: CertifiedKey,
+  host: string,
+  authorities: string,
+): Promise<string | null> {
   try {
     using listener = Deno.listenTls({ hostname: "127.0.0.1", port: 0, ...server });
     const socket = await Deno.connect({ hostname: "127.0.0.1", port: listener.addr.port });

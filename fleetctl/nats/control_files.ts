@@ -12,7 +12,7 @@ import { REGISTRY_SETTINGS_FILE, type TokenSettings } from "../../fleet/logins/c
 import { type CalloutKeyKind, calloutPublicKey, newCalloutSeed } from "../../lib/bus/admin/callout_keys.ts";
 import { viewerUser } from "../../lib/bus/read_only.ts";
 import { EVICTOR_USER, REGISTRY_USER, USERS } from "./accounts.ts";
-import { certificateProblem, certify, needsRenewal, newKey, validity } from "./certificates.ts";
+import { certificateProblem, certify, generatePrivateKey, needsRenewal, validity } from "./certificates.ts";
 import { Folder } from "./folder.ts";
 import {
   deviceUrls,
@@ -39,9 +39,9 @@ export const RECEIPT_KEY = "callout/receipt.key";
 export const SITE_TLS = { cert: "tls/cert.pem", key: "tls/key.pem", ca: "tls/ca.pem" };
 
 export function readPlan(folder: Folder): Plan {
-  const plan = folder.json(PLAN_FILE, planDecoder);
+  const plan = folder.readJson(PLAN_FILE, planDecoder);
   if (plan !== null) return plan;
-  throw folder.unusable("", `it has no ${PLAN_FILE}; run 'fleetctl nats init', or name its folder with --dir`);
+  throw folder.unusableError("", `it has no ${PLAN_FILE}; run 'fleetctl nats init', or name its folder with --dir`);
 }
 
 /** The control plane's folder, unless this machine has none or that of another fleet. */
@@ -64,18 +64,18 @@ export function ownFolder(
  * `nats.conf` can also read the server's key and data, whereas bcrypt would let anyone use up the server's CPU.
  * Deriving all passwords from one secret would give a revoked id its stolen password back.
  */
-const newSecret = () => randomBytes(32).toString("hex");
+const generateSecret = () => randomBytes(32).toString("hex");
 
-export function passwordOf(folder: Folder, owner: string): string {
-  return folder.secret(`${owner}/password`, newSecret);
+export function ensurePassword(folder: Folder, owner: string): string {
+  return folder.ensureSecret(`${owner}/password`, generateSecret);
 }
 
-function publicKeyOf(folder: Folder, kind: CalloutKeyKind): string {
-  const seed = folder.secret(seedFile(kind), () => newCalloutSeed(kind));
+function ensurePublicKey(folder: Folder, kind: CalloutKeyKind): string {
+  const seed = folder.ensureSecret(seedFile(kind), () => newCalloutSeed(kind));
   try {
     return calloutPublicKey(kind, seed);
   } catch (error) {
-    throw folder.unusable(seedFile(kind), error);
+    throw folder.unusableError(seedFile(kind), error);
   }
 }
 
@@ -93,25 +93,25 @@ function peopleOf({ admin, viewer = [] }: Plan) {
   };
 }
 
-function secretsOf(folder: Folder, plan: Plan): ServerSecrets {
-  const passwords = Object.fromEntries(Object.keys(USERS).map((role) => [role, passwordOf(folder, role)]));
+function ensureSecrets(folder: Folder, plan: Plan): ServerSecrets {
+  const passwords = Object.fromEntries(Object.keys(USERS).map((role) => [role, ensurePassword(folder, role)]));
   const logins = (role: "admins" | "viewers") => {
     const { names, userOf } = peopleOf(plan)[role];
-    return names.map((name) => ({ user: userOf(name), password: passwordOf(folder, `${role}/${name}`) }));
+    return names.map((name) => ({ user: userOf(name), password: ensurePassword(folder, `${role}/${name}`) }));
   };
   return {
     passwords: passwords as ServerSecrets["passwords"],
-    registry: hasCallout(plan) ? folder.secret(REGISTRY_PASSWORD, newSecret) : undefined,
-    evictor: hasCallout(plan) ? folder.secret(EVICTOR_PASSWORD, newSecret) : undefined,
+    registry: hasCallout(plan) ? folder.ensureSecret(REGISTRY_PASSWORD, generateSecret) : undefined,
+    evictor: hasCallout(plan) ? folder.ensureSecret(EVICTOR_PASSWORD, generateSecret) : undefined,
     admins: logins("admins"),
     viewers: logins("viewers"),
     devices: passwordDevices(folder).map((deviceId) => ({
       deviceId,
-      password: passwordOf(folder, `devices/${deviceId}`),
+      password: ensurePassword(folder, `devices/${deviceId}`),
     })),
     callout: {
-      issuer: publicKeyOf(folder, "signing"),
-      xkey: publicKeyOf(folder, "encryption"),
+      issuer: ensurePublicKey(folder, "signing"),
+      xkey: ensurePublicKey(folder, "encryption"),
     },
   };
 }
@@ -122,9 +122,9 @@ function secretsOf(folder: Folder, plan: Plan): ServerSecrets {
  * @throws {FleetError} if a secret is missing: only `init` may generate secrets
  */
 export function savedSecrets(folder: Folder, plan: Plan): ServerSecrets {
-  const secrets = secretsOf(folder, plan);
+  const secrets = ensureSecrets(folder, plan);
   const [missing] = folder.changes.keys();
-  if (missing !== undefined) throw folder.unusable(missing, "it is missing; run 'fleetctl nats init'");
+  if (missing !== undefined) throw folder.unusableError(missing, "it is missing; run 'fleetctl nats init'");
   return secrets;
 }
 
@@ -143,7 +143,7 @@ export async function writeControlFiles(folder: Folder, plan: Plan, nowMs: numbe
 }
 
 export function writeServerConfigs(folder: Folder, plan: Plan): void {
-  const secrets = secretsOf(folder, plan);
+  const secrets = ensureSecrets(folder, plan);
   for (const index of plan.host.keys()) {
     const file = `${serverName(index)}/nats.conf`;
     const config = serverConfig(plan, secrets, index);
@@ -163,24 +163,24 @@ export function writeServerConfigs(folder: Folder, plan: Plan): void {
  */
 async function writeCertificates(folder: Folder, plan: Plan, nowMs: number): Promise<string> {
   const isNew = folder.read(AUTHORITY.key) === null;
-  const caKey = folder.secret(AUTHORITY.key, newKey);
+  const caKey = folder.ensureSecret(AUTHORITY.key, generatePrivateKey);
   const issue = (keyFile: string, server?: { names: string[]; key: string }) =>
-    certify(caKey, nowMs, server).catch((error) => Promise.reject(folder.unusable(keyFile, error)));
+    certify(caKey, nowMs, server).catch((error) => Promise.reject(folder.unusableError(keyFile, error)));
   let caCert = (isNew ? null : folder.read(AUTHORITY.cert)) ?? await issue(AUTHORITY.key);
   const caProblem = await certificateProblem({ cert: caCert, key: caKey }, [], nowMs);
-  if (caProblem !== null) throw folder.unusable(AUTHORITY.cert, caProblem);
+  if (caProblem !== null) throw folder.unusableError(AUTHORITY.cert, caProblem);
   // A CA certificate that is not valid from 1970 is reissued. It keeps its name and key, so clients that have the
   // earlier certificate still trust the CA.
   if ((await validity(caCert))?.startMs !== 0) caCert = await issue(AUTHORITY.key);
   folder.write(AUTHORITY.cert, caCert);
   const site = { cert: folder.read(SITE_TLS.cert) ?? "", key: folder.read(SITE_TLS.key) ?? "" };
   const siteProblem = site.cert || site.key ? await certificateProblem(site, plan.host, nowMs) : null;
-  if (siteProblem !== null) throw folder.unusable(SITE_TLS.cert, siteProblem);
+  if (siteProblem !== null) throw folder.unusableError(SITE_TLS.cert, siteProblem);
   // Any server of a cluster may have taken over an earlier name.
   for (const [index, host] of plan.host.entries()) {
     const names = [host, ...plan.earlierHosts ?? []];
     const file = (base: string) => `${serverName(index)}/${base}`;
-    const key = `${folder.secret(file("node-key.pem"), newKey)}\n`;
+    const key = `${folder.ensureSecret(file("node-key.pem"), generatePrivateKey)}\n`;
     let cert = folder.read(file("node-cert.pem")) ?? "";
     if (await needsRenewal({ cert, key }, names, caCert, nowMs)) {
       cert = await issue(file("node-key.pem"), { names, key });
@@ -198,7 +198,7 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
     folder.write(`${owner}/${CA_FILE}`, trusted);
     return { servers: serverUrls(plan), user, passwordFile: `${base}password`, caFile: `${base}${CA_FILE}` };
   };
-  const fieldsOf = (name: string) => folder.json(name, (value): Record<string, unknown> => Object(value));
+  const fieldsOf = (name: string) => folder.readJson(name, (value): Record<string, unknown> => Object(value));
   // Fields that a person has added stay.
   const merge = (name: string, fields: object) => folder.write(name, jsonText({ ...fieldsOf(name), ...fields }));
   const forService = (role: keyof typeof USERS, fields: object) =>
@@ -208,21 +208,21 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
 
   forService("operator", { fleetSize: plan.fleetSize, replicas: plan.host.length });
   if (hasCallout(plan)) {
-    const installed = (name: string) => `${plan.targetDir}/${name}`;
+    const installedPath = (name: string) => `${plan.targetDir}/${name}`;
     forService("callout", {
-      signingKeyFile: installed(seedFile("signing")),
-      encryptionKeyFile: installed(seedFile("encryption")),
+      signingKeyFile: installedPath(seedFile("signing")),
+      encryptionKeyFile: installedPath(seedFile("encryption")),
       tokens: calloutTokens(plan, fieldsOf("callout/callout.json")?.tokens as Partial<TokenSettings> | undefined),
     });
-    folder.secret(RECEIPT_KEY, newSecret);
-    const further = (user: string, password: string) => ({
-      ...login("callout", user, installed("callout/")),
-      passwordFile: installed(password),
+    folder.ensureSecret(RECEIPT_KEY, generateSecret);
+    const additionalLogin = (user: string, password: string) => ({
+      ...login("callout", user, installedPath("callout/")),
+      passwordFile: installedPath(password),
     });
     merge(`callout/${REGISTRY_SETTINGS_FILE}`, {
-      nats: further(REGISTRY_USER, REGISTRY_PASSWORD),
-      system: further(EVICTOR_USER, EVICTOR_PASSWORD),
-      receiptKeyFile: installed(RECEIPT_KEY),
+      nats: additionalLogin(REGISTRY_USER, REGISTRY_PASSWORD),
+      system: additionalLogin(EVICTOR_USER, EVICTOR_PASSWORD),
+      receiptKeyFile: installedPath(RECEIPT_KEY),
     });
   }
   forService("dashboard", {});

@@ -4,13 +4,13 @@
  * @module
  */
 import { FleetError } from "../../contracts/core/errors.ts";
-import { servedBy } from "./served.ts";
+import { readServedSettings } from "./served.ts";
 import { shell } from "../../lib/shell_command.ts";
 import { note } from "../render/terminal.ts";
-import { passwordOf, readPlan, savedSecrets, writeServerConfigs } from "./control_files.ts";
+import { ensurePassword, readPlan, savedSecrets, writeServerConfigs } from "./control_files.ts";
 import type { Folder } from "./folder.ts";
-import { backupDue, commitChange, type Surroundings } from "./folder_change.ts";
-import { lockouts } from "./lockouts.ts";
+import { backupDueText, type ChangeContext, commitChange } from "./folder_change.ts";
+import { findLockouts } from "./lockouts.ts";
 import { hasCallout, type Plan } from "./plan.ts";
 
 /**
@@ -23,34 +23,34 @@ export async function addPassword(control: Folder, deviceId: string, known: stri
   const existed = control.read(`${owner}/password`) !== null;
   const plan = await changeLogins(control, () => {
     if (!existed && known !== undefined) control.write(`${owner}/password`, `${known}\n`);
-    if (passwordOf(control, owner) === known || known === undefined) return;
+    if (ensurePassword(control, owner) === known || known === undefined) return;
     const problem = `it is enrolled with another password; to revoke that one, delete ${control.path}/${owner}`;
     throw new FleetError(`Cannot readmit ${deviceId}: ${problem}`, { code: "E_STATE" });
   });
-  return { plan, password: passwordOf(control, owner), existed };
+  return { plan, password: ensurePassword(control, owner), existed };
 }
 
 /** Deletes a device's password, and saves the folder. */
-export async function deletePassword(path: string, deviceId: string, surroundings: Surroundings): Promise<string> {
+export async function deletePassword(path: string, deviceId: string, surroundings: ChangeContext): Promise<string> {
   const remove = (control: Folder) =>
     changeLogins(control, () => {
       control.remove(`devices/${deviceId}/password`);
       control.remove(`devices/${deviceId}`);
     });
   const { folder, result: plan } = await commitChange(path, remove, surroundings);
-  await note(surroundings.terminal, backupDue(folder));
+  await note(surroundings.terminal, backupDueText(folder));
   return activationStep(plan, "the change");
 }
 
 async function changeLogins(control: Folder, change: () => void): Promise<Plan> {
   const plan = readPlan(control);
-  const before = servedBy(control);
+  const before = readServedSettings(control);
   savedSecrets(control, plan);
   change();
   writeServerConfigs(control, plan);
   // Someone may have edited the plan.
-  const [problem] = await lockouts(before, servedBy(control));
-  if (problem !== undefined) throw control.unusable("", `${problem}; run 'fleetctl nats init' first`);
+  const [problem] = await findLockouts(before, readServedSettings(control));
+  if (problem !== undefined) throw control.unusableError("", `${problem}; run 'fleetctl nats init' first`);
   return plan;
 }
 

@@ -30,14 +30,14 @@ export const INSTALLED_TRUST: ServerTrust = { caFile: true, authorities: [] };
 /** What a device is sure to trust, also after it has followed the present move. */
 export function trustOf(device: MovingDevice, move: ServerMove | undefined): ServerTrust {
   const offered = move?.authorities?.map(authorityDigest) ?? [];
-  const present = presentTrust(device, move?.generation, offered);
+  const present = currentTrust(device, move?.generation, offered);
   if (!move?.withdraw || offered.length === 0) return present;
   // The device may apply the withdrawal before the server restarts with another certificate, so only the offered CAs
   // are certain.
   return { caFile: false, authorities: present.authorities.filter((digest) => offered.includes(digest)) };
 }
 
-function presentTrust(device: MovingDevice, generation: number | undefined, offered: string[]): ServerTrust {
+function currentTrust(device: MovingDevice, generation: number | undefined, offered: string[]): ServerTrust {
   if (typeof device === "string" || !device.serverMove) return INSTALLED_TRUST;
   // An older agent reports only its last move, not its CAs. It may have dropped its CA file in an earlier move.
   return device.serverTrust ?? { caFile: false, authorities: device.serverMove === generation ? offered : [] };

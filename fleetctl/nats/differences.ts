@@ -55,15 +55,15 @@ export function versionDifferences(version: string | undefined, feature: keyof t
   return [`nats-server ${version} ${fault}; upgrade it to ${minimum} or newer`];
 }
 
-function equal(name: string, have: unknown, want: unknown): string[] {
+function checkEqual(name: string, have: unknown, want: unknown): string[] {
   return have === want ? [] : [`${name} is ${have ?? "not set"}, expected ${want ?? "none"}`];
 }
 
-function atLeast(name: string, have: number | undefined, want: number): string[] {
+function checkAtLeast(name: string, have: number | undefined, want: number): string[] {
   return (have ?? 0) >= want ? [] : [`${name} is ${have ?? 0}, expected at least ${want}`];
 }
 
-function sameSet(name: string, have: readonly string[], want: readonly string[]): string[] {
+function checkSameSet(name: string, have: readonly string[], want: readonly string[]): string[] {
   const line = (verb: string, all: readonly string[], known: readonly string[]) => {
     const rest = all.filter((item) => !known.includes(item)).sort();
     return rest.length === 0 ? [] : [`${name} ${verb} ${partialList(rest.slice(0, EXAMPLES_MAX), rest.length)}`];
@@ -77,22 +77,22 @@ export function settingDifferences(have: ReportedSettings, want: ServerConfig): 
   const syncS = (store.sync_interval ?? Infinity) / 1e9;
   const syncsEnough = store.sync_always || syncS <= parseInt(want.jetstream.sync_interval);
   return [
-    ...equal("tls", have.tls_required ? "required" : "optional", "required"),
-    ...atLeast("tls.timeout", have.tls_timeout, want.tls.timeout),
-    ...equal("websocket.port", have.websocket?.port?.toString(), want.websocket?.listen.replace(/.*:/, "")),
-    ...equal("websocket.no_tls", have.websocket?.no_tls, undefined),
-    ...atLeast("authorization.timeout", have.auth_timeout, want.authorization.timeout),
-    ...atLeast("max_connections", have.max_connections, want.max_connections),
-    ...atLeast("max_control_line", have.max_control_line, want.max_control_line),
-    ...atLeast("write_deadline in seconds", (have.write_deadline ?? 0) / 1e9, parseInt(want.write_deadline)),
-    ...have.jetstream?.config === undefined ? equal("jetstream", "disabled", "enabled") : [
-      ...atLeast("jetstream.max_file_store", store.max_storage, want.jetstream.max_file_store),
-      ...atLeast("jetstream.max_memory_store", store.max_memory, want.jetstream.max_memory_store),
-      ...syncsEnough ? [] : equal("jetstream.sync_interval", `${syncS}s`, want.jetstream.sync_interval),
+    ...checkEqual("tls", have.tls_required ? "required" : "optional", "required"),
+    ...checkAtLeast("tls.timeout", have.tls_timeout, want.tls.timeout),
+    ...checkEqual("websocket.port", have.websocket?.port?.toString(), want.websocket?.listen.replace(/.*:/, "")),
+    ...checkEqual("websocket.no_tls", have.websocket?.no_tls, undefined),
+    ...checkAtLeast("authorization.timeout", have.auth_timeout, want.authorization.timeout),
+    ...checkAtLeast("max_connections", have.max_connections, want.max_connections),
+    ...checkAtLeast("max_control_line", have.max_control_line, want.max_control_line),
+    ...checkAtLeast("write_deadline in seconds", (have.write_deadline ?? 0) / 1e9, parseInt(want.write_deadline)),
+    ...have.jetstream?.config === undefined ? checkEqual("jetstream", "disabled", "enabled") : [
+      ...checkAtLeast("jetstream.max_file_store", store.max_storage, want.jetstream.max_file_store),
+      ...checkAtLeast("jetstream.max_memory_store", store.max_memory, want.jetstream.max_memory_store),
+      ...syncsEnough ? [] : checkEqual("jetstream.sync_interval", `${syncS}s`, want.jetstream.sync_interval),
     ],
-    ...equal("cluster.name", have.cluster?.name, want.cluster?.name),
-    ...equal("cluster.tls.verify", have.cluster?.tls_verify, want.cluster?.tls.verify),
-    ...atLeast("the number of connected peers", have.remotes, want.cluster?.routes.length ?? 0),
+    ...checkEqual("cluster.name", have.cluster?.name, want.cluster?.name),
+    ...checkEqual("cluster.tls.verify", have.cluster?.tls_verify, want.cluster?.tls.verify),
+    ...checkAtLeast("the number of connected peers", have.remotes, want.cluster?.routes.length ?? 0),
   ];
 }
 
@@ -104,13 +104,13 @@ export function accountDifferences(name: string, have: ReportedAccount, want: Se
   // The server adds imports from the system account by itself.
   const imports = (have.imports ?? []).filter(({ account }) => account !== ACCOUNTS.system);
   return [
-    ...equal(`accounts.${name}.jetstream`, have.jetstream_enabled ? "enabled" : undefined, want.jetstream),
-    ...sameSet(
+    ...checkEqual(`accounts.${name}.jetstream`, have.jetstream_enabled ? "enabled" : undefined, want.jetstream),
+    ...checkSameSet(
       `accounts.${name}.imports`,
       imports.map(({ subject }) => subject),
       (want.imports ?? []).flatMap(({ service, stream }) => (service ?? stream)?.subject ?? []),
     ),
-    ...sameSet(
+    ...checkSameSet(
       `accounts.${name}.mappings`,
       Object.entries(have.mappings ?? {}).flatMap(([from, all]) => all.map(({ subject }) => `${from} to ${subject}`)),
       Object.entries(want.mappings ?? {}).map(([from, to]) => `${from} to ${to}`),
@@ -120,9 +120,9 @@ export function accountDifferences(name: string, have: ReportedAccount, want: Se
 
 export function userDifferences(have: ReportedUser, account: string, { user, permissions }: ServerUser): string[] {
   return [
-    ...equal(`the account of ${user}`, have.account, account),
+    ...checkEqual(`the account of ${user}`, have.account, account),
     ...(["publish", "subscribe"] as const).flatMap((verb) =>
-      sameSet(
+      checkSameSet(
         `the ${verb} permissions of ${user}`,
         have.permissions?.[verb]?.allow ?? [">"],
         permissions?.[verb].allow ?? [">"],

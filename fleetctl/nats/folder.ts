@@ -36,12 +36,12 @@ export class Folder {
   }
 
   /** Reads and decodes a JSON file. Null if there is no such file. */
-  json<T>(name: string, decoder: Decoder<T>): T | null {
+  readJson<T>(name: string, decoder: Decoder<T>): T | null {
     const text = this.read(name);
     try {
       return text === null ? null : decoder(parseWrittenJson(text).value, "");
     } catch (error) {
-      throw this.unusable(name, error);
+      throw this.unusableError(name, error);
     }
   }
 
@@ -60,9 +60,9 @@ export class Folder {
   }
 
   /** The file's content without surrounding blanks. It is generated if the file is missing. */
-  secret(name: string, generate: () => string): string {
+  ensureSecret(name: string, generate: () => string): string {
     const secret = (this.read(name) ?? this.write(name, `${generate().trim()}\n`)).trim();
-    if (secret === "") throw this.unusable(name, "it is empty; delete it to generate a new one");
+    if (secret === "") throw this.unusableError(name, "it is empty; delete it to generate a new one");
     return secret;
   }
 
@@ -70,7 +70,7 @@ export class Folder {
     this.changes.set(name, null);
   }
 
-  unusable(name: string, problem: unknown): FleetError {
+  unusableError(name: string, problem: unknown): FleetError {
     return inputError(`Cannot use ${join(this.path, name)}: ${errorText(problem)}`);
   }
 
@@ -83,7 +83,7 @@ export class Folder {
         if (text === null) await removeDurably(path);
         else await replaceFile(osFileSystem, path, new TextEncoder().encode(text), { mode });
       } catch (error) {
-        throw this.unusable(name, error);
+        throw this.unusableError(name, error);
       }
     }
   }
@@ -93,7 +93,7 @@ export class Folder {
       return read(join(this.path, name));
     } catch (error) {
       if (error instanceof Deno.errors.NotFound || error instanceof Deno.errors.NotADirectory) return null;
-      throw this.unusable(name, error);
+      throw this.unusableError(name, error);
     }
   }
 }

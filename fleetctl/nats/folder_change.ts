@@ -26,7 +26,7 @@ const LOCK_POLL_MS = 25;
  */
 const COPY_GAP_MS = 3_600_000;
 
-export interface Surroundings {
+export interface ChangeContext {
   readonly terminal: Terminal;
   readonly signal: AbortSignal;
 }
@@ -34,7 +34,7 @@ export interface Surroundings {
 type Change<T> = (folder: Folder) => Promise<T>;
 
 /** Collects what {@link commitChange} would save. */
-export async function previewChange<T>(path: string, change: Change<T>, { terminal }: Surroundings) {
+export async function previewChange<T>(path: string, change: Change<T>, { terminal }: ChangeContext) {
   const folder = unfinishedChange(path);
   const result = await change(folder);
   const restored = restoreNotice(folder);
@@ -43,7 +43,7 @@ export async function previewChange<T>(path: string, change: Change<T>, { termin
 }
 
 /** Locks the folder, and saves what `change` writes. Prints a notice, once, if the folder comes from a backup. */
-export async function commitChange<T>(path: string, change: Change<T>, { terminal, signal }: Surroundings) {
+export async function commitChange<T>(path: string, change: Change<T>, { terminal, signal }: ChangeContext) {
   const folder = new Folder(path);
   const lock = await withProgress(
     terminal,
@@ -67,10 +67,10 @@ export async function commitChange<T>(path: string, change: Change<T>, { termina
 
 /** Creates the folder if it is missing, and waits until no other command works in it. */
 export async function lockFolder(folder: Folder, signal: AbortSignal): Promise<ProcessLock> {
-  const unusable = (error: unknown) => Promise.reject(folder.unusable("", error));
-  await makeFolder(folder.path).catch(unusable);
+  const rejectAsUnusable = (error: unknown) => Promise.reject(folder.unusableError("", error));
+  await makeFolder(folder.path).catch(rejectAsUnusable);
   while (true) {
-    const lock = await acquireLock(join(folder.path, LOCK_FILE)).catch(unusable);
+    const lock = await acquireLock(join(folder.path, LOCK_FILE)).catch(rejectAsUnusable);
     if (lock !== null) return lock;
     await systemClock.sleep(LOCK_POLL_MS, signal);
   }
@@ -78,7 +78,7 @@ export async function lockFolder(folder: Folder, signal: AbortSignal): Promise<P
 
 function unfinishedChange(path: string): Folder {
   const folder = new Folder(path);
-  for (const [name, text] of folder.json(PENDING_FILE, changeList) ?? []) folder.changes.set(name, text);
+  for (const [name, text] of folder.readJson(PENDING_FILE, changeList) ?? []) folder.changes.set(name, text);
   return folder;
 }
 
@@ -124,6 +124,6 @@ function restoreNotice({ path }: Folder): string | null {
     "certificate, and readmit newer devices with 'fleetctl device enroll ID --readmit PASSWORD_FILE'";
 }
 
-export function backupDue({ path }: Folder): string {
+export function backupDueText({ path }: Folder): string {
   return `a new backup of ${path} is due, because its logins or settings have changed`;
 }

@@ -7,10 +7,10 @@ import { existsSync, statSync } from "node:fs";
 import { errorText, isFleetError } from "../../contracts/core/errors.ts";
 import { authorityDigest, type ServerTrust } from "../../contracts/devices/server_move.ts";
 import { counted, someNames } from "../../fleet/display/format.ts";
-import type { Served } from "./served.ts";
+import type { ServedSettings } from "./served.ts";
 import { certificatesIn, readTrustedAuthorities } from "../../lib/http/trusted_authorities.ts";
 import { shell } from "../../lib/shell_command.ts";
-import { anchorsOf, coveredHosts, lastIssuer, rejection } from "./certificates.ts";
+import { anchorsOf, coveredHosts, findRejectionReason, lastIssuer } from "./certificates.ts";
 import { AUTHORITY } from "./control_files.ts";
 import { type FleetTrust, INSTALLED_TRUST, NO_MOVES } from "./device_trust.ts";
 
@@ -25,9 +25,13 @@ type ReadTrust = () => Promise<FleetTrust>;
 const NOBODY_HAS_MOVED: ReadTrust = () => Promise.resolve(NO_MOVES);
 
 /** Returns one line for each way in which a change would lock out devices or lose the fleet's data. */
-export async function lockouts(before: Served, after: Served, readTrust = NOBODY_HAS_MOVED): Promise<string[]> {
+export async function findLockouts(
+  before: ServedSettings,
+  after: ServedSettings,
+  readTrust = NOBODY_HAS_MOVED,
+): Promise<string[]> {
   if (before.authority !== "" && !before.hasAuthorityKey && after.hasAuthorityKey) {
-    const others = await lockouts({ ...before, authority: "", chain: "" }, after);
+    const others = await findLockouts({ ...before, authority: "", chain: "" }, after);
     return [`${AUTHORITY.key} is missing, and a new CA would lock out every device (restore it)`, ...others];
   }
   if (before.store === undefined) {
@@ -44,7 +48,7 @@ export async function lockouts(before: Served, after: Served, readTrust = NOBODY
   ];
 }
 
-function tokenLoss(before: Served, after: Served): string[] {
+function tokenLoss(before: ServedSettings, after: ServedSettings): string[] {
   if (before.issuer === undefined) return [];
   if (before.issuer !== after.issuer) return [`devices with tokens from ${before.issuer} could no longer log in`];
   return before.claims === after.claims ? [] : [`the tokens of enrolled devices have ${before.claims}`];
@@ -54,7 +58,7 @@ function hasData(store: string | undefined): boolean {
   return store !== undefined && existsSync(`${store}/jetstream`);
 }
 
-function dataLoss(before: Served, after: Served): string[] {
+function dataLoss(before: ServedSettings, after: ServedSettings): string[] {
   if (!hasData(before.store) && !(before.isRemote && before.hasDevices)) return [];
   const wayOut = "(back up first, and restore afterwards)";
   if (before.hosts.length !== after.hosts.length) {
@@ -68,8 +72,8 @@ function dataLoss(before: Served, after: Served): string[] {
     : [`the server would start without the fleet's data (first move ${before.store} to ${after.store})`];
 }
 
-function addressLoss(before: Served, after: Served): string[] {
-  const listenOf = ({ listen }: Served, index: number) => listen[index] ?? listen[0] ?? "";
+function addressLoss(before: ServedSettings, after: ServedSettings): string[] {
+  const listenOf = ({ listen }: ServedSettings, index: number) => listen[index] ?? listen[0] ?? "";
   const closed = before.hosts.map((_host, index) => [listenOf(before, index), listenOf(after, index)] as const)
     .find(([from, to]) => from !== to && !EVERY_ADDRESS.includes(to));
   return [
@@ -81,7 +85,7 @@ function addressLoss(before: Served, after: Served): string[] {
   ];
 }
 
-async function trustLoss(before: Served, after: Served, readTrust: ReadTrust): Promise<string[]> {
+async function trustLoss(before: ServedSettings, after: ServedSettings, readTrust: ReadTrust): Promise<string[]> {
   if (before.authority !== "" && (await anchorsOf(after.authority, before.authority)).length === 0) {
     return [`enrolled devices trust another CA than ${AUTHORITY.cert} (restore the folder ca)`];
   }
@@ -100,13 +104,13 @@ async function trustLoss(before: Served, after: Served, readTrust: ReadTrust): P
  * Reports a new certificate that devices or the operator would not trust. All devices trust the public CAs, and the CA
  * of the certificate that they currently accept.
  */
-async function authorityLoss(before: Served, after: Served, readTrust: ReadTrust): Promise<string[]> {
+async function authorityLoss(before: ServedSettings, after: ServedSettings, readTrust: ReadTrust): Promise<string[]> {
   if (before.chain === after.chain && before.trusted === after.trusted) return [];
   const system = readTrustedAuthorities(undefined).join("");
   const anchors = await anchorsOf(before.chain, before.trusted + system);
   if (anchors.length === 0 && await lastIssuer(before.chain) === await lastIssuer(after.chain)) return [];
   if (await rejectionOf(after, anchors.join("\n")) !== null) {
-    const problem = await distrust(before, after, mayHaveRun(before) ? readTrust : NOBODY_HAS_MOVED);
+    const problem = await findDistrustReason(before, after, mayHaveRun(before) ? readTrust : NOBODY_HAS_MOVED);
     if (problem !== null) return [problem];
   }
   return await rejectionOf(after, after.trusted + system) === null
@@ -114,12 +118,12 @@ async function authorityLoss(before: Served, after: Served, readTrust: ReadTrust
     : ["the operator and new devices would not trust the certificate (keep its CA in --tls-ca)"];
 }
 
-function rejectionOf({ chain, hosts, key }: Served, authorities: string): Promise<string | null> {
-  return rejection({ cert: chain, key }, hosts[0] ?? "", authorities);
+function rejectionOf({ chain, hosts, key }: ServedSettings, authorities: string): Promise<string | null> {
+  return findRejectionReason({ cert: chain, key }, hosts[0] ?? "", authorities);
 }
 
 /** Whether the server may have run already: it has data, or its data is remote or hidden from this user. */
-function mayHaveRun({ isRemote, store }: Served): boolean {
+function mayHaveRun({ isRemote, store }: ServedSettings): boolean {
   try {
     return isRemote || statSync(`${store}/jetstream`, { throwIfNoEntry: false }) !== undefined;
   } catch {
@@ -128,7 +132,11 @@ function mayHaveRun({ isRemote, store }: Served): boolean {
 }
 
 /** Why some devices would reject a certificate from another CA than today's; null if all would accept it. */
-async function distrust(before: Served, after: Served, readTrust: ReadTrust): Promise<string | null> {
+async function findDistrustReason(
+  before: ServedSettings,
+  after: ServedSettings,
+  readTrust: ReadTrust,
+): Promise<string | null> {
   let fleet: FleetTrust;
   try {
     fleet = await readTrust();

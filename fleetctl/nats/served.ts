@@ -14,7 +14,7 @@ import { address, hasCallout, type Plan, plan as planDecoder, serverName, tokenS
 import { settingIn } from "./server_config.ts";
 
 /** What devices rely on. Undefined or empty where the folder does not say. */
-export type Served = ReturnType<typeof servedBy>;
+export type ServedSettings = ReturnType<typeof readServedSettings>;
 
 interface Sources {
   readonly folder: Folder;
@@ -28,8 +28,8 @@ const SERVER_URL = /^tls:\/\/\[?(.+?)\]?:\d+$/;
 /** The lines of a server's configuration that give a user's name or password. */
 const LOGIN_LINES = /"(?:user|password)": .*/g;
 
-export function servedBy(folder: Folder) {
-  const sources = { folder, plan: folder.json(PLAN_FILE, planDecoder), config: folder.read(SERVER_CONFIG) ?? "" };
+export function readServedSettings(folder: Folder) {
+  const sources = { folder, plan: folder.readJson(PLAN_FILE, planDecoder), config: folder.read(SERVER_CONFIG) ?? "" };
   return {
     ...hostsOf(sources),
     ...listenersOf(sources),
@@ -42,7 +42,7 @@ export function servedBy(folder: Folder) {
 /** The names by which devices reach the servers. */
 function hostsOf({ folder, plan }: Sources) {
   // The server's own configuration lacks the host names, but the dashboard connects by the same names as devices.
-  const urls = [folder.json("dashboard/fleetctl.json", Object)?.servers ?? []].flat();
+  const urls = [folder.readJson("dashboard/fleetctl.json", Object)?.servers ?? []].flat();
   const hosts = urls.flatMap((url) => SERVER_URL.exec(url)?.[1] ?? []);
   return {
     hosts: hosts.length > 0 ? hosts : plan?.host ?? [],
@@ -116,7 +116,7 @@ function calloutOf({ config, plan }: Sources): { asksCallout: boolean; admitsKey
 /** What the callout requires of an issuer's tokens, in words that can be both compared and shown. */
 function issuerTokensOf({ folder, plan }: Sources) {
   const planned = plan === null ? undefined : tokenSettingsOf(plan);
-  const settings = folder.json("callout/callout.json", Object)?.tokens ?? planned;
+  const settings = folder.readJson("callout/callout.json", Object)?.tokens ?? planned;
   const { audience, deviceIdClaim, issuer, requiredClaim } = settings ?? {};
   return {
     hasIssuer: issuer !== undefined,

@@ -10,7 +10,7 @@ import type { Description } from "../../fleet/resources/kind.ts";
 import { printable } from "../../lib/printable.ts";
 import { type Layout, printableCell, renderTable } from "./table.ts";
 import type { Paint } from "./terminal.ts";
-import { hanging, wrapped } from "./wrap.ts";
+import { wrapAfterPrefix, wrapLines } from "./wrap.ts";
 
 const INDENT = "  ";
 /** Width of the column of field names. It includes the indent, so that the values of all sections line up. */
@@ -23,16 +23,16 @@ export function renderDescription({ blocks, advice }: Description, layout: Layou
 function renderBlock(block: Block, layout: Layout, indent: string): string {
   const { paint, width } = layout;
   if ("fields" in block) return renderFields(block.fields, layout, indent);
-  if ("lines" in block) return wrapped(indentedLines(block.lines.map(printable), indent), width);
-  if ("counts" in block) return indentedLines(block.counts.map((count) => countLine(count, paint)), indent);
+  if ("lines" in block) return wrapLines(indentLines(block.lines.map(printable), indent), width);
+  if ("counts" in block) return indentLines(block.counts.map((count) => countLine(count, paint)), indent);
   if ("rows" in block) {
     if (block.rows.length === 0) return "";
-    return indented(renderTable(block.columns, block.rows, { paint, width: width && width - indent.length }), indent);
+    return indentText(renderTable(block.columns, block.rows, { paint, width: width && width - indent.length }), indent);
   }
   const body = block.blocks.map((inner) => renderBlock(inner, layout, indent + INDENT)).join("");
   if (body === "") return "";
   const heading = joined([paint(`${block.title}:`, "strong"), block.hint], " ");
-  return `${indent === "" ? "\n" : ""}${wrapped(`${indent}${heading}\n`, width)}${body}`;
+  return `${indent === "" ? "\n" : ""}${wrapLines(`${indent}${heading}\n`, width)}${body}`;
 }
 
 export function renderFields(fields: readonly Field[], { paint, width }: Layout, indent = ""): string {
@@ -40,7 +40,7 @@ export function renderFields(fields: readonly Field[], { paint, width }: Layout,
     if (value === undefined) return "";
     const { text, tone } = printableCell(value, width);
     const label = `${indent}${name}:`;
-    return hanging(`${label.padEnd(NAME_WIDTH_CHARS)} `, paint(text, tone), width).trimEnd() + "\n";
+    return wrapAfterPrefix(`${label.padEnd(NAME_WIDTH_CHARS)} `, paint(text, tone), width).trimEnd() + "\n";
   }).join("");
 }
 
@@ -51,16 +51,16 @@ function countLine([name, count, tone]: Count, paint: Paint): string {
 function renderAdvice(advice: readonly Advice[], { paint, width }: Layout): string {
   if (advice.length === 0) return "";
   const lines = advice.flatMap(({ code, problem, steps }) => [
-    hanging(INDENT, `${paint(code, "bad")}: ${printable(problem)}`, width),
-    ...steps.map((step) => hanging(`${INDENT}${INDENT}- `, printable(stepText(step)), width)),
+    wrapAfterPrefix(INDENT, `${paint(code, "bad")}: ${printable(problem)}`, width),
+    ...steps.map((step) => wrapAfterPrefix(`${INDENT}${INDENT}- `, printable(stepText(step)), width)),
   ]);
   return `\n${paint("What to do next:", "strong")}\n${lines.join("")}`;
 }
 
-export function indented(text: string, indent = INDENT): string {
+export function indentText(text: string, indent = INDENT): string {
   return text.replaceAll(/^(?=.)/gm, indent);
 }
 
-export function indentedLines(lines: Iterable<string>, indent = INDENT): string {
+export function indentLines(lines: Iterable<string>, indent = INDENT): string {
   return Array.from(lines, (line) => `${indent}${line}\n`).join("");
 }

@@ -4,7 +4,7 @@
  * @module
  */
 import { Help } from "commander";
-import { hanging } from "./wrap.ts";
+import { wrapAfterPrefix } from "./wrap.ts";
 
 /** The width of a help page in a pipe, which is also Commander's. */
 const DEFAULT_WIDTH_CHARS = 80;
@@ -37,7 +37,7 @@ function fitIndentedLine(line: string, width: number): string {
   if (command !== undefined) return (comment === undefined ? "" : `  # ${comment}\n`) + fitCommand(command, width);
   const [, term, meaning = ""] = /^( +\S+ {2,})([^ #].*)/.exec(line) ?? [];
   // Any other line may be YAML, which a line break would spoil.
-  return term === undefined ? `${line}\n` : hanging(term, meaning, width);
+  return term === undefined ? `${line}\n` : wrapAfterPrefix(term, meaning, width);
 }
 
 /** Continues a long command on further lines, with backslashes. */

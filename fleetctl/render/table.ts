@@ -8,7 +8,7 @@ import { shortImage } from "../../fleet/display/images.ts";
 import { printable } from "../../lib/printable.ts";
 import { GAP, type Measure, type Place, placeColumns } from "./table_layout.ts";
 import type { Terminal } from "./terminal.ts";
-import { charCount, hanging, longestWordChars, wrap } from "./wrap.ts";
+import { charCount, longestWordChars, wrap, wrapAfterPrefix } from "./wrap.ts";
 
 export type Layout = Pick<Terminal, "width" | "paint">;
 
@@ -32,11 +32,11 @@ export function gridOf<Row>(given: readonly Column<Row>[], rows: readonly Row[],
   const imagesIn = (value: CellValue) => typeof value === "object" ? value.images?.names ?? [] : [];
   const images = new Set(values.flat().flatMap(imagesIn));
   const shortNames = new Map(width === null ? [] : images.values().map((one) => [one, shortImage(one, images)]));
-  const shortened = (value: CellValue): CellValue => {
+  const shortenImages = (value: CellValue): CellValue => {
     if (width === null || typeof value !== "object" || value.images === undefined) return value;
     return { ...value, text: value.images.names.map((name) => shortNames.get(name)).join(value.images.separator) };
   };
-  return { columns, rows: values.map((row) => row.map((value) => printableCell(shortened(value), width))) };
+  return { columns, rows: values.map((row) => row.map((value) => printableCell(shortenImages(value), width))) };
 }
 
 export function measure({ columns, rows }: Grid): Measure[] {
@@ -62,7 +62,7 @@ export function renderRows({ columns, rows }: Grid, places: readonly Place[], la
     const beneath = cells.map(({ text, tone }, index) => {
       if (places[index] !== "beneath" || isBlank(text)) return "";
       const label = layout.paint(`${columns[index]?.title}:`, "faint");
-      return hanging(`${GAP}${label} `, layout.paint(text, tone), layout.width);
+      return wrapAfterPrefix(`${GAP}${label} `, layout.paint(text, tone), layout.width);
     });
     return renderLines(columns, cells, places, layout) + beneath.join("");
   }).join("");

@@ -8,7 +8,7 @@ import type { Tone } from "../../fleet/display/blocks.ts";
 import { duration } from "../../fleet/display/format.ts";
 import { printable } from "../../lib/printable.ts";
 import { inputError } from "../../lib/program.ts";
-import { wrapped } from "./wrap.ts";
+import { wrapLines } from "./wrap.ts";
 
 /** How long `fleetctl` works before it shows progress, in ms. */
 const PROGRESS_AFTER_MS = 2_000;
@@ -127,12 +127,12 @@ async function writeAll(sink: Sink, text: string): Promise<void> {
 
 /** Prints prose to standard output, wrapped between words on a terminal. Use `terminal.out` for data. */
 export function say(terminal: Terminal, text: string): Promise<void> {
-  return terminal.out(wrapped(text, terminal.width));
+  return terminal.out(wrapLines(text, terminal.width));
 }
 
 /** Like {@link say}, on standard error. */
 export function sayAside(terminal: Terminal, text: string): Promise<void> {
-  return terminal.err(wrapped(text, terminal.errIsTerminal ? terminal.width : null));
+  return terminal.err(wrapLines(text, terminal.errIsTerminal ? terminal.width : null));
 }
 
 /** Prints one message to standard error, escaping control characters. */

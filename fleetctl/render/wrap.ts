@@ -42,7 +42,7 @@ export function wrap(text: string, width: number | null): string[] {
 }
 
 /** Wraps a text after a prefix, and indents the following lines by the prefix's length. Ends with a newline. */
-export function hanging(prefix: string, text: string, width: number | null): string {
+export function wrapAfterPrefix(prefix: string, text: string, width: number | null): string {
   const indent = " ".repeat(charCount(prefix));
   const lines = wrap(text, width && width - indent.length);
   return lines.map((line, index) => {
@@ -54,12 +54,12 @@ export function hanging(prefix: string, text: string, width: number | null): str
 }
 
 /** Wraps each line of a text. Continuation lines are indented two spaces more than the line that they continue. */
-export function wrapped(text: string, width: number | null): string {
+export function wrapLines(text: string, width: number | null): string {
   if (width === null) return text;
   return text.split("\n").map((line) => {
     const indent = " ".repeat(line.length - line.trimStart().length);
     const [first = ""] = wrap(line, width);
     const rest = line.slice(first.length).trimStart();
-    return rest === "" ? first : `${first}\n${hanging(`${indent}  `, rest, width).slice(0, -1)}`;
+    return rest === "" ? first : `${first}\n${wrapAfterPrefix(`${indent}  `, rest, width).slice(0, -1)}`;
   }).join("\n");
 }

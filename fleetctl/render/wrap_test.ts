@@ -1,6 +1,6 @@
 import { assertEquals } from "@std/assert";
 import { ansiPaint } from "./terminal.ts";
-import { hanging, wrap, wrapped } from "./wrap.ts";
+import { wrap, wrapAfterPrefix, wrapLines } from "./wrap.ts";
 
 Deno.test("wrap() breaks between words and in lists, once a text is wider than the line", () => {
   assertEquals([8, 7, 6].map((width) => wrap("one two", width)), [["one two"], ["one two"], ["one", "two"]]);
@@ -19,7 +19,7 @@ Deno.test("wrap() never breaks a long word or a command, which somebody may past
   assertEquals(wrap("or run 'fleetctl status'; then wait", 20), ["or run", "'fleetctl status';", "then wait"]);
 });
 
-Deno.test("hanging() and wrapped() indent the further lines", () => {
-  assertEquals(hanging("Why: ", "one two three", 12), "Why: one two\n     three\n");
-  assertEquals(wrapped("short\n  one two three\n", 10), "short\n  one two\n    three\n");
+Deno.test("wrapAfterPrefix() and wrapLines() indent the further lines", () => {
+  assertEquals(wrapAfterPrefix("Why: ", "one two three", 12), "Why: one two\n     three\n");
+  assertEquals(wrapLines("short\n  one two three\n", 10), "short\n  one two\n    three\n");
 });

@@ -56,7 +56,7 @@ export function setAgainText(secret: SecretRef, device: string): string {
  * Copies the current value to another device, under a new version. If that device has its own value, it keeps that
  * value.
  */
-export async function passOn(secret: SecretRef, device: string, context: CommandContext): Promise<void> {
+export async function copySecretTo(secret: SecretRef, device: string, context: CommandContext): Promise<void> {
   const { fleet: { secrets }, terminal } = context;
   const [latest] = (await secrets.open(secret)).secret.versions;
   const { replace, secret: own } = await secrets.open({ type: secret.type, name: secret.name, device });

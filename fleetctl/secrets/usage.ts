@@ -87,12 +87,12 @@ function effectOn({ device, entry }: Use, changed: KnownSecret, catalog: SecretC
   const source = sourceOf(device, grantedGroups(device), catalog);
   const isSetFor = changed.device === source.id || source.groups.includes(changed.group ?? "");
   if (!isSetFor || !namesIn(entry, type).includes(name)) return undefined;
-  const [[due], held] = [catalog.candidates(type, name, source), versionIn(entry, changed)];
+  const [[due], assigned] = [catalog.candidates(type, name, source), versionIn(entry, changed)];
   if (changed.versions.length > 0 && due !== changed) return "overridden";
   if (!takesSecrets(source)) return due && device.status?.agentVersion !== undefined ? "tooOld" : undefined;
-  if (type === "login") return due?.versions[0]?.version === held ? "none" : due ? "pulls" : "loses";
+  if (type === "login") return due?.versions[0]?.version === assigned ? "none" : due ? "pulls" : "loses";
   const next = memberOf(latestValues(entry.document.podmanV0, source, entry.document)?.secrets, name);
-  return next !== held ? "restarts" : due === undefined && held !== undefined ? "keeps" : "none";
+  return next !== assigned ? "restarts" : due === undefined && assigned !== undefined ? "keeps" : "none";
 }
 
 /**

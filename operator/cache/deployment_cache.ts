@@ -32,7 +32,7 @@ import type { TakenChange } from "../../fleet/rollout/change.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { KeySet } from "../../lib/informer.ts";
 import { Deletions } from "./deletions.ts";
-import type { HeldEntry, HeldReport } from "./deployment_documents.ts";
+import type { CachedEntry, CachedReport } from "./deployment_documents.ts";
 import { type ResourceChange, resourceChange } from "./fleet_cache.ts";
 
 export interface KnownDeployment extends PlacedDeployment {
@@ -42,12 +42,12 @@ export interface KnownDeployment extends PlacedDeployment {
   readonly workloadGeneration: number;
 }
 
-type Held = Pick<HeldDesired, "generation"> & { readonly entries: ReadonlyMap<string, HeldEntry> };
+type CachedDesiredState = Pick<HeldDesired, "generation"> & { readonly entries: ReadonlyMap<string, CachedEntry> };
 
 interface DeviceRecord extends HeldDesired {
-  readonly entries: Map<string, HeldEntry>;
+  readonly entries: Map<string, CachedEntry>;
   generation: GenerationFacts | null;
-  readonly reports: Map<string, HeldReport>;
+  readonly reports: Map<string, CachedReport>;
   health: WorkloadHealth | undefined;
 }
 
@@ -108,18 +108,18 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   }
 
   /** A device's keys in `desired-state`. */
-  desiredState(id: string): Held {
+  desiredState(id: string): CachedDesiredState {
     return this.#devices.get(id) ?? NOTHING;
   }
 
   /** A device's reports, by deployment UID. */
-  reports(id: string): ReadonlyMap<string, HeldReport> {
+  reports(id: string): ReadonlyMap<string, CachedReport> {
     return this.#devices.get(id)?.reports ?? NO_REPORTS;
   }
 
   /** Devices that have an entry or a report with this deployment name or UID. After a restore they may have only the report. */
-  *holders(name: string, uid: string | undefined): Generator<string, void, undefined> {
-    const has = (documents: ReadonlyMap<string, HeldEntry | HeldReport>) =>
+  *devicesWithDeployment(name: string, uid: string | undefined): Generator<string, void, undefined> {
+    const has = (documents: ReadonlyMap<string, CachedEntry | CachedReport>) =>
       documents.has(uid ?? "") || documents.values().some((document) => document.name === name);
     for (const [id, { entries, reports }] of this.#devices) {
       if (has(entries) || has(reports)) yield id;
@@ -153,8 +153,8 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   /** When a device was last sent an entry that it has not answered; 0 if there is none. */
   unansweredAtMs(id: string): number {
     let atMs = 0;
-    for (const [uid, held] of this.desiredState(id).entries) {
-      const entry = deviceEntry(held);
+    for (const [uid, cached] of this.desiredState(id).entries) {
+      const entry = deviceEntry(cached);
       if (entry && !hasAnswered(entry, this.reports(id).get(uid))) atMs = Math.max(atMs, entry.receivedAtMs);
     }
     return atMs;
@@ -216,8 +216,8 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     else this.deletions.delete(name);
   }
 
-  putEntry(id: string, token: string, entry: HeldEntry | null): void {
-    const record = this.#record(id);
+  putEntry(id: string, token: string, entry: CachedEntry | null): void {
+    const record = this.#ensureRecord(id);
     this.#countSecrets(token, record.entries.get(token), -1);
     this.#countSecrets(token, entry, 1);
     if (entry === null) record.entries.delete(token);
@@ -226,7 +226,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   }
 
   putGeneration(id: string, generation: GenerationFacts | null): void {
-    const record = this.#record(id);
+    const record = this.#ensureRecord(id);
     record.generation = generation;
     this.#forgetIfEmpty(id, record);
   }
@@ -236,8 +236,8 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
    *
    * @returns false if the device has too many reports
    */
-  putReport(id: string, uid: string, report: HeldReport | null): boolean {
-    const record = this.#record(id);
+  putReport(id: string, uid: string, report: CachedReport | null): boolean {
+    const record = this.#ensureRecord(id);
     const { entries, reports } = record;
     // A device writes these keys itself, so a limit keeps it from filling the operator's memory.
     if (report !== null && !reports.has(uid) && !entries.has(uid) && reports.size >= DESIRED_ENTRIES_MAX) return false;
@@ -268,12 +268,12 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return keys;
   }
 
-  #countSecrets(uid: string, entry: HeldEntry | null | undefined, step: number): void {
+  #countSecrets(uid: string, entry: CachedEntry | null | undefined, step: number): void {
     const versions = Object.values(entry?.content?.document.values?.secrets ?? {});
     for (const version of versions) addCount(this.#secretUses, `${uid} ${version}`, step);
   }
 
-  #record(id: string): DeviceRecord {
+  #ensureRecord(id: string): DeviceRecord {
     let record = this.#devices.get(id);
     if (record === undefined) {
       record = { entries: new Map(), generation: null, reports: new Map(), health: undefined };
@@ -287,11 +287,11 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   }
 }
 
-const NOTHING: Held = { entries: new Map(), generation: null };
-const NO_REPORTS: ReadonlyMap<string, HeldReport> = new Map();
+const NOTHING: CachedDesiredState = { entries: new Map(), generation: null };
+const NO_REPORTS: ReadonlyMap<string, CachedReport> = new Map();
 
-export function deviceEntry(held: HeldEntry | undefined): DeviceEntry | undefined {
-  return held?.content && { receivedAtMs: held.receivedAtMs, ...held.content };
+export function deviceEntry(cached: CachedEntry | undefined): DeviceEntry | undefined {
+  return cached?.content && { receivedAtMs: cached.receivedAtMs, ...cached.content };
 }
 
 /** Splits `<device>.<token>` at the first dot. */

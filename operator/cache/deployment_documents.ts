@@ -26,14 +26,14 @@ const DESIRED_MAX_BYTES = documentMaxBytes(BUCKETS.desiredState);
 export const DEPLOYMENT_ERROR_KEPT_MAX_CHARS = 256;
 
 /** A cached entry of a device's desired state. */
-export interface HeldEntry extends EntryFacts {
+export interface CachedEntry extends EntryFacts {
   readonly receivedAtMs: number;
   /** Absent if its workload cannot be read. */
   readonly content?: EntryContent;
 }
 
 /** A device's report on a deployment. */
-export interface HeldReport extends Report {
+export interface CachedReport extends Report {
   readonly revision: number;
   /** The deployment's name, if the device knows it. */
   readonly name?: string;
@@ -43,37 +43,37 @@ export interface HeldReport extends Report {
 
 /** What to cache of a document. A malformed one yields a placeholder and its problem. */
 interface ReadDocument<T> {
-  readonly held: T;
+  readonly cached: T;
   readonly problem?: string;
 }
 
 /** Reads an entry. Most devices of a deployment get the same bytes, which are decoded only once. */
-export function readEntry(entry: BusEntry, token: string, interner: Interner): ReadDocument<HeldEntry> {
+export function readEntry(entry: BusEntry, token: string, interner: Interner): ReadDocument<CachedEntry> {
   const sha256 = sha256Hex(entry.value);
   const decode = () => {
     const { deploymentId, name } = decodeBytes(desiredEntry, entry.value, DESIRED_MAX_BYTES);
     if (deploymentId !== token) throw decodeError("deploymentId", "is not the one of the key");
     const content = readEntryContent(
       entry.value,
-      (version, own) => interner.sharedBy(`workload ${version}`, () => own),
+      (version, own) => interner.internByKey(`workload ${version}`, () => own),
     );
     return { name, content };
   };
-  const shared = interner.sharedBy(`${token} ${sha256}`, () => tryDecode(decode));
+  const shared = interner.internByKey(`${token} ${sha256}`, () => tryDecode(decode));
   const { name = null, content } = shared.value ?? {};
-  const held = defined({ name, content, revision: entry.revision, receivedAtMs: entry.receivedAtMs });
-  return defined({ held, problem: shared.problem });
+  const cached = defined({ name, content, revision: entry.revision, receivedAtMs: entry.receivedAtMs });
+  return defined({ cached, problem: shared.problem });
 }
 
 /** Reads a device's generation. */
 export function readGeneration({ revision, value: bytes }: BusEntry): ReadDocument<GenerationFacts> {
   const { value, problem } = tryDecode(() => decodeBytes(desiredGeneration, bytes, DESIRED_MAX_BYTES));
-  if (problem !== undefined) return { held: { revision, value: null }, problem };
-  return { held: { revision, value: { generation: value.generation, entries: value.entries } } };
+  if (problem !== undefined) return { cached: { revision, value: null }, problem };
+  return { cached: { revision, value: { generation: value.generation, entries: value.entries } } };
 }
 
 /** Reads a device's report on a deployment. A malformed report counts as pending. */
-export function readReport(entry: BusEntry, id: string, uid: string, interner: Interner): ReadDocument<HeldReport> {
+export function readReport(entry: BusEntry, id: string, uid: string, interner: Interner): ReadDocument<CachedReport> {
   const { receivedAtMs, revision } = entry;
   const { value, problem } = tryDecode(() => {
     const status = decodeBytes(deploymentStatus, entry.value, documentMaxBytes(BUCKETS.deploymentStatus));
@@ -81,7 +81,7 @@ export function readReport(entry: BusEntry, id: string, uid: string, interner: I
     if (status.deploymentId !== uid) throw decodeError("deploymentId", "is not the one of the key");
     return status;
   });
-  if (problem !== undefined) return { held: { revision, receivedAtMs, phase: "pending" }, problem };
+  if (problem !== undefined) return { cached: { revision, receivedAtMs, phase: "pending" }, problem };
   const { name, phase } = value;
   const failure = phase === "failed" ? value.error ?? value.reason : undefined;
   const error = failure && interner.text(bounded(failure, DEPLOYMENT_ERROR_KEPT_MAX_CHARS));
@@ -89,7 +89,7 @@ export function readReport(entry: BusEntry, id: string, uid: string, interner: I
   const download = value.download && interner.json(defined({ ...value.download, error: downloadError }));
   const reason = value.reason && interner.text(value.reason);
   return {
-    held: defined({
+    cached: defined({
       ...reportOf(value, receivedAtMs),
       revision,
       boot: value.bootId === undefined ? undefined : bootNumber(value.bootId),

@@ -33,14 +33,14 @@ function entry(document: unknown, revision = 7): BusEntry {
 
 Deno.test("an entry is identified by its workload and revision", () => {
   const interner = new Interner();
-  const { held, problem } = readEntry(entry(ENTRY), UID, interner);
-  assertEquals([held.name, held.content?.generation, held.revision, problem], ["web", 3, 7, undefined]);
-  const same = readEntry(entry(ENTRY, 8), UID, interner).held;
-  assertEquals([same.content === held.content, same.revision], [true, 8]);
+  const { cached, problem } = readEntry(entry(ENTRY), UID, interner);
+  assertEquals([cached.name, cached.content?.generation, cached.revision, problem], ["web", 3, 7, undefined]);
+  const same = readEntry(entry(ENTRY, 8), UID, interner).cached;
+  assertEquals([same.content === cached.content, same.revision], [true, 8]);
   const identityOf = (changes: object) =>
-    readEntry(entry({ ...ENTRY, ...changes }), UID, interner).held.content?.identity;
-  assertEquals(identityOf({ generation: 4, rollBack: false, ranWell: ["abc"], revision: 1 }), held.content?.identity);
-  assert(identityOf({ revision: 2 }) !== held.content?.identity);
+    readEntry(entry({ ...ENTRY, ...changes }), UID, interner).cached.content?.identity;
+  assertEquals(identityOf({ generation: 4, rollBack: false, ranWell: ["abc"], revision: 1 }), cached.content?.identity);
+  assert(identityOf({ revision: 2 }) !== cached.content?.identity);
   assertEquals(identityOf({ podmanV0: {} }), undefined);
 });
 
@@ -48,8 +48,8 @@ Deno.test("an unreadable entry is cached with its problem, which is reported eac
   const interner = new Interner();
   for (const document of ["{", { ...ENTRY, deploymentId: "another" }, { ...ENTRY, name: "A B" }]) {
     for (let time = 0; time < 2; time++) {
-      const { held, problem } = readEntry(entry(document), UID, interner);
-      assertEquals([held.name, held.content], [null, undefined]);
+      const { cached, problem } = readEntry(entry(document), UID, interner);
+      assertEquals([cached.name, cached.content], [null, undefined]);
       assert(problem !== undefined && problem.length <= DOCUMENT_PROBLEM_MAX_CHARS);
     }
   }
@@ -59,14 +59,14 @@ Deno.test("an unreadable entry is cached with its problem, which is reported eac
 
 Deno.test("an unreadable generation counts no entries", () => {
   const right = { schema: 1, generation: 5, entries: 2, updatedAt: "2026-06-01T00:00:00.000Z" };
-  assertEquals(readGeneration(entry(right)), { held: { revision: 7, value: { generation: 5, entries: 2 } } });
-  const { held, problem } = readGeneration(entry({ ...right, entries: -1 }));
-  assertEquals([held, problem?.split(":")[0]], [{ revision: 7, value: null }, "entries"]);
+  assertEquals(readGeneration(entry(right)), { cached: { revision: 7, value: { generation: 5, entries: 2 } } });
+  const { cached, problem } = readGeneration(entry({ ...right, entries: -1 }));
+  assertEquals([cached, problem?.split(":")[0]], [{ revision: 7, value: null }, "entries"]);
 });
 
 Deno.test("an unreadable report counts as pending", () => {
   const interner = new Interner();
-  assertEquals(readReport(entry(REPORT), "d1", UID, interner).held, {
+  assertEquals(readReport(entry(REPORT), "d1", UID, interner).cached, {
     revision: 7,
     receivedAtMs: 1_000,
     reason: "ImageUnavailable",
@@ -78,19 +78,19 @@ Deno.test("an unreadable report counts as pending", () => {
     error: "app: no image",
   });
   const { error: _error, ...silent } = REPORT;
-  assertEquals(readReport(entry(silent), "d1", UID, interner).held.error, "ImageUnavailable");
-  assertEquals(readReport(entry({ ...REPORT, phase: "ready" }), "d1", UID, interner).held.error, undefined);
+  assertEquals(readReport(entry(silent), "d1", UID, interner).cached.error, "ImageUnavailable");
+  assertEquals(readReport(entry({ ...REPORT, phase: "ready" }), "d1", UID, interner).cached.error, undefined);
   for (const document of ["[]", { ...REPORT, deviceId: "d2" }, { ...REPORT, phase: "fine" }]) {
-    const { held, problem } = readReport(entry(document), "d1", UID, interner);
-    assertEquals(held, { revision: 7, receivedAtMs: 1_000, phase: "pending" });
+    const { cached, problem } = readReport(entry(document), "d1", UID, interner);
+    assertEquals(cached, { revision: 7, receivedAtMs: 1_000, phase: "pending" });
     assert(problem !== undefined);
   }
 });
 
 for (const length of [-1, 0, 1].map((more) => DEPLOYMENT_ERROR_KEPT_MAX_CHARS + more)) {
   Deno.test(`of an error of ${length} characters at most ${DEPLOYMENT_ERROR_KEPT_MAX_CHARS} are kept`, () => {
-    const { held } = readReport(entry({ ...REPORT, error: "x".repeat(length) }), "d1", UID, new Interner());
-    assertEquals(held.error?.length, Math.min(length, DEPLOYMENT_ERROR_KEPT_MAX_CHARS));
-    assertEquals(held.error?.endsWith("…"), length > DEPLOYMENT_ERROR_KEPT_MAX_CHARS);
+    const { cached } = readReport(entry({ ...REPORT, error: "x".repeat(length) }), "d1", UID, new Interner());
+    assertEquals(cached.error?.length, Math.min(length, DEPLOYMENT_ERROR_KEPT_MAX_CHARS));
+    assertEquals(cached.error?.endsWith("…"), length > DEPLOYMENT_ERROR_KEPT_MAX_CHARS);
   });
 }

@@ -35,7 +35,7 @@ export const DEVICE_BUCKETS: readonly DeviceBucket[] = [
 ];
 
 /** A cached document. */
-export interface HeldDocument<B extends DeviceBucket = DeviceBucket> {
+export interface CachedDocument<B extends DeviceBucket = DeviceBucket> {
   readonly revision: number;
   /** When the broker received the document. */
   readonly receivedAtMs: number;
@@ -47,11 +47,15 @@ export interface HeldDocument<B extends DeviceBucket = DeviceBucket> {
   readonly beat?: Beat;
 }
 
-type Read<B extends DeviceBucket> = Pick<HeldDocument<B>, "beat"> & { readonly value: DocumentOf[B] };
+type Read<B extends DeviceBucket> = Pick<CachedDocument<B>, "beat"> & { readonly value: DocumentOf[B] };
 type Reader<B extends DeviceBucket> = (entry: BusEntry, deviceId: string, interner: Interner) => Read<B>;
 
 /** Decodes a document for the cache. A malformed one is cached as its problem. */
-export function holdDocument<B extends DeviceBucket>(bucket: B, entry: BusEntry, interner: Interner): HeldDocument<B> {
+export function holdDocument<B extends DeviceBucket>(
+  bucket: B,
+  entry: BusEntry,
+  interner: Interner,
+): CachedDocument<B> {
   const { revision, receivedAtMs, key } = entry;
   const read: Reader<B> = READERS[bucket];
   const { value, problem } = tryDecode(() => read(entry, key, interner));
@@ -61,7 +65,7 @@ export function holdDocument<B extends DeviceBucket>(bucket: B, entry: BusEntry,
 }
 
 /** Whether a new heartbeat changes anything that the device's status shows. */
-export function affectsStatus(device: Device | null, before: HeldDocument | null, after: HeldDocument): boolean {
+export function affectsStatus(device: Device | null, before: CachedDocument | null, after: CachedDocument): boolean {
   if (device === null) return false;
   if (device.status?.liveness !== "Online" || before === null) return true;
   return before.problem !== after.problem || !sameJson(before.value, after.value);
@@ -73,7 +77,7 @@ export function affectsStatus(device: Device | null, before: HeldDocument | null
  * Rollouts treat the time of an info as the start of the agent. A device that has run a change for a long time must not
  * seem to have just started the change because it got a new address.
  */
-export function continuedInfo(before: InfoReport, after: InfoReport): InfoReport {
+export function carryOverInfoTime(before: InfoReport, after: InfoReport): InfoReport {
   const { inventory, receivedAtMs } = before;
   if (sameJson(inventory, after.inventory) || receivedAtMs > after.receivedAtMs) return after;
   return sameJson(before, defined({ ...after, inventory, receivedAtMs })) ? { ...after, receivedAtMs } : after;

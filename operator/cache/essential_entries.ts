@@ -19,13 +19,13 @@ export function isEssentialEntry(
   stable: readonly Pick<StableVersion, "digest">[],
 ): boolean {
   const { entries } = cache.desiredState(id);
-  const held = entries.get(deploymentId);
-  if (held === undefined) {
+  const cached = entries.get(deploymentId);
+  if (cached === undefined) {
     // The device reports the deployment but has no entry: the entry was lost, or the deployment was created again. A
     // generation without the entry would remove running containers.
     const reports = cache.reports(id);
     return reports.has(deploymentId) || [...entries.values(), ...reports.values()].some((one) => one.name === name);
   }
   const isUndo = stable.some(({ digest }) => digest === version);
-  return isUndo || held.content === undefined || !isLarger(podmanV0, held.content.document.podmanV0);
+  return isUndo || cached.content === undefined || !isLarger(podmanV0, cached.content.document.podmanV0);
 }

@@ -20,7 +20,7 @@ import type { Position } from "../../lib/bus/position.ts";
 import { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import { Deletions } from "./deletions.ts";
-import { continuedInfo, DEVICE_BUCKETS, type DeviceBucket, type HeldDocument } from "./device_documents.ts";
+import { type CachedDocument, carryOverInfoTime, DEVICE_BUCKETS, type DeviceBucket } from "./device_documents.ts";
 
 /** Everything cached about one device. Missing parts are null. */
 export interface DeviceRecord {
@@ -33,7 +33,7 @@ export interface DeviceRecord {
   watched: Device | null;
   /** Why the resource cannot be read; then `device` is null. */
   deviceProblem: string | null;
-  documents: { [B in DeviceBucket]: HeldDocument<B> | null };
+  documents: { [B in DeviceBucket]: CachedDocument<B> | null };
   /** The device's groups, as the group source last reported them. */
   groups: readonly string[] | null;
   beats?: BeatHistory;
@@ -119,7 +119,7 @@ export class FleetCache {
    * @returns what changed, and the releases whose counts changed with it
    */
   putDevice(device: Device): { change: ResourceChange; releases: string[] } {
-    const record = this.#record(device.metadata.name);
+    const record = this.#ensureRecord(device.metadata.name);
     const change = resourceChange(record.device, device);
     // The echo of our own write, which is counted and indexed already.
     if (change === "none" && device.status !== undefined && record.device?.status === device.status) {
@@ -147,7 +147,7 @@ export class FleetCache {
    * @returns the releases whose counts changed
    */
   dropDevice(id: string, problem: string | null): string[] {
-    const record = this.#record(id);
+    const record = this.#ensureRecord(id);
     this.fleetCounts.replace(record.device, null);
     this.#index(record, false);
     const isLoss = problem === null && !this.isDeleted(id) && !this.lost.has(id);
@@ -167,8 +167,8 @@ export class FleetCache {
   /**
    * Caches a device's document, or removes it if `document` is null. Also updates the count of the agent's restarts.
    */
-  putDocument<B extends DeviceBucket>(bucket: B, id: string, document: HeldDocument<B> | null): void {
-    const record = this.#record(id);
+  putDocument<B extends DeviceBucket>(bucket: B, id: string, document: CachedDocument<B> | null): void {
+    const record = this.#ensureRecord(id);
     const infoBefore = record.documents[BUCKETS.deviceInfo]?.value;
     const upgradeBefore = record.documents[BUCKETS.upgradeStatus];
     // TypeScript cannot correlate the bucket's name with its document type through the type parameter.
@@ -177,7 +177,7 @@ export class FleetCache {
       record.documents;
     if (infoBefore && info?.value && infoBefore !== info.value) {
       record.restarts = nextRestarts(record.restarts ?? 0, infoBefore, info.value);
-      record.documents[BUCKETS.deviceInfo] = { ...info, value: continuedInfo(infoBefore, info.value) };
+      record.documents[BUCKETS.deviceInfo] = { ...info, value: carryOverInfoTime(infoBefore, info.value) };
     }
     if (record.restarts && bucket === BUCKETS.deviceHeartbeat && beat?.value?.isSteady) record.restarts = 0;
     // A rollback starts the previous agent again, so a few retries of a bad release would look like a restart loop.
@@ -202,7 +202,7 @@ export class FleetCache {
    * @returns whether the verdict on several machines sharing the device's id has changed
    */
   putBeat(id: string, beat: Beat): boolean {
-    const record = this.#record(id);
+    const record = this.#ensureRecord(id);
     const before = isShared(record.beats);
     record.beats = nextBeatHistory(record.beats, beat);
     return isShared(record.beats) !== before;
@@ -248,7 +248,7 @@ export class FleetCache {
   *targetsOf({ metadata, spec }: AgentRelease): Generator<Device> {
     for (const group of spec.allowedGroups) {
       for (const id of this.#byGroup.get(group) ?? []) {
-        const { device, groups } = this.#record(id);
+        const { device, groups } = this.#ensureRecord(id);
         if (device === null || groups === null) continue;
         const desired = selectRelease(this.releases, { groups, labels: device.metadata.labels ?? {} });
         if (desired.kind === "release" && desired.release.metadata.name === metadata.name) yield device;
@@ -274,7 +274,7 @@ export class FleetCache {
     if (device !== null && isCanary(device.metadata)) this.canaries[isPresent ? "add" : "delete"](id);
   }
 
-  #record(id: string): DeviceRecord {
+  #ensureRecord(id: string): DeviceRecord {
     let record = this.#devices.get(id);
     if (record === undefined) {
       record = {

@@ -76,7 +76,7 @@ interface BucketGroupSourceOptions {
 }
 
 /** Groups of a device, or why they cannot be read. */
-type Held = readonly string[] | { readonly problem: string };
+type GroupsEntry = readonly string[] | { readonly problem: string };
 
 /**
  * Groups from the `device-groups` bucket, which an external system writes. It never guesses: while the informer is not
@@ -87,7 +87,7 @@ export class BucketGroupSource implements GroupSource {
   readonly #clock: Clock;
   readonly #bucket: Bus["bucket"];
   /** The groups of each device. A delete marker is cached as an empty list. */
-  readonly #held = new Map<string, Held>();
+  readonly #cached = new Map<string, GroupsEntry>();
   readonly #informer: Informer<BusEntry>;
   readonly #malformed: MalformedLog;
   readonly #interner: Interner;
@@ -108,7 +108,7 @@ export class BucketGroupSource implements GroupSource {
     this.#malformed = new MalformedLog(log, fleetSize, clock);
     this.#interner = new Interner(fleetSize);
     this.#informer = new Informer({ name: BUCKETS.deviceGroups, open: this.#watch.bind(this) }, {
-      cachedKeys: () => new Set(this.#held.keys()),
+      cachedKeys: () => new Set(this.#cached.keys()),
       onPut: (entry) => {
         const id = this.#malformed.decodeKey(BUCKETS.deviceGroups, entry.key, deviceIdFormat);
         if (id !== undefined) this.#put(id, this.#read(entry));
@@ -129,32 +129,32 @@ export class BucketGroupSource implements GroupSource {
     if (!this.#informer.isCurrent) await this.#wait();
     if (!this.#informer.isCurrent) {
       this.#due.add(id);
-      throw notRead(`Cannot determine the groups of ${id}: the bucket ${BUCKETS.deviceGroups} is not synced`);
+      throw notReadError(`Cannot determine the groups of ${id}: the bucket ${BUCKETS.deviceGroups} is not synced`);
     }
-    return groupsIn(this.#held, device);
+    return groupsIn(this.#cached, device);
   }
 
   async read(deviceIds?: readonly string[]): Promise<GroupAnswers> {
     const bucket = await this.#bucket(BUCKETS.deviceGroups);
-    const held = new Map<string, Held>();
+    const cached = new Map<string, GroupsEntry>();
     if (deviceIds === undefined) {
       const watchedRevision = this.#watchedRevision;
       const { lastRevision } = await bucket.snapshot("*", (entry) => {
-        if (entry.deleted) held.delete(entry.key);
-        else held.set(entry.key, this.#read(entry));
+        if (entry.deleted) cached.delete(entry.key);
+        else cached.set(entry.key, this.#read(entry));
       });
       if (lastRevision < watchedRevision) {
-        throw notRead("Cannot determine the groups of the fleet: a replica is behind");
+        throw notReadError("Cannot determine the groups of the fleet: a replica is behind");
       }
     } else {
       const entries = await Promise.all(deviceIds.map((id) => bucket.get(deviceKey(id))));
-      for (const entry of entries) if (entry !== null) held.set(entry.key, this.#read(entry));
+      for (const entry of entries) if (entry !== null) cached.set(entry.key, this.#read(entry));
     }
-    return { groupsOf: (device) => Promise.resolve().then(() => groupsIn(held, device)) };
+    return { groupsOf: (device) => Promise.resolve().then(() => groupsIn(cached, device)) };
   }
 
   isMissing(deviceId: string): boolean {
-    return !this.#held.has(deviceKey(deviceId));
+    return !this.#cached.has(deviceKey(deviceId));
   }
 
   onChange(listener: (deviceId: string) => void): () => void {
@@ -200,17 +200,17 @@ export class BucketGroupSource implements GroupSource {
     }
   }
 
-  #read(entry: BusEntry): Held {
+  #read(entry: BusEntry): GroupsEntry {
     const { value, problem } = tryDecode(() => readDeviceGroups(entry.value));
     this.#malformed.report(BUCKETS.deviceGroups, entry.key, problem);
     return problem === undefined ? this.#interner.json(value.groups) : { problem };
   }
 
-  #put(key: string, held: Held | undefined): void {
+  #put(key: string, cached: GroupsEntry | undefined): void {
     // Listing the bucket again delivers every key again, so skip the devices whose groups have not changed.
-    if (sameJson(this.#held.get(key), held)) return;
-    if (held === undefined) this.#held.delete(key);
-    else this.#held.set(key, held);
+    if (sameJson(this.#cached.get(key), cached)) return;
+    if (cached === undefined) this.#cached.delete(key);
+    else this.#cached.set(key, cached);
     this.#due.add(key);
     if (this.#informer.isCurrent) this.#notify();
   }
@@ -223,9 +223,12 @@ export class BucketGroupSource implements GroupSource {
 }
 
 /** Looks up a device's groups. A retired device, or one without a document, has no groups. */
-function groupsIn(held: ReadonlyMap<string, Held>, { metadata: { name: deviceId }, spec }: Device): readonly string[] {
+function groupsIn(
+  cached: ReadonlyMap<string, GroupsEntry>,
+  { metadata: { name: deviceId }, spec }: Device,
+): readonly string[] {
   if (spec.retired !== undefined) return [];
-  const groups = held.get(deviceKey(deviceId)) ?? [];
+  const groups = cached.get(deviceKey(deviceId)) ?? [];
   if (!("problem" in groups)) return groups;
   throw new FleetError(`Cannot read ${BUCKETS.deviceGroups}/${deviceId}: ${groups.problem}`, {
     code: "E_GROUPS_MALFORMED",
@@ -233,6 +236,6 @@ function groupsIn(held: ReadonlyMap<string, Held>, { metadata: { name: deviceId 
   });
 }
 
-function notRead(message: string): FleetError {
+function notReadError(message: string): FleetError {
   return new FleetError(message, { code: "E_GROUPS_NOT_READ", retry: "transient", failureClass: "environment" });
 }

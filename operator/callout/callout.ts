@@ -31,11 +31,11 @@ import {
   sealAnswer,
   SERVER_KEY_HEADER,
 } from "./login_protocol.ts";
-import { LoginQueue, type Waiting } from "./login_queue.ts";
+import { LoginQueue, type QueuedLogin } from "./login_queue.ts";
 import { Registry } from "./registry.ts";
 import { type LoginVerdict, verifyToken } from "./verify_token.ts";
 
-interface Login extends Waiting {
+interface Login extends QueuedLogin {
   readonly message: IncomingRequest;
   /** Whether the issuer's keys were fetched again for this login. */
   readonly isRetry: boolean;
@@ -176,9 +176,9 @@ export class Callout implements Monitored {
         onSubscribed,
       }, until);
     try {
-      await pause(clock, REGISTRY_WAIT_MS, abortedBy(this.#registryTried.promise, signal));
+      await pause(clock, REGISTRY_WAIT_MS, abortWhenDone(this.#registryTried.promise, signal));
       if (this.#issuerKeys?.current === null) {
-        const keysKnown = abortedBy(this.#untilIssuerKeys(firstFetch, signal), signal);
+        const keysKnown = abortWhenDone(this.#waitForIssuerKeys(firstFetch, signal), signal);
         await subscribe(
           KEYS_ONLY_GROUP,
           () => this.#log.info("admitting only keys until the issuer answers"),
@@ -197,7 +197,7 @@ export class Callout implements Monitored {
     }
   }
 
-  async #untilIssuerKeys(firstFetch: Promise<void> | undefined, signal: AbortSignal): Promise<void> {
+  async #waitForIssuerKeys(firstFetch: Promise<void> | undefined, signal: AbortSignal): Promise<void> {
     await firstFetch;
     while (this.#issuerKeys?.current === null && !signal.aborted) await this.#issuerKeys.refresh();
   }
@@ -269,7 +269,7 @@ export class Callout implements Monitored {
 }
 
 /** Returns a signal that aborts when `work` resolves or `signal` aborts. */
-function abortedBy(work: Promise<void>, signal: AbortSignal): AbortSignal {
+function abortWhenDone(work: Promise<void>, signal: AbortSignal): AbortSignal {
   const done = new AbortController();
   void work.then(() => done.abort());
   return AbortSignal.any([signal, done.signal]);

@@ -81,7 +81,7 @@ export class Evictions {
     const onError = (_id: string, error: unknown) =>
       log.state("evictions", "cannot disconnect a revoked device", { error: errorText(error) }, "warn");
     const options = { ...PACING, clock, onError };
-    this.#known = new WorkQueue({ ...options, handle: (id) => this.#look(id) });
+    this.#known = new WorkQueue({ ...options, handle: (id) => this.#checkConnections(id) });
     this.#handedOver = new WorkQueue({
       ...options,
       handle: async (id) => {
@@ -92,7 +92,7 @@ export class Evictions {
     this.#fresh = new WorkQueue({
       ...options,
       handle: async (id) => {
-        this.#known.addAfter(id, await this.#look(id) ?? 0);
+        this.#known.addAfter(id, await this.#checkConnections(id) ?? 0);
         return null;
       },
     });
@@ -135,7 +135,7 @@ export class Evictions {
    *
    * @returns the pause before the next check in ms, or null if the device is no longer revoked
    */
-  async #look(deviceId: string): Promise<number | null> {
+  async #checkConnections(deviceId: string): Promise<number | null> {
     if (!this.#registry.isRevoked(deviceId)) {
       this.#gaps.delete(deviceId);
       return null;

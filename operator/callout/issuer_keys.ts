@@ -28,7 +28,7 @@ export interface KeySet {
  *
  * @throws {Error} unless the document is a JSON Web Key Set with at least one key
  */
-export function keySet(document: unknown): KeySet {
+export function parseKeySet(document: unknown): KeySet {
   const find = createLocalJWKSet(document as JSONWebKeySet);
   const { keys } = document as JSONWebKeySet;
   if (keys.length === 0) throw new Error("the key set is empty");
@@ -37,7 +37,7 @@ export function keySet(document: unknown): KeySet {
 
 export async function fetchKeySet(settings: TokenSettings, signal: AbortSignal): Promise<KeySet> {
   const url = settings.jwksUrl ?? await discoverEndpoint("jwks_uri", "tokens", settings, signal);
-  return await readIssuerDocument({ url, caFile: settings.caFile }, keySet, signal);
+  return await readIssuerDocument({ url, caFile: settings.caFile }, parseKeySet, signal);
 }
 
 interface IssuerKeysOptions {
@@ -120,7 +120,7 @@ export async function readSavedKeys({ issuer, jwksFile }: TokenSettings): Promis
   const guard = { what: "the key set", maxBytes: ISSUER_RESPONSE_MAX_BYTES, forbiddenMode: MODE_WORLD_WRITABLE };
   try {
     const { value } = parseWrittenJson(decodeWrittenText(await readGuardedFile(jwksFile, guard)));
-    const saved = keySet(value);
+    const saved = parseKeySet(value);
     return ((value as { issuer?: unknown }).issuer ?? issuer) === issuer ? saved : null;
   } catch (error) {
     if (isFleetError(error, "E_FS_ENOENT")) return null;

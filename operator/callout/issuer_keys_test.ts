@@ -2,12 +2,12 @@ import { assertEquals } from "@std/assert";
 import { silentLogger as log } from "../../lib/log.ts";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
 import { CALLOUT_BOUNDS as bounds } from "./config.ts";
-import { IssuerKeys, type KeySet, keySet } from "./issuer_keys.ts";
+import { IssuerKeys, type KeySet, parseKeySet } from "./issuer_keys.ts";
 
 Deno.test("keys are fetched regularly and on demand, at a bounded rate, and outlast any outage", async () => {
   const [clock, ending] = [new FakeClock(), new AbortController()];
   let fetches = 0;
-  const fetch = async () => keySet({ keys: ++fetches > 3 ? [] : [{ kid: `key-${fetches}` }] });
+  const fetch = async () => parseKeySet({ keys: ++fetches > 3 ? [] : [{ kid: `key-${fetches}` }] });
   const keys = new IssuerKeys({ fetch, save: async () => {}, initial: null, bounds, clock, log });
   const running = keys.run(ending.signal);
   await clock.advance(bounds.keysRefreshMs);
@@ -30,11 +30,11 @@ Deno.test("keys are saved once per change, and a failure to save them is retried
   const [clock, ending] = [new FakeClock(), new AbortController()];
   const published = ["a", "b", "b", "b", "c"];
   const tried: unknown[] = [];
-  const fetch = async () => keySet({ keys: [{ kid: published.shift() ?? "c" }] });
+  const fetch = async () => parseKeySet({ keys: [{ kid: published.shift() ?? "c" }] });
   async function save({ ids }: KeySet) {
     if (tried.push(...ids) === 1) throw new Error("the disk is full");
   }
-  const initial = keySet({ keys: [{ kid: "a" }] });
+  const initial = parseKeySet({ keys: [{ kid: "a" }] });
   const running = new IssuerKeys({ fetch, save, initial, bounds, clock, log }).run(ending.signal);
   await clock.advance(10 * bounds.keysRefreshMs);
   assertEquals(tried, ["b", "b", "c"]);

@@ -10,7 +10,7 @@
  * then decides what that record is worth. `key_logins.ts` reads and writes the registry for both.
  *
  * An audit also needs `key_logins.ts`, which checks the signature and the limits of a join, and writes the records. The
- * record of `takeBack` always needs approval, and that of `join` only if `mustWait()` says so. A login with an issuer's
+ * record of `relist` always needs approval, and that of `join` only if `mustWait()` says so. A login with an issuer's
  * token does not come here, but goes to `verify_token.ts`.
  *
  * @module
@@ -39,14 +39,14 @@ export interface LoginEvidence {
 export type LoginStep =
   /** The client learns nothing but that its login has failed. */
   | { readonly action: "refuse"; readonly reason: "UnknownJoinToken" | "UnknownDevice" | "BadSignature" }
-  | { readonly action: "tellRevoked" | "takeBack" | "useKnownRecord" | "join" };
+  | { readonly action: "tellRevoked" | "relist" | "useKnownRecord" | "join" };
 
-interface Row<Facts, Result> {
+interface DecisionRow<Facts, Result> {
   readonly when: (facts: Facts) => boolean;
   readonly result: Result;
 }
 
-export const STEP_ROWS: readonly Row<LoginEvidence, LoginStep>[] = [
+export const STEP_ROWS: readonly DecisionRow<LoginEvidence, LoginStep>[] = [
   // A stranger has no valid token, no valid receipt and no record.
   { when: (it) => isStranger(it) && it.purpose === "join", result: { action: "refuse", reason: "UnknownJoinToken" } },
   { when: (it) => isStranger(it), result: { action: "refuse", reason: "UnknownDevice" } },
@@ -55,7 +55,7 @@ export const STEP_ROWS: readonly Row<LoginEvidence, LoginStep>[] = [
   // The client has a receipt for an earlier admission that the registry has lost. The registry may have lost a
   // revocation too, so even a device that is not known to be revoked needs approval again.
   { when: (it) => hasForgottenReceipt(it) && hasRevokedReceipt(it), result: { action: "tellRevoked" } },
-  { when: (it) => hasForgottenReceipt(it), result: { action: "takeBack" } },
+  { when: (it) => hasForgottenReceipt(it), result: { action: "relist" } },
   // A known key needs no valid token or receipt, and no token changes its record once it is approved or revoked.
   { when: (it) => it.known !== undefined && !triesAnotherToken(it), result: { action: "useKnownRecord" } },
   // The join still fails if the token is revoked, expired or used up.
@@ -78,7 +78,7 @@ export interface StandingFacts {
 /** Only `Admitted` lets a client log in as a device. Each other standing is the reason for refusing that login. */
 export type KeyStanding = "Admitted" | "NotApproved" | "Renamed" | "Revoked";
 
-export const STANDING_ROWS: readonly Row<StandingFacts, KeyStanding>[] = [
+export const STANDING_ROWS: readonly DecisionRow<StandingFacts, KeyStanding>[] = [
   { when: ({ isIdRevoked, record }) => record.state === "revoked" || isIdRevoked, result: "Revoked" },
   { when: ({ record }) => needsApproval(record), result: "NotApproved" },
   // The device would use the subjects of its former id. After a refusal it asks why, and so learns its new id.

@@ -97,12 +97,12 @@ export class KeyLogins {
     const evidence = await this.#evidenceOf(request, credential);
     const step = stepFor(evidence);
     if (step.action === "refuse") return refuse(step.reason, key);
-    const record = await this.#recordAfter(step.action, request, evidence);
+    const record = await this.#applyStep(step.action, request, evidence);
     // The token has been deleted since it was read.
     if (record === null) return refuse("UnknownJoinToken", key);
     if (record === "Revoked" && credential.purpose === "device") return refuse("Revoked", key);
     if (typeof record === "string") return { key, answer: { state: "refused", reason: record } };
-    if (needsApproval(record)) await this.#keepInventory(request, record);
+    if (needsApproval(record)) await this.#storeInventory(request, record);
 
     const standing = keyStandingOf({
       record,
@@ -128,7 +128,7 @@ export class KeyLogins {
   }
 
   /** The key's record once the step is done, or a refusal that the client is told about. */
-  async #recordAfter(
+  async #applyStep(
     action: Exclude<LoginStep["action"], "refuse">,
     request: KeyRequest,
     { known, receipt, token }: LoginEvidence,
@@ -136,12 +136,12 @@ export class KeyLogins {
     switch (action) {
       case "tellRevoked":
         return "Revoked";
-      case "takeBack":
-        return receipt && await this.#takeBack(request, receipt);
+      case "relist":
+        return receipt && await this.#relistForgottenDevice(request, receipt);
       case "useKnownRecord":
         return known ?? null;
       case "join":
-        return token && await this.#joinInTurn(request, token.tokenId);
+        return token && await this.#joinExclusively(request, token.tokenId);
     }
   }
 
@@ -176,7 +176,7 @@ export class KeyLogins {
    * Stores what a waiting device says about itself, for whoever approves it. The device gets its answer even if this
    * fails.
    */
-  async #keepInventory({ key, token }: KeyRequest, record: KeyRecord): Promise<void> {
+  async #storeInventory({ key, token }: KeyRequest, record: KeyRecord): Promise<void> {
     const inventory = claimedInventory(token);
     if (inventory === undefined || sameJson(inventory, record.inventory)) return;
     try {
@@ -199,7 +199,7 @@ export class KeyLogins {
    * Makes a device whose admission the registry has lost wait for approval again. It is not admitted at once, because
    * the registry may also have lost a revocation of the device.
    */
-  async #takeBack({ client, key }: KeyRequest, receipt: Membership): Promise<KeyRecord> {
+  async #relistForgottenDevice({ client, key }: KeyRequest, receipt: Membership): Promise<KeyRecord> {
     const { bucket } = this.#registry;
     const stored = await KEYS.get(bucket, key);
     if (stored !== null && !isForgotten(receipt, stored.record)) return stored.record;
@@ -215,7 +215,7 @@ export class KeyLogins {
     return record;
   }
 
-  async #joinInTurn(request: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
+  async #joinExclusively(request: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
     const result = await this.#joins.runExclusive(() => this.#join(request, tokenId));
     if (result === "TokenExpired" || result === "TokenUsedUp") await this.#countRefusal(tokenId, request.key);
     return result;
@@ -244,7 +244,9 @@ export class KeyLogins {
       if (token.lastKey !== key) {
         const refusal = tokenRefusal(token, this.#clock.nowMs());
         if (refusal !== null) return refusal;
-        if (mustWait(token) && this.#registry.waitingWith(tokenId) >= WAITING_PER_TOKEN_MAX) return "TooManyWaiting";
+        if (mustWait(token) && this.#registry.countWaitingWith(tokenId) >= WAITING_PER_TOKEN_MAX) {
+          return "TooManyWaiting";
+        }
         if (token.lastKey !== undefined && this.#registry.cachedKey(token.lastKey) === undefined) {
           await this.#register(token.lastKey, tokenId, token);
         }

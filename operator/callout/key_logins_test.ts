@@ -155,7 +155,7 @@ Deno.test("a token's waiting devices fill only its own share of the list, and le
   const record = { fleetId: leaked.fleetId, deviceId: "x", tokenId: leaked.id, state: "waiting", since: NOW } as const;
   for (let count = 1; count < WAITING_PER_TOKEN_MAX; count++) await KEYS.write(world.bucket, `U${count}`, record);
   assertEquals((await join(A, leaked)).state, "waiting");
-  await waitUntil("the cache", () => registry.waitingWith(leaked.id) === WAITING_PER_TOKEN_MAX);
+  await waitUntil("the cache", () => registry.countWaitingWith(leaked.id) === WAITING_PER_TOKEN_MAX);
   assertEquals(await join(B, leaked), { state: "refused", reason: "TooManyWaiting" });
   assertEquals((await join(B, other)).state, "waiting");
   await revokeToken(world.bucket, leaked.id, NOW);

@@ -16,7 +16,7 @@ export const CALLOUT_QUEUE_MAX_BYTES = 32 * 1_024 * 1_024;
  */
 export const CALLOUT_CONCURRENCY = 4;
 
-export interface Waiting {
+export interface QueuedLogin {
   readonly sizeBytes: number;
   /** When the request arrived, on the monotonic clock. */
   readonly arrivedMs: number;
@@ -30,7 +30,7 @@ interface LoginQueueOptions<T> {
   readonly clock: Clock;
 }
 
-export class LoginQueue<T extends Waiting> {
+export class LoginQueue<T extends QueuedLogin> {
   readonly #options: LoginQueueOptions<T>;
   readonly #waiting: T[] = [];
   readonly #running = new Set<Promise<void>>();

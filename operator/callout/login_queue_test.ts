@@ -1,12 +1,12 @@
 import { assertEquals } from "@std/assert";
 import { FakeClock } from "../../testing/fakes/fake_clock.ts";
-import { CALLOUT_CONCURRENCY, CALLOUT_QUEUE_MAX_BYTES, LoginQueue, type Waiting } from "./login_queue.ts";
+import { CALLOUT_CONCURRENCY, CALLOUT_QUEUE_MAX_BYTES, LoginQueue, type QueuedLogin } from "./login_queue.ts";
 
 /** A queue whose workers are all busy for the next 100 ms. */
 function busyQueue(ageMaxMs = 1_000) {
   const clock = new FakeClock();
   const seen = { handled: [] as string[], dropped: 0 };
-  const queue = new LoginQueue<Waiting & { name: string }>({
+  const queue = new LoginQueue<QueuedLogin & { name: string }>({
     handle: ({ name }) => name === "busy" ? clock.sleep(100) : Promise.resolve(void seen.handled.push(name)),
     onDrop: () => seen.dropped++,
     ageMaxMs,

@@ -92,7 +92,7 @@ export class Registry {
     return this.#revoked.has(REVOCATIONS.key(deviceId));
   }
 
-  waitingWith(tokenId: string): number {
+  countWaitingWith(tokenId: string): number {
     return this.#waiting.values().reduce((count, record) => count + Number(record.tokenId === tokenId), 0);
   }
 

@@ -12,10 +12,14 @@ const BUCKET_ENTRY_OVERHEAD_BYTES = 100;
 const SWEEP_CONCURRENCY = 8;
 
 /** An entry without its value, which would pin a network buffer. */
-export type Listed = Omit<BusEntry, "value"> & { readonly sizeBytes: number };
+export type ListedEntry = Omit<BusEntry, "value"> & { readonly sizeBytes: number };
 
 /** Lists values and markers, oldest first. @returns the newest revision */
-export async function listEntries(bucket: KvBucket, filter: string, onEntry: (entry: Listed) => void): Promise<number> {
+export async function listEntries(
+  bucket: KvBucket,
+  filter: string,
+  onEntry: (entry: ListedEntry) => void,
+): Promise<number> {
   const { lastRevision } = await bucket.snapshot(filter, ({ deleted, key, receivedAtMs, revision, value }) => {
     const sizeBytes = key.length + value.length + BUCKET_ENTRY_OVERHEAD_BYTES;
     onEntry({ deleted, key, receivedAtMs, revision, sizeBytes });
@@ -31,7 +35,7 @@ export async function listEntries(bucket: KvBucket, filter: string, onEntry: (en
 export async function purgeEntries(
   space: BucketSpace,
   bucket: BucketName,
-  entries: readonly Listed[],
+  entries: readonly ListedEntry[],
   isInterrupted = () => false,
 ): Promise<number> {
   let purged = 0;

@@ -14,7 +14,7 @@ import type { BucketSpace, BucketUsage } from "../../lib/bus/port.ts";
 import { type DeploymentCache, splitKey } from "../cache/deployment_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { PACING } from "../runtime/work_queue.ts";
-import { type Listed, listEntries, purgeEntries } from "./entries.ts";
+import { type ListedEntry, listEntries, purgeEntries } from "./entries.ts";
 import { expireDeletions, MARKER_MIN_AGE_MS, type Retention, retentions } from "./retention.ts";
 
 /** Interval between checks of how full the buckets are, in ms. Each costs one request per bucket. */
@@ -174,7 +174,7 @@ class Sweep {
     const { filter = ">", keepsNewest, markerAgeMs = MARKER_MIN_AGE_MS, neededMarkers, neededOfDevice } = this.#rule;
     const untilMs = this.#context.time.nowMs() - (isCrowded ? MARKER_MIN_AGE_MS : markerAgeMs);
     const isNeeded = await neededMarkers?.();
-    const markers: Listed[] = [];
+    const markers: ListedEntry[] = [];
     const bytesByDevice = new Map<string, number>();
     const lastRevision = await this.#list(filter, (entry) => {
       if (entry.deleted && entry.receivedAtMs <= untilMs && !isNeeded?.(entry.key)) {
@@ -204,7 +204,7 @@ class Sweep {
   /** Purges a device's oldest entries until the rest fit into `budgetBytes`. Entries that are still needed are kept. */
   async #trim(id: string, budgetBytes: number): Promise<number> {
     const { bucket, neededOfDevice } = this.#rule;
-    const entries = new Map<string, Listed>();
+    const entries = new Map<string, ListedEntry>();
     await this.#list(`${id}.*`, (entry) => {
       entries.delete(entry.key);
       if (entries.size < SWEEP_ENTRIES_MAX) entries.set(entry.key, entry);
@@ -213,7 +213,7 @@ class Sweep {
     // would look unneeded.
     const isNeeded = await neededOfDevice?.(id) ?? (() => true);
     let sizeBytes = entries.values().reduce((sum, entry) => sum + entry.sizeBytes, 0);
-    const excess: Listed[] = [];
+    const excess: ListedEntry[] = [];
     for (const entry of entries.values()) {
       if (sizeBytes <= budgetBytes) break;
       if (isNeeded(entry.key)) continue;
@@ -225,11 +225,11 @@ class Sweep {
     return purged;
   }
 
-  async #list(filter: string, onEntry: (entry: Listed) => void): Promise<number> {
+  async #list(filter: string, onEntry: (entry: ListedEntry) => void): Promise<number> {
     return await listEntries(await this.#context.bucket(this.#rule.bucket), filter, onEntry);
   }
 
-  #purge(entries: readonly Listed[]): Promise<number> {
+  #purge(entries: readonly ListedEntry[]): Promise<number> {
     return purgeEntries(this.#space, this.#rule.bucket, entries, () => this.isInterrupted);
   }
 }

@@ -9,7 +9,7 @@
 import { BUCKETS } from "../../contracts/buckets.ts";
 import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin/admin_bus.ts";
 import type { OperatorContext } from "../controller/context.ts";
-import { type Listed, listEntries, purgeEntries } from "./entries.ts";
+import { type ListedEntry, listEntries, purgeEntries } from "./entries.ts";
 
 /** How full a trim leaves the history, in percent. A trim reads the whole bucket, so the next must not follow at once. */
 export const HISTORY_TRIMMED_PERCENT = 60;
@@ -32,7 +32,7 @@ export async function trimHistory(context: Pick<OperatorContext, "bucket" | "spa
   if (space === undefined) return 0;
   const { maxBytes, usedBytes } = await space.usage(BUCKETS.taskHistory);
   if (100 * usedBytes < BUCKET_CROWDED_PERCENT * maxBytes) return 0;
-  const entries = new Map<string, Listed>();
+  const entries = new Map<string, ListedEntry>();
   await listEntries(await context.bucket(BUCKETS.taskHistory), ">", (entry) => {
     entries.delete(entry.key);
     if (!NEVER_DROPPED.test(entry.key)) entries.set(entry.key, entry);
@@ -45,18 +45,18 @@ export async function trimHistory(context: Pick<OperatorContext, "bucket" | "spa
  * Selects the oldest entries that exceed the budget. Tasks and rollouts each get half of the budget, plus whatever the
  * other kind leaves unused.
  */
-function excess(oldestFirst: readonly Listed[], budgetBytes: number): Listed[] {
+function excess(oldestFirst: readonly ListedEntry[], budgetBytes: number): ListedEntry[] {
   const { rollouts = [], tasks = [] } = Object.groupBy(
     oldestFirst,
     ({ key }) => OF_TASKS.test(key) ? "tasks" : "rollouts",
   );
-  const shareBeside = (others: readonly Listed[]) => Math.max(budgetBytes / 2, budgetBytes - sizeOf(others));
+  const shareBeside = (others: readonly ListedEntry[]) => Math.max(budgetBytes / 2, budgetBytes - sizeOf(others));
   return [...oldestBeyond(rollouts, shareBeside(tasks)), ...oldestBeyond(tasks, shareBeside(rollouts))];
 }
 
-function oldestBeyond(oldestFirst: readonly Listed[], budgetBytes: number): Listed[] {
+function oldestBeyond(oldestFirst: readonly ListedEntry[], budgetBytes: number): ListedEntry[] {
   let leftBytes = sizeOf(oldestFirst);
-  const dropped: Listed[] = [];
+  const dropped: ListedEntry[] = [];
   for (const entry of oldestFirst) {
     if (leftBytes <= budgetBytes) break;
     dropped.push(entry);
@@ -65,6 +65,6 @@ function oldestBeyond(oldestFirst: readonly Listed[], budgetBytes: number): List
   return dropped;
 }
 
-function sizeOf(entries: readonly Listed[]): number {
+function sizeOf(entries: readonly ListedEntry[]): number {
   return entries.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 }

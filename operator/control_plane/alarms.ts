@@ -29,7 +29,7 @@ export interface AlarmContext {
  * Runs a check periodically and publishes its alarm. When the signal aborts, the alarm is cleared. While all is well,
  * nothing is written.
  */
-export async function keepAlarm<T extends AlarmTopic>(
+export async function maintainAlarm<T extends AlarmTopic>(
   { bus, clock, raised }: AlarmContext,
   topic: T,
   check: Check<T>,

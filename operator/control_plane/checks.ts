@@ -146,7 +146,7 @@ export function backupCheck(stampFile: string, clock: Clock): Check<"backup"> {
   };
 }
 
-interface Lagging {
+interface LaggingReplica {
   readonly name: string;
   readonly bucket: string;
   readonly isOffline: boolean;
@@ -161,10 +161,10 @@ interface Lagging {
  * Offline servers come first, because they explain why others are behind.
  */
 export function replicaCheck(servers: Pick<ServerFacts, "replicas">, clock: Clock): Check<"replicas"> {
-  let lagging = new Map<string, Lagging>();
+  let lagging = new Map<string, LaggingReplica>();
   return async () => {
     const before = lagging;
-    const now = lagging = new Map<string, Lagging>();
+    const now = lagging = new Map<string, LaggingReplica>();
     await Promise.all(
       Object.values(BUCKETS).map(async (bucket) => {
         for (const { isCurrent, isOffline, lag, name } of await servers.replicas(bucket).catch(ignoreOutage) ?? []) {
@@ -200,7 +200,9 @@ export function lossCheck(store: ResourceStore, stateOf: () => OperatorState): C
   return async () => {
     const state = stateOf();
     if (toSkip-- > 0 && state.fleet.lost.size === 0) return undefined;
-    const { deployments, devices } = state.current ? await suspects(state, known) : { devices: [], deployments: [] };
+    const { deployments, devices } = state.current
+      ? await findSuspects(state, known)
+      : { devices: [], deployments: [] };
     if (state.current) known = new Set(deployments);
     // A resource can look lost for a moment while one cache lags behind another, so the alarm is raised only if two
     // checks in a row find something missing.
@@ -209,8 +211,8 @@ export function lossCheck(store: ResourceStore, stateOf: () => OperatorState): C
     toSkip = wasSuspect || !state.current ? 0 : Math.floor(state.fleet.size / DEVICES_PER_SKIPPED_SCAN);
     if (!isRepeat || !wasSuspect) return undefined;
     const lost = {
-      devices: await confirmed(store, "Device", devices),
-      deployments: await confirmed(store, "FleetDeployment", deployments),
+      devices: await confirmMissing(store, "Device", devices),
+      deployments: await confirmMissing(store, "FleetDeployment", deployments),
     };
     return lost.devices.count + lost.deployments.count === 0 ? undefined : lost;
   };
@@ -221,7 +223,7 @@ export function lossCheck(store: ResourceStore, stateOf: () => OperatorState): C
  *
  * @param known The deployments that were suspect at the last check
  */
-async function suspects(
+async function findSuspects(
   { deployments: cache, fleet }: OperatorState,
   known: ReadonlySet<string>,
 ): Promise<Record<"devices" | "deployments", string[]>> {
@@ -248,7 +250,11 @@ async function suspects(
  * Confirms with the store that the resources which the alarm will name are really missing. In the caches, an unreadable
  * deployment looks the same as a lost one.
  */
-async function confirmed(store: ResourceStore, kind: "Device" | "FleetDeployment", all: string[]): Promise<Missing> {
+async function confirmMissing(
+  store: ResourceStore,
+  kind: "Device" | "FleetDeployment",
+  all: string[],
+): Promise<Missing> {
   const names: string[] = [];
   let count = all.length;
   for (const name of all.sort()) {

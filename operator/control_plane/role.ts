@@ -73,17 +73,17 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
 }
 
 /**
- * Wraps `admin` so that `ensureBuckets` calls `onHold` and throws if NATS has a restore hold. An operator ensures the
+ * Wraps `admin` so that `ensureBuckets` calls `onRestoreHold` and throws if NATS has a restore hold. An operator ensures the
  * buckets after each reconnect before it writes again, so it notices here that the server was restored.
  */
-export function untilHeld(admin: BusAdmin, onHold: () => void): BusAdmin {
+export function stopOnRestoreHold(admin: BusAdmin, onRestoreHold: () => void): BusAdmin {
   return {
     space: admin.space,
     unavailable: admin.unavailable,
     restoreHold: () => admin.restoreHold(),
     async ensureBuckets(...buckets) {
       if (await admin.restoreHold() === "none") return await admin.ensureBuckets(...buckets);
-      onHold();
+      onRestoreHold();
       throw new FleetError("Cannot write: NATS was restored from a backup", { code: "E_STATE" });
     },
   };
@@ -95,7 +95,7 @@ export function untilHeld(admin: BusAdmin, onHold: () => void): BusAdmin {
  * @param ensureBuckets Called while waiting, because a restarted server loses the heartbeat bucket, without which no
  * agent becomes ready
  */
-export async function waitOutHold(
+export async function waitOutRestoreHold(
   admin: BusAdmin,
   hold: RestoreHold,
   ensureBuckets: () => Promise<void>,

@@ -40,13 +40,13 @@ export const sharedSettings = object({
 });
 export type SharedSettings = Decoded<typeof sharedSettings>;
 
-export interface Recorded {
+export interface RecordedSettings {
   /** The settings in force, or undefined if there is no readable record. */
   readonly settings: SharedSettings | undefined;
   readonly revision: number | undefined;
 }
 
-export async function readSettings(bus: Buckets): Promise<Recorded> {
+export async function readSettings(bus: Buckets): Promise<RecordedSettings> {
   const entry = await bus.bucket(BUCKETS.resources).then(
     (bucket) => bucket.get(SETTINGS_KEY),
     (error) => isFleetError(error, "E_BUS_NO_BUCKET") ? null : Promise.reject(error),
@@ -84,7 +84,7 @@ export class SettingsClaim {
   }
 
   /** One phrase for each setting that differs from the recorded one. */
-  differences({ settings = this.own }: Recorded): string[] {
+  differences({ settings = this.own }: RecordedSettings): string[] {
     const names = Object.keys(this.own) as (keyof SharedSettings)[];
     return names.filter((name) => settings[name] !== this.own[name])
       .map((name) => `its ${name} is ${this.own[name]}, but the fleet's is ${settings[name]}`);
@@ -98,13 +98,13 @@ export class SettingsClaim {
    * its start. Otherwise it stands by until it is restarted, so that the mistake cannot take effect later, when the
    * right operator fails.
    */
-  prevails(recorded: Recorded): boolean {
+  prevails(recorded: RecordedSettings): boolean {
     if (this.differences(recorded).length === 0) return true;
     const isAlone = this.#unanswered >= UNANSWERED_CALLS_MIN;
     return this.hasOtherSource(recorded) ? isAlone && !this.#isOverruled : isAlone || this.#isNew;
   }
 
-  hasOtherSource({ settings = this.own }: Recorded): boolean {
+  hasOtherSource({ settings = this.own }: RecordedSettings): boolean {
     return settings["groups.source"] !== this.own["groups.source"];
   }
 
@@ -113,7 +113,7 @@ export class SettingsClaim {
    *
    * @returns false if another operator has changed the record meanwhile
    */
-  async record(bus: Buckets, recorded: Recorded): Promise<boolean> {
+  async record(bus: Buckets, recorded: RecordedSettings): Promise<boolean> {
     const { revision, settings } = recorded;
     if (settings === undefined || this.differences(recorded).length > 0) {
       const bucket = await bus.bucket(BUCKETS.resources);
@@ -133,7 +133,7 @@ export class SettingsClaim {
   }
 
   /** Asks whether any operator is active, and notes whether the previous call was answered. For standby operators. */
-  async call(bus: Buckets, recorded: Recorded): Promise<void> {
+  async call(bus: Buckets, recorded: RecordedSettings): Promise<void> {
     const unanswered = this.#unanswered;
     // Reset the count first, so that it stays 0 if a request below throws. During a NATS outage, an active operator
     // could not have answered.

@@ -33,7 +33,7 @@ export class UnreadableResources {
    * Wraps a source so that its unreadable resources are noted. A bucket's source, or a second watch of a kind, is
    * returned as it is.
    */
-  noting<E extends Entry>(source: Source<E>): Source<E> {
+  track<E extends Entry>(source: Source<E>): Source<E> {
     const { name } = source;
     if (this.#names.has(name) || !RESOURCE_KINDS.some((kind) => kind === name)) return source;
     const names = new Set<string>();

@@ -80,10 +80,10 @@ function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {
       ready: targets === 0 && !placing ? "it is placed on no device" : counted,
       progress: `${pending} pending${failed === 0 ? "" : `, ${failed} failed`}`,
     },
-  }, [degraded(facts), ...removal, ...invalid]);
+  }, [degradedCondition(facts), ...removal, ...invalid]);
 }
 
-function degraded({ counts: { failed } }: DeploymentStatusFacts): ConditionInput {
+function degradedCondition({ counts: { failed } }: DeploymentStatusFacts): ConditionInput {
   if (failed === 0) {
     return { type: "Degraded", status: "False", reason: "NoFailures", message: "no target has failed" };
   }

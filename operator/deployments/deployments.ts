@@ -209,7 +209,7 @@ export class Deployments {
    */
   async #cleanUp(name: string): Promise<null> {
     const isGone = this.#cache.isDeleted(name) ||
-      (!this.#unreadable.has(name) && this.#cache.holders(name, undefined).next().done);
+      (!this.#unreadable.has(name) && this.#cache.devicesWithDeployment(name, undefined).next().done);
     if (isGone) await this.#staging.remove(name);
     return null;
   }
@@ -236,7 +236,9 @@ export class Deployments {
     this.#deployments.add(name);
     const groups = [...before?.spec.allowedGroups ?? [], ...resource.spec.allowedGroups];
     for (const id of fleet.devicesIn(groups)) this.enqueueDevice(id, "low");
-    for (const id of this.#cache.holders(name, resourceIdentity(resource.metadata).uid)) this.enqueueDevice(id, "low");
+    for (const id of this.#cache.devicesWithDeployment(name, resourceIdentity(resource.metadata).uid)) {
+      this.enqueueDevice(id, "low");
+    }
   }
 
   #onDeploymentGone(name: string, how: Deletion | "unreadable", remains?: UnreadableResource<"FleetDeployment">): void {
@@ -248,7 +250,7 @@ export class Deployments {
     this.#unreadable[how === "unreadable" ? "add" : "delete"](name);
     this.#cache.dropDeployment(name, isDeleted);
     if (isDeleted) {
-      for (const id of this.#cache.holders(name, before?.uid)) this.enqueueDevice(id);
+      for (const id of this.#cache.devicesWithDeployment(name, before?.uid)) this.enqueueDevice(id);
       this.#deployments.add(name);
     } else if (before !== undefined) {
       const message = "a deployment is missing or unreadable; its devices keep running it";
@@ -271,11 +273,11 @@ export class Deployments {
     if (token === GENERATION_TOKEN) {
       const read = entry && readGeneration(entry);
       malformed.report(BUCKETS.desiredState, rawKey, read?.problem);
-      this.#cache.putGeneration(id, read?.held ?? null);
+      this.#cache.putGeneration(id, read?.cached ?? null);
     } else {
       const read = entry && readEntry(entry, token, interner);
       malformed.report(BUCKETS.desiredState, rawKey, read?.problem);
-      this.#cache.putEntry(id, interner.text(token), read?.held ?? null);
+      this.#cache.putEntry(id, interner.text(token), read?.cached ?? null);
       this.#touch(id, this.#cache.nameOf(token));
     }
     // A change by another operator is handled after a delay, to let the caches catch up. A lost key needs no delay.
@@ -295,7 +297,7 @@ export class Deployments {
     const [id, uid] = key;
     if (entry !== null && this.#cache.reports(id).get(uid)?.revision === entry.revision) return;
     const read = entry === null ? null : readReport(entry, id, uid, interner);
-    if (!this.#cache.putReport(id, interner.text(uid), read?.held ?? null)) {
+    if (!this.#cache.putReport(id, interner.text(uid), read?.cached ?? null)) {
       return malformed.report(BUCKETS.deploymentStatus, rawKey, "the device has too many reports");
     }
     malformed.report(BUCKETS.deploymentStatus, rawKey, read?.problem);
@@ -306,7 +308,7 @@ export class Deployments {
     const { identity, values } = entries.get(uid)?.content ?? {};
     const isOfEarlier = identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;
     const hasValues = values !== undefined || !this.#secrets.catalog.isEmpty;
-    if (generation === null || isOfEarlier || hasValues || read?.held.missed) this.#enqueueDeviceLater(id);
+    if (generation === null || isOfEarlier || hasValues || read?.cached.missed) this.#enqueueDeviceLater(id);
   }
 
   #enqueueDeviceLater(id: string): void {

@@ -74,7 +74,7 @@ class World extends FakeOperatorContext {
       const entry = this.cache.desiredState(id).entries.get(UID)?.content;
       return workloadStanding(deployment({ name: "web" }), entry, this.cache.reports(id).get(UID));
     };
-    return surveyOf(new Map(this.cache.holders("web", UID).map((id) => [id, standingOf(id)]))).counts;
+    return surveyOf(new Map(this.cache.devicesWithDeployment("web", UID).map((id) => [id, standingOf(id)]))).counts;
   }
 
   entry(id: string, uid = UID, generation = 1): void {

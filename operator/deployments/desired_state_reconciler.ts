@@ -44,7 +44,7 @@ import { BucketFullError } from "../../lib/bus/bus_error.ts";
 import type { WriteResult } from "../../lib/bus/port.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { type DeploymentCache, type KnownDeployment } from "../cache/deployment_cache.ts";
-import type { HeldEntry } from "../cache/deployment_documents.ts";
+import type { CachedEntry } from "../cache/deployment_documents.ts";
 import { isEssentialEntry } from "../cache/essential_entries.ts";
 import { awaitsGroups, requireGroupsNotLost } from "../cache/lost_groups.ts";
 import { deviceMatchesStore } from "../cache/stored_device.ts";
@@ -99,7 +99,7 @@ export class DesiredStateReconciler {
     const { fleet, groups, time } = this.#context;
     const device = fleet.device(id)?.device ?? null;
     const names = device === null ? [] : await groups.groupsOf(device);
-    const subject = this.#subject(id, device, names);
+    const subject = this.#placementSubject(id, device, names);
     if (subject === undefined) return null;
     const reliance = new Map<KnownDeployment, Reliance>();
     let recheckMs: number | null = null;
@@ -111,8 +111,8 @@ export class DesiredStateReconciler {
       recheckMs = soonest(recheckMs, assignment.recheckMs ?? null);
       return assignment;
     });
-    const [hold] = device ? activeHolds(device, time.nowMs()) : [];
-    if (hold !== undefined) return holdWaitMs(hold, time.nowMs());
+    const [deviceHold] = device ? activeHolds(device, time.nowMs()) : [];
+    if (deviceHold !== undefined) return holdWaitMs(deviceHold, time.nowMs());
     this.#warn(id, plan);
     const basis = this.#check.basisOf({ id, device, groups: subject?.groups ?? null }, plan);
     const writes = plan.puts.length + plan.deletes.length;
@@ -142,7 +142,7 @@ export class DesiredStateReconciler {
    * A resource that is missing without a deletion may have been lost with the store. One that was deleted while its
    * device is alive will be recreated, without groups.
    */
-  #subject(id: string, device: Device | null, names: readonly string[]): PlacementSubject | null | undefined {
+  #placementSubject(id: string, device: Device | null, names: readonly string[]): PlacementSubject | null | undefined {
     const { fleet, groups } = this.#context;
     if (device !== null) {
       requireGroupsNotLost(groups, this.#cache, device);
@@ -177,7 +177,7 @@ export class DesiredStateReconciler {
       isStored = await this.#delete(BUCKETS.desiredState, generationKey(id), generation.revision, uncache);
     }
     for (const { deployment, deployment: { uid, name, resource }, entry, revision } of plan.puts) {
-      const { bytes, content } = this.#encoded(entry);
+      const { bytes, content } = this.#encodeEntry(entry);
       const write = async () => {
         if (secrets.concerns(id)) await secrets.deliver(recipient, [entry], this.#documentsOf(id));
         return await compareAndSet(desired, desiredEntryKey(id, uid), bytes, revision);
@@ -189,7 +189,7 @@ export class DesiredStateReconciler {
         unfit.set(deployment, error);
       });
       if (written === undefined) continue;
-      if (stored(written)) {
+      if (wasStored(written)) {
         this.#cacheEntry(id, uid, { name, content, revision: written.revision, receivedAtMs: time.nowMs() });
       } else isStored = false;
     }
@@ -203,12 +203,12 @@ export class DesiredStateReconciler {
   }
 
   /** Encodes an entry. The result is cached, because most devices get the same entry, which may be large. */
-  #encoded(entry: StagedEntry) {
+  #encodeEntry(entry: StagedEntry) {
     const encode = () => ({ bytes: documentBytes(entry), content: entryContent(entry) });
     // Entries with these fields may differ on every device, so they are not cached.
     if ((entry.values ?? entry.logins ?? entry.changedAtMs) !== undefined) return encode();
     const key = JSON.stringify({ ...entry, podmanV0: workloadVersion(entry.podmanV0) });
-    return this.#context.interner.sharedBy(key, encode);
+    return this.#context.interner.internByKey(key, encode);
   }
 
   /**
@@ -217,9 +217,9 @@ export class DesiredStateReconciler {
    */
   async #secretsMatchBucket(device: Recipient, { puts }: DesiredPlan): Promise<boolean> {
     const refs = puts.flatMap(({ deployment, entry: { logins, podmanV0, values } }) => {
-      const held = this.#cache.desiredState(device.id).entries.get(deployment.uid)?.content?.document;
-      const secrets = sameJson(values?.secrets, held?.values?.secrets) ? [] : namedBy(podmanV0).secrets;
-      const registries = sameJson(logins, held?.logins) ? [] : namedBy(podmanV0).registries;
+      const cached = this.#cache.desiredState(device.id).entries.get(deployment.uid)?.content?.document;
+      const secrets = sameJson(values?.secrets, cached?.values?.secrets) ? [] : namedBy(podmanV0).secrets;
+      const registries = sameJson(logins, cached?.logins) ? [] : namedBy(podmanV0).registries;
       return [
         ...secrets.flatMap((name) => refsFor("secret", name, device)),
         ...registries.flatMap((name) => refsFor("login", name, device)),
@@ -287,24 +287,24 @@ export class DesiredStateReconciler {
   ): Promise<void> {
     const { bucket, clock, time } = this.#context;
     const { id } = basis;
-    const held = this.#cache.desiredState(id);
-    if (held.generation === null && plan.mayRunWithheld) return;
-    if (held.generation === null && !this.#isFirstGenerationDue(basis, held, [...plan.withheld, ...unfit])) return;
-    const next = nextGeneration(held, hasChanged, time.nowMs());
+    const cached = this.#cache.desiredState(id);
+    if (cached.generation === null && plan.mayRunWithheld) return;
+    if (cached.generation === null && !this.#isFirstGenerationDue(basis, cached, [...plan.withheld, ...unfit])) return;
+    const next = nextGeneration(cached, hasChanged, time.nowMs());
     if (next === null) return;
-    const revision = held.generation?.revision ?? null;
+    const revision = cached.generation?.revision ?? null;
     if (!this.#check.removesOnlyPlanned(basis, unfit.map(({ uid }) => uid))) throw LOST_RACE;
     if (!hasChanged && !await this.#check.matchesStore(basis)) throw LOST_RACE;
     const updatedAt = new Date(clock.nowMs()).toISOString();
     const bytes = documentBytes({ schema: GENERATION_SCHEMA, ...next, updatedAt } satisfies DesiredGeneration);
     const desired = await bucket(BUCKETS.desiredState);
     const written = await this.#room.writeEssential(() => compareAndSet(desired, generationKey(id), bytes, revision));
-    if (stored(written)) this.#cache.putGeneration(id, { revision: written.revision, value: next });
+    if (wasStored(written)) this.#cache.putGeneration(id, { revision: written.revision, value: next });
   }
 
-  #isFirstGenerationDue({ device, id }: PlanBasis, held: HeldDesired, withheld: DesiredPlan["withheld"]): boolean {
+  #isFirstGenerationDue({ device, id }: PlanBasis, cached: HeldDesired, withheld: DesiredPlan["withheld"]): boolean {
     const { fleet, groups, log } = this.#context;
-    const first = firstGeneration(held, this.#cache.reports(id), this.#cache, withheld);
+    const first = firstGeneration(cached, this.#cache.reports(id), this.#cache, withheld);
     if (first === "wait" && withheld.length === 0) {
       const fields = { device: id, reports: this.#cache.reports(id).size };
       log.state(`uncounted ${id}`, "a device runs unknown deployments, so it will remove nothing", fields, "warn");
@@ -312,7 +312,7 @@ export class DesiredStateReconciler {
     if (first !== "due") return false;
     // A device that runs deployments once had groups. If it now has neither groups nor desired state, both were lost,
     // and writing a generation would make it remove its containers.
-    const isLost = device !== null && held.entries.size === 0 && awaitsGroups(groups, fleet, device);
+    const isLost = device !== null && cached.entries.size === 0 && awaitsGroups(groups, fleet, device);
     if (isLost) fleet.lost.set(id, true);
     return !isLost;
   }
@@ -349,7 +349,7 @@ export class DesiredStateReconciler {
     return true;
   }
 
-  #cacheEntry(id: string, token: string, entry: HeldEntry | null): void {
+  #cacheEntry(id: string, token: string, entry: CachedEntry | null): void {
     this.#cache.putEntry(id, token, entry);
     this.#onChange(id, token);
   }
@@ -372,7 +372,7 @@ export class DesiredStateReconciler {
  *
  * @throws {@link LOST_RACE} on a conflict
  */
-function stored(result: WriteResult): result is Extract<WriteResult, { ok: true }> {
+function wasStored(result: WriteResult): result is Extract<WriteResult, { ok: true }> {
   if (!result.ok && !wasObserved(result)) throw LOST_RACE;
   return result.ok;
 }

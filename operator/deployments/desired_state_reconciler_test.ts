@@ -23,7 +23,7 @@ import { holdDocument } from "../cache/device_documents.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";
 import { deviceSpecGroups, type GroupSource } from "../cache/group_source.ts";
 import { Interner } from "../runtime/documents.ts";
-import { observing } from "../runtime/observe.ts";
+import { makeReadOnly } from "../runtime/observe.ts";
 import { REREAD_MS } from "../runtime/recent_reads.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { Deployments } from "./deployments.ts";
@@ -67,7 +67,7 @@ class World {
   }
 
   observe(lines: string[]): void {
-    this.operator = this.#start(observing(this, (line) => lines.push(line)));
+    this.operator = this.#start(makeReadOnly(this, (line) => lines.push(line)));
   }
 
   reconcile(id: string): Promise<number | null> {

@@ -73,16 +73,16 @@ async function migrateRound(
     ? withPhase({ ...shared, identity: values.identity, content }, { change: values, nowMs })
     : fresh;
   const inheritedHold = isGood || isBegun ? continued.inheritedHold : shared?.hold?.id;
-  const record = defined({ ...isGood ? succeeded(fresh) : continued, round, inheritedHold });
+  const record = defined({ ...isGood ? markSucceeded(fresh) : continued, round, inheritedHold });
   if (known?.identity !== record.identity && !await rollouts.values.records.write(resource, record)) return false;
   if (!isBegun) return true;
-  const ended = succeeded(
+  const ended = markSucceeded(
     newRollout(undefined, { change: { ...workload, isStable: true }, targets: new Map(), nowMs }),
   );
   return await rollouts.version.records.write(resource, ended);
 }
 
 /** Marks a rollout as succeeded. The record needs no waves, because they are derived again from the devices. */
-function succeeded(record: RolloutRecord): RolloutRecord {
+function markSucceeded(record: RolloutRecord): RolloutRecord {
   return { ...record, phase: "Succeeded", rule: "AllAtOnce", openedAt: record.startedAt };
 }

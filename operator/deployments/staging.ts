@@ -47,7 +47,7 @@ import { type DeploymentCache, deviceEntry, type KnownDeployment } from "../cach
 import { readEntry, readReport } from "../cache/deployment_documents.ts";
 import { holdDocument } from "../cache/device_documents.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
-import { targetAfterStep } from "../rollout/after_step.ts";
+import { adjustTargetForClockStep } from "../rollout/after_step.ts";
 import { type RolloutContext, type RolloutKind, Rollouts } from "../rollout/rollouts.ts";
 import { Standings } from "../rollout/standings.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
@@ -71,7 +71,7 @@ export class Staging {
   /** The deployments whose documents have been migrated and loaded, by name. */
   readonly #loaded = new Set<string>();
   /** The deployments whose rollout of values was on hold at their last step, by name. */
-  readonly #withHeldValues = new Set<string>();
+  readonly #withValuesRolloutHold = new Set<string>();
   #resumedAtMs: number | undefined;
 
   constructor(context: StagingContext, cache: DeploymentCache) {
@@ -80,7 +80,7 @@ export class Staging {
     this.standings = new Standings(context);
     const kindOf = (part: Part, keyPrefix: string): RolloutKind<FleetDeployment> => ({
       keyPrefix,
-      change: (resource) => this.#change(resource, part),
+      change: (resource) => this.#changeOf(resource, part),
       targets: (resource, polled) => this.#targets(resource, part, polled),
       readTarget: async (resource, id) => (await this.#readStanding(resource, id))?.[part],
       workloadsOn: (id) => cache.changesOn(id),
@@ -144,7 +144,7 @@ export class Staging {
     return await version.step(resource, async () => {
       const valuesMs = await this.#stageEdits(resource) ? await values.step(resource) : LOST_RACE_PAUSE_MS;
       const standings = this.standings.of(name);
-      this.#followValuesHold(resource, standings);
+      this.#followValuesRolloutHold(resource, standings);
       const shown = showsValues(this.staged(resource), [...standings.values()]) ? "values" : "version";
       const window = this.#downloads.review(resource, standings, this.#context.time.nowMs());
       this.#cache.surveys.set(name, { ...surveyOf(standings), shown, window });
@@ -156,10 +156,10 @@ export class Staging {
    * Enqueues the waiting devices when the hold on a rollout of values ends. New devices wait during that hold, but they
    * are not targets of the rollout, so its steps do not enqueue them.
    */
-  #followValuesHold(resource: FleetDeployment, standings: ReadonlyMap<string, DeploymentStanding>): void {
+  #followValuesRolloutHold(resource: FleetDeployment, standings: ReadonlyMap<string, DeploymentStanding>): void {
     const { name } = resource.metadata;
-    if (this.staged(resource).records.values?.hold !== undefined) return void this.#withHeldValues.add(name);
-    if (!this.#withHeldValues.delete(name)) return;
+    if (this.staged(resource).records.values?.hold !== undefined) return void this.#withValuesRolloutHold.add(name);
+    if (!this.#withValuesRolloutHold.delete(name)) return;
     for (const [id, { isWaiting }] of standings) if (isWaiting) this.#context.enqueueDevice(id, "low");
   }
 
@@ -172,13 +172,13 @@ export class Staging {
   /** Deletes what is kept about a deployment that is gone. */
   async remove(name: string): Promise<void> {
     this.#loaded.delete(name);
-    this.#withHeldValues.delete(name);
+    this.#withValuesRolloutHold.delete(name);
     this.standings.forget(name);
     this.#cache.surveys.delete(name);
     for (const rollouts of Object.values(this.rollouts)) await rollouts.remove("FleetDeployment", name);
   }
 
-  #change(resource: FleetDeployment, part: Part): Change | undefined {
+  #changeOf(resource: FleetDeployment, part: Part): Change | undefined {
     if (part === "version") return deploymentChange(resource);
     const deployment = this.staged(resource);
     const round = deployment.records.values?.round;
@@ -230,16 +230,16 @@ export class Staging {
       basis: [uid, generation, digests, values?.identity, phases, areValuesHeld(deployment), removal].join() +
         windowEpoch(spec.window, time.nowMs()),
       polled,
-      reach: () => [...fleet.devicesIn(spec.allowedGroups), ...this.#cache.holders(name, uid)],
+      reach: () => [...fleet.devicesIn(spec.allowedGroups), ...this.#cache.devicesWithDeployment(name, uid)],
       standingOf: (id) => {
         const { device, groups } = fleet.device(id) ?? {};
         if (device && groups && isPlacedOn(resource, device, groups)) {
-          return this.#standing(deployment, this.#view(resource, device, groups));
+          return this.#standingOf(deployment, this.#view(resource, device, groups));
         }
         if (device && groups && this.#cache.retains(name, { groups, labels: device.metadata.labels ?? {} })) return;
-        const held = this.#cache.desiredState(id).entries.get(uid);
+        const cached = this.#cache.desiredState(id).entries.get(uid);
         const isLeaving = Boolean(device && !isOnHold(device, time.nowMs()));
-        return held && { ...workloadStanding(resource, held.content, this.#cache.reports(id).get(uid)), isLeaving };
+        return cached && { ...workloadStanding(resource, cached.content, this.#cache.reports(id).get(uid)), isLeaving };
       },
     });
     const targets = new Map<string, Target>();
@@ -247,12 +247,12 @@ export class Staging {
     return targets;
   }
 
-  #standing(deployment: StagedDeployment, stored: WorkloadView): DeploymentStanding {
+  #standingOf(deployment: StagedDeployment, stored: WorkloadView): DeploymentStanding {
     const { fleet, time } = this.#context;
     const standing = standingInWindow(deployment, recoverInWindow(deployment, stored), time.nowMs());
-    const restated = (target?: Target) =>
-      target && targetAfterStep(target, stored.device.metadata.name, fleet, time.nowMs());
-    return { ...standing, version: restated(standing.version), values: restated(standing.values) };
+    const adjustForClockStep = (target?: Target) =>
+      target && adjustTargetForClockStep(target, stored.device.metadata.name, fleet, time.nowMs());
+    return { ...standing, version: adjustForClockStep(standing.version), values: adjustForClockStep(standing.values) };
   }
 
   #view(resource: FleetDeployment, device: Device, groups: readonly string[]): WorkloadView {
@@ -284,10 +284,10 @@ export class Staging {
     const report = await (await bucket(BUCKETS.deploymentStatus)).get(deploymentStatusKey(id, uid));
     const info = await (await bucket(BUCKETS.deviceInfo)).get(deviceKey(id));
     const desired = await (await bucket(BUCKETS.desiredState)).get(desiredEntryKey(id, uid));
-    return this.#standing(this.staged(resource), {
+    return this.#standingOf(this.staged(resource), {
       ...this.#view(resource, device, groups),
-      entry: desired === null ? undefined : deviceEntry(readEntry(desired, uid, interner).held),
-      report: report === null ? undefined : readReport(report, id, uid, interner).held,
+      entry: desired === null ? undefined : deviceEntry(readEntry(desired, uid, interner).cached),
+      report: report === null ? undefined : readReport(report, id, uid, interner).cached,
       heartbeatAtMs: heartbeat ? receivedByMs(heartbeat, fleet.clockStep) : undefined,
       info: info === null ? undefined : holdDocument(BUCKETS.deviceInfo, info, interner).value,
     });

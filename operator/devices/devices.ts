@@ -149,7 +149,7 @@ export class Devices implements DeviceAccess {
 
   async readView(id: string): Promise<DeviceView | undefined> {
     const { groups } = this.#context;
-    const [device, documents] = await Promise.all([readDevice(this.#context, id), this.#documents.all(id)]);
+    const [device, documents] = await Promise.all([readDevice(this.#context, id), this.#documents.readAll(id)]);
     if (device === null) return undefined;
     const names = await (await groups.read([id])).groupsOf(device);
     return this.#view(documents, device, names);
@@ -232,7 +232,7 @@ export class Devices implements DeviceAccess {
     if (record === undefined || record.deviceProblem !== null) return null;
     let device = record.device ?? await this.#create(record);
     if (device === null) return null;
-    const groups = await this.#groups(device);
+    const groups = await this.#readGroups(device);
     this.#unseen.delete(id);
     this.#stepMarker.checkHeartbeat(record.documents[BUCKETS.deviceHeartbeat], bounds.staleAfterMs);
     let plan = this.#plan(record.documents, device, groups);
@@ -289,7 +289,7 @@ export class Devices implements DeviceAccess {
     return device;
   }
 
-  async #groups(device: Device): Promise<Groups> {
+  async #readGroups(device: Device): Promise<Groups> {
     const { fleet, groups, requireGroupsNotLost } = this.#context;
     try {
       const names = await groups.groupsOf(device);
@@ -349,7 +349,7 @@ export class Devices implements DeviceAccess {
   async #changeIntent(record: DeviceRecord, device: Device, groups: Groups, statusObserved: boolean): Promise<boolean> {
     const { fleet, releases } = this.#context;
     const [documents, isAuthorized] = await Promise.all([
-      this.#documents.forAttempt(record, this.#intents.takeLostRace(record.id)),
+      this.#documents.readForAttempt(record, this.#intents.takeLostRace(record.id)),
       deviceMatchesStore(this.#context, record.id, device, groups.names),
     ]);
     const { attempt, gate, releaseName = "", status, statusFirst, withdraw } = this.#plan(documents, device, groups);

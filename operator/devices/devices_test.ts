@@ -18,7 +18,7 @@ import { type DeviceBucket, holdDocument } from "../cache/device_documents.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";
 import { Releases } from "../releases/releases.ts";
 import { documentBytes, Interner } from "../runtime/documents.ts";
-import { observing } from "../runtime/observe.ts";
+import { makeReadOnly } from "../runtime/observe.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { Devices, type DevicesContext } from "./devices.ts";
 
@@ -338,7 +338,7 @@ Deno.test("observe mode prints the attempt that follows a failure, although the 
   await world.release(release({ name: "stable", version: "1.2.0", revision: 2 }));
   await world.see("d1");
   const writes: string[] = [];
-  const { bus, store } = observing(world, (line) => writes.push(JSON.parse(line).write));
+  const { bus, store } = makeReadOnly(world, (line) => writes.push(JSON.parse(line).write));
   await new Devices({ ...world.options, store, bucket: (name) => bus.bucket(name) }).reconcile("d1");
   assertEquals([writes, await world.intentVersion("d1")], [["writeDeviceStatus", "writeAttempt"], "1.1.0"]);
 });

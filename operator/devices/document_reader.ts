@@ -9,7 +9,7 @@ import { getHeartbeat, heartbeatEvents } from "../../fleet/access/heartbeat_copi
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import type { Source } from "../../lib/informer.ts";
-import { type DeviceBucket, type HeldDocument, holdDocument } from "../cache/device_documents.ts";
+import { type CachedDocument, type DeviceBucket, holdDocument } from "../cache/device_documents.ts";
 import type { DeviceRecord } from "../cache/fleet_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 
@@ -52,8 +52,8 @@ export class DocumentReader {
     };
   }
 
-  async all(id: string): Promise<Documents> {
-    return await this.#confirmed(id, [BUCKETS.deviceHeartbeat, ...UPGRADE_BUCKETS]) ??
+  async readAll(id: string): Promise<Documents> {
+    return await this.#confirmCached(id, [BUCKETS.deviceHeartbeat, ...UPGRADE_BUCKETS]) ??
       // Read the heartbeat first. If a restarted agent sent it, the `device-info` read afterwards shows the restart.
       { [BUCKETS.deviceHeartbeat]: await this.#read(BUCKETS.deviceHeartbeat, id), ...await this.#readUpgrade(id) };
   }
@@ -67,8 +67,8 @@ export class DocumentReader {
    *
    * @param distrustsCache Whether to read the documents even if their watches are current
    */
-  async forAttempt(record: DeviceRecord, distrustsCache: boolean): Promise<Documents> {
-    const confirmed = distrustsCache ? undefined : await this.#confirmed(record.id, UPGRADE_BUCKETS);
+  async readForAttempt(record: DeviceRecord, distrustsCache: boolean): Promise<Documents> {
+    const confirmed = distrustsCache ? undefined : await this.#confirmCached(record.id, UPGRADE_BUCKETS);
     if (confirmed !== undefined) return confirmed;
     const read = await this.#readUpgrade(record.id);
     return { ...record.documents, ...read };
@@ -79,7 +79,7 @@ export class DocumentReader {
    * may depend on another document that was written after its bucket was checked. So any change during the check fails
    * it.
    */
-  async #confirmed(id: string, buckets: readonly DeviceBucket[]): Promise<Documents | undefined> {
+  async #confirmCached(id: string, buckets: readonly DeviceBucket[]): Promise<Documents | undefined> {
     const { fleet } = this.#context;
     for (let checks = 0; checks < CHECKS_MAX; checks++) {
       const cached = fleet.device(id)?.documents;
@@ -104,7 +104,7 @@ export class DocumentReader {
     return { [BUCKETS.upgradeStatus]: status, [BUCKETS.deviceInfo]: info, [BUCKETS.upgradeIntent]: intent };
   }
 
-  async #read<B extends DeviceBucket>(name: B, id: string): Promise<HeldDocument<B> | null> {
+  async #read<B extends DeviceBucket>(name: B, id: string): Promise<CachedDocument<B> | null> {
     const { bucket, interner } = this.#context;
     const [bound, key] = [await bucket(name), deviceKey(id)];
     const entry = await (name === BUCKETS.deviceHeartbeat ? getHeartbeat(bound, key) : bound.get(key));

@@ -6,7 +6,7 @@
 import { AGENT_UPGRADE_SCHEMA, type AgentUpgradeAttempt } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS, deviceKey } from "../../contracts/buckets.ts";
 import type { AttemptContent } from "../../fleet/releases/attempt.ts";
-import type { HeldDocument } from "../cache/device_documents.ts";
+import type { CachedDocument } from "../cache/device_documents.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
@@ -47,7 +47,7 @@ export class IntentWriter {
   }
 
   /** Caches the result of our own write, unless the watch has already delivered a newer revision. */
-  #cache(id: string, intent: HeldDocument<typeof BUCKETS.upgradeIntent> | null, revision: number): void {
+  #cache(id: string, intent: CachedDocument<typeof BUCKETS.upgradeIntent> | null, revision: number): void {
     const { fleet } = this.#context;
     const cached = fleet.device(id)?.documents[BUCKETS.upgradeIntent];
     if ((cached?.revision ?? 0) <= revision) fleet.putDocument(BUCKETS.upgradeIntent, id, intent);

@@ -143,14 +143,16 @@ export class Joins {
     const notEvicted = [...this.#revocations].filter(([, { eviction }]) => eviction !== "done");
     const refusing = this.#refusingTokens();
     if (this.#waiting.size + unconfirmedTokens + notEvicted.length + refusing.length === 0) return undefined;
-    const named = (ids: string[]) => ({ count: ids.length, names: ids.sort().slice(0, ALARM_NAMES_MAX) });
+    const summarizeIds = (ids: string[]) => ({ count: ids.length, names: ids.sort().slice(0, ALARM_NAMES_MAX) });
     const inState = (state: KeyRecord["state"]) =>
-      named([...this.#waiting.values()].filter((record) => record.state === state).map(({ deviceId }) => deviceId));
+      summarizeIds(
+        [...this.#waiting.values()].filter((record) => record.state === state).map(({ deviceId }) => deviceId),
+      );
     return {
       waiting: inState("waiting"),
       returning: inState("returning"),
       unconfirmedTokens,
-      notEvicted: named(notEvicted.map(([key]) => REVOCATIONS.nameOf(key))),
+      notEvicted: summarizeIds(notEvicted.map(([key]) => REVOCATIONS.nameOf(key))),
       refusing: refusing.slice(0, ALARM_NAMES_MAX),
     };
   }

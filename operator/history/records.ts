@@ -14,7 +14,7 @@ import { wasObserved } from "../runtime/observe.ts";
 
 export type StoredRecord<T> = Decoding<T> & { readonly revision: number };
 
-export function storedRecord<T>(decoder: Decoder<T>, { revision, value }: BusEntry): StoredRecord<T> {
+export function decodeRecord<T>(decoder: Decoder<T>, { revision, value }: BusEntry): StoredRecord<T> {
   return { revision, ...tryDecode(() => decodeBytes(decoder, value, documentMaxBytes(BUCKETS.taskHistory))) };
 }
 
@@ -44,7 +44,7 @@ export type Recorder = (key: string, record: unknown, afterwards?: () => void) =
  *
  * @param what The name of the recorder's work queue
  */
-export function recorder(context: Pick<OperatorContext, "bucket" | "queue">, what: string): Recorder {
+export function createRecorder(context: Pick<OperatorContext, "bucket" | "queue">, what: string): Recorder {
   const unwritten = new Map<string, { record: unknown; afterwards: (() => void) | undefined }>();
   const queue = context.queue(what, async (key) => {
     const event = unwritten.get(key);

@@ -20,7 +20,7 @@ const TRIM = "(trim)";
  *
  * @param what The name of the writer's work queue
  */
-export function workloadWriter(context: OperatorContext, what: string): WorkloadWriter {
+export function createWorkloadWriter(context: OperatorContext, what: string): WorkloadWriter {
   const unwritten = new Map<string, PodmanV0>();
   const write = async (digest: string) => {
     const history = await context.bucket(BUCKETS.taskHistory);

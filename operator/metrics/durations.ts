@@ -36,7 +36,7 @@ export class Durations {
     this.#clock = clock;
   }
 
-  timed(queue: string, reconcile: Reconcile): Reconcile {
+  instrument(queue: string, reconcile: Reconcile): Reconcile {
     this.#reconcile.declare(queue);
     return (key) => {
       const startMs = this.#clock.monotonicMs();

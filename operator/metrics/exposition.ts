@@ -19,16 +19,16 @@ type Samples<Labels extends readonly string[]> = Labels extends readonly [] ? Va
 type SamplesOf<N extends Name> = Samples<(typeof METRICS)[N]["labels"]>;
 
 export function gauge<N extends keyof typeof GAUGES>(name: N, samples: SamplesOf<N>): string {
-  return family(name, "gauge", samples);
+  return renderFamily(name, "gauge", samples);
 }
 
 export function counter<N extends keyof typeof CALLOUT_COUNTERS>(name: N, samples: SamplesOf<N>): string {
-  return family(name, "counter", samples);
+  return renderFamily(name, "counter", samples);
 }
 
-function family(name: Name, type: string, samples: readonly Sample<readonly string[]>[] | Value): string {
+function renderFamily(name: Name, type: string, samples: readonly Sample<readonly string[]>[] | Value): string {
   const all = typeof samples === "object" ? samples : [[[], samples] as const];
-  return header(name, type) + all.map((sample) => line(name, METRICS[name].labels, sample)).join("");
+  return renderHeader(name, type) + all.map((sample) => renderSample(name, METRICS[name].labels, sample)).join("");
 }
 
 /** A histogram of durations, with one label. */
@@ -65,32 +65,32 @@ export class Histogram {
   render(): string {
     const name = this.#name;
     const { labels } = HISTOGRAMS[name];
-    let text = header(name, "histogram");
+    let text = renderHeader(name, "histogram");
     for (const [value, { buckets, sumS }] of this.#series) {
       for (const { boundS, count } of buckets) {
-        text += line(`${name}_bucket`, [...labels, "le"], [[value, float(boundS)], count]);
+        text += renderSample(`${name}_bucket`, [...labels, "le"], [[value, formatFloat(boundS)], count]);
       }
-      text += line(`${name}_sum`, labels, [[value], sumS]);
-      text += line(`${name}_count`, labels, [[value], buckets.at(-1)?.count]);
+      text += renderSample(`${name}_sum`, labels, [[value], sumS]);
+      text += renderSample(`${name}_count`, labels, [[value], buckets.at(-1)?.count]);
     }
     return text;
   }
 }
 
-function header(name: Name, type: string): string {
+function renderHeader(name: Name, type: string): string {
   return `# HELP ${PREFIX}${name} ${METRICS[name].help}\n# TYPE ${PREFIX}${name} ${type}\n`;
 }
 
-function line(name: string, labels: readonly string[], [texts, value]: Sample<readonly string[]>): string {
+function renderSample(name: string, labels: readonly string[], [texts, value]: Sample<readonly string[]>): string {
   if (value === undefined) return "";
-  const pairs = texts.map((text, index) => `${labels[index]}="${escaped(text)}"`).join();
-  return `${PREFIX}${name}${pairs && `{${pairs}}`} ${float(Number(value))}\n`;
+  const pairs = texts.map((text, index) => `${labels[index]}="${escapeLabelValue(text)}"`).join();
+  return `${PREFIX}${name}${pairs && `{${pairs}}`} ${formatFloat(Number(value))}\n`;
 }
 
-function escaped(text: string): string {
+function escapeLabelValue(text: string): string {
   return text.replace(/["\\\n]/g, (character) => character === "\n" ? "\\n" : `\\${character}`);
 }
 
-function float(value: number): string {
+function formatFloat(value: number): string {
   return value === Infinity ? "+Inf" : String(value);
 }

@@ -29,7 +29,7 @@ export interface FleetState {
   readonly deployments: Pick<DeploymentCache, "surveys" | "deployments">;
   readonly tasks: {
     readonly runs: ReadonlyMap<string, TaskRun>;
-    notBack(runId: string, nowMs: number): number;
+    countOverdueReboots(runId: string, nowMs: number): number;
     absentCanaries(runId: string, nowMs: number): number;
   };
   readonly schedules: ReadonlyMap<string, TaskSchedule>;
@@ -42,10 +42,12 @@ type OneLabel = Sample<[string]>;
 type TwoLabels = Sample<[string, string]>;
 
 export function fleetGauges(state: FleetState): string[] {
-  return [devices, releases, deployments, runs, schedules, buckets, health].flatMap((gauges) => gauges(state));
+  return [deviceGauges, releaseGauges, deploymentGauges, runGauges, scheduleGauges, bucketGauges, healthGauges].flatMap(
+    (gauges) => gauges(state),
+  );
 }
 
-function devices({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[] {
+function deviceGauges({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[] {
   const { downSites, isTotal, scattered, silentSites } = counts.outages(nowMs);
   return [
     gauge("devices", Object.entries(counts.byLiveness).map(([liveness, count]) => [[liveness.toLowerCase()], count])),
@@ -64,7 +66,7 @@ function devices({ fleet: { fleetCounts: counts }, nowMs }: FleetState): string[
   ];
 }
 
-function releases({ fleet, nowMs }: FleetState): string[] {
+function releaseGauges({ fleet, nowMs }: FleetState): string[] {
   const { counts, counts: { quarantines } } = fleet;
   // Recent failures are counted from the timestamps in the devices' statuses. Unlike Prometheus's `delta()`, that
   // survives a restart of the operator and includes failures from before the first scrape.
@@ -99,11 +101,11 @@ function releases({ fleet, nowMs }: FleetState): string[] {
       "newly_quarantined_devices",
       quarantines.keys.map((release) => [[release], recent(quarantines.of(release).failed)]),
     ),
-    ...rollouts("release", active, nowMs),
+    ...rolloutGauges("release", active, nowMs),
   ];
 }
 
-function rollouts(
+function rolloutGauges(
   noun: "release" | "deployment",
   resources: readonly (AgentRelease | FleetDeployment)[],
   nowMs: number,
@@ -123,7 +125,7 @@ function rollouts(
   ];
 }
 
-function deployments({ deployments: { deployments, surveys }, nowMs }: FleetState): string[] {
+function deploymentGauges({ deployments: { deployments, surveys }, nowMs }: FleetState): string[] {
   const known = [...deployments];
   const active = known.map(({ resource }) => resource).filter(({ status }) => status?.targets);
   const samples = known.flatMap(({ name }) => {
@@ -144,21 +146,21 @@ function deployments({ deployments: { deployments, surveys }, nowMs }: FleetStat
       "deployment_outage",
       active.map(({ metadata, status }) => [[metadata.name], status?.outageSince !== undefined]),
     ),
-    ...rollouts("deployment", active, nowMs),
+    ...rolloutGauges("deployment", active, nowMs),
   ];
 }
 
-function runs({ nowMs, tasks }: FleetState): string[] {
+function runGauges({ nowMs, tasks }: FleetState): string[] {
   const reported = reportedRuns(tasks, nowMs);
   const targets = reported.flatMap(({ metadata: { name, uid }, status }) => {
     if (status === undefined || isTerminalRun(status.phase)) return [];
     const { failed, released, succeeded, targets } = status;
-    const notBack = tasks.notBack(uid, nowMs);
-    const running = Math.max(0, released - succeeded - failed - notBack);
+    const overdueReboots = tasks.countOverdueReboots(uid, nowMs);
+    const running = Math.max(0, released - succeeded - failed - overdueReboots);
     return byState(name, {
       waiting: targets - released,
       released: running,
-      not_back: notBack,
+      not_back: overdueReboots,
       succeeded,
       failed,
     });
@@ -172,7 +174,7 @@ function runs({ nowMs, tasks }: FleetState): string[] {
   ];
 }
 
-function schedules({ nowMs, schedules }: FleetState): string[] {
+function scheduleGauges({ nowMs, schedules }: FleetState): string[] {
   const active = [...schedules].filter(([, { spec, status }]) => !spec.suspend && status?.nextTick !== undefined);
   return [
     gauge(
@@ -186,7 +188,7 @@ function schedules({ nowMs, schedules }: FleetState): string[] {
   ];
 }
 
-function buckets({ buckets }: FleetState): string[] {
+function bucketGauges({ buckets }: FleetState): string[] {
   const each = (member: keyof BucketUsage) =>
     Array.from(buckets, ([bucket, usage]): OneLabel => [[bucket], usage[member]]);
   return [
@@ -208,7 +210,7 @@ function seconds(at: string | number | undefined): number | undefined {
 }
 
 /** The devices and resources that are not known to be healthy, under the codes of the findings that report them. */
-function health({ deployments, fleet, nowMs, schedules, tasks, unreadable }: FleetState): string[] {
+function healthGauges({ deployments, fleet, nowMs, schedules, tasks, unreadable }: FleetState): string[] {
   const counts = fleet.fleetCounts;
   const runs = reportedRuns(tasks, nowMs);
   const resources = [

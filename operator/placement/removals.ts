@@ -59,14 +59,14 @@ export class Removals {
       hasSeenAllDevices: hasSeenAll(),
       hasTarget: (rule) =>
         fleet.devicesIn(rule.allowedGroups).values().some((id) => passes(id, (one) => place(rule, one).placed)),
-      countRunning: (isCounted) => this.#running(uid).filter((id) => passes(id, isCounted)).length,
+      countRunning: (isCounted) => this.#devicesRunning(uid).filter((id) => passes(id, isCounted)).length,
     });
     this.#cache.removals.set(name, { ...verdict, seen: metadata });
     // Devices may have to drop the deployment when nothing blocks its removal any more, or when an invalid spec is
     // corrected. While the spec was invalid, even devices whose labels had stopped matching kept the deployment.
     const mayRetainFewer = verdict.reason === undefined || before?.reason === "notAccepted";
     if (before?.reason !== undefined && before.reason !== verdict.reason && mayRetainFewer) {
-      for (const id of this.#running(uid)) enqueueDevice(id);
+      for (const id of this.#devicesRunning(uid)) enqueueDevice(id);
     }
     if (verdict.reason !== undefined && !hasSeenAll()) return statusWriteIntervalMs;
     const { removeAt } = verdict.retained ?? {};
@@ -88,7 +88,7 @@ export class Removals {
    * The devices that have an entry or a report for the deployment. After a restore a device has no entry, and only its
    * report shows what it runs.
    */
-  #running(uid: string): string[] {
+  #devicesRunning(uid: string): string[] {
     const cache = this.#cache;
     return [...cache.deviceIds].filter((id) => cache.desiredState(id).entries.has(uid) || cache.reports(id).has(uid));
   }

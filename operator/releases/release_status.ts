@@ -61,13 +61,13 @@ function releaseConditions(facts: ReleaseStatusFacts): ConditionInput[] {
     spec,
     rollout,
     isPlacing,
-    counts: { targets, succeeded: current, failed: failedOf(counts), changing: upgrading, waiting: pending },
+    counts: { targets, succeeded: current, failed: countFailed(counts), changing: upgrading, waiting: pending },
     isUnderWay: upgrading > 0,
     // Lost devices count as offline. They stay lost through later releases, so waiting for them would make every
     // release time out.
-    areOthersAway: ties === 0 && awaited(facts) === 0 && current + pending + lost === targets,
+    areOthersAway: ties === 0 && countAwaited(facts) === 0 && current + pending + lost === targets,
     texts: textsOf(facts),
-  }, [degraded(facts), conflict(facts), ...obstacles(facts)]);
+  }, [degradedCondition(facts), conflictCondition(facts), ...obstacleConditions(facts)]);
 }
 
 function textsOf({ counts: { current, pending, targets, upgrading }, isPlacing, spec }: ReleaseStatusFacts) {
@@ -80,31 +80,33 @@ function textsOf({ counts: { current, pending, targets, upgrading }, isPlacing, 
 }
 
 /** Counts the failed targets. Lost targets are left out, because they may come back. */
-function failedOf({ failed, quarantined, rolledBack }: TargetCounts): number {
+function countFailed({ failed, quarantined, rolledBack }: TargetCounts): number {
   return failed + rolledBack + quarantined;
 }
 
 /** Counts the upgrading and pending targets that Helm and Flux wait for. */
-export function awaited(
+export function countAwaited(
   { spec, counts, due = counts.pending }: Pick<ReleaseStatusFacts, "spec" | "counts" | "due">,
 ): number {
   return counts.upgrading + (spec.waitForOffline === false ? due : counts.pending);
 }
 
 /** The conditions that make Helm and Flux fail although the release is not on hold, or wait although it is ready. */
-function obstacles(facts: ReleaseStatusFacts): ConditionInput[] {
+function obstacleConditions(facts: ReleaseStatusFacts): ConditionInput[] {
   const { awaitingUpdater = 0, counts, isPlacing, rollout, ties } = facts;
   if (isPlacing) return [];
   // A tool that replaces one release by another creates the new one first, so a tie is no failure.
   if (ties > 0) {
-    return [{ type: "Reconciling", status: "True", reason: "PriorityTie", message: conflict(facts).message }];
+    return [{ type: "Reconciling", status: "True", reason: "PriorityTie", message: conflictCondition(facts).message }];
   }
-  if (holdInForce(rollout, counts.current, counts.targets) !== undefined || awaited(facts) > 0) return [];
-  if (failedOf(counts) > 0) return [stalledCondition("DevicesFailed", degraded(facts).message)];
-  return counts.ineligible > awaitingUpdater ? [stalledCondition("DevicesIneligible", degraded(facts).message)] : [];
+  if (holdInForce(rollout, counts.current, counts.targets) !== undefined || countAwaited(facts) > 0) return [];
+  if (countFailed(counts) > 0) return [stalledCondition("DevicesFailed", degradedCondition(facts).message)];
+  return counts.ineligible > awaitingUpdater
+    ? [stalledCondition("DevicesIneligible", degradedCondition(facts).message)]
+    : [];
 }
 
-function degraded({ counts }: ReleaseStatusFacts): ConditionInput {
+function degradedCondition({ counts }: ReleaseStatusFacts): ConditionInput {
   const { failed, rolledBack, quarantined, lost, ineligible } = counts;
   const parts = Object.entries({ failed, "rolled back": rolledBack, quarantined, lost, ineligible })
     .filter(([, count]) => count > 0).map(([what, count]) => `${count} ${what}`);
@@ -114,7 +116,7 @@ function degraded({ counts }: ReleaseStatusFacts): ConditionInput {
   return { type: "Degraded", status: parts.length === 0 ? "False" : "True", reason, message };
 }
 
-function conflict({ spec, ties }: ReleaseStatusFacts): ConditionInput {
+function conflictCondition({ spec, ties }: ReleaseStatusFacts): ConditionInput {
   if (ties === 0) {
     return { type: "Conflict", status: "False", reason: "NoConflict", message: "no release competes with it" };
   }

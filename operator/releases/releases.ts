@@ -27,14 +27,14 @@ import { type StoreEntry, storeSource } from "../../fleet/stores/store_source.ts
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
 import { StatusWriter } from "../controller/status_write.ts";
-import { targetAfterStep } from "../rollout/after_step.ts";
+import { adjustTargetForClockStep } from "../rollout/after_step.ts";
 import { RolloutHistory } from "../rollout/rollout_recorder.ts";
 import type { TakenChange } from "../../fleet/rollout/change.ts";
 import { type RolloutContext, Rollouts } from "../rollout/rollouts.ts";
 import { Standings } from "../rollout/standings.ts";
 import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 import type { Priority } from "../runtime/work_queue.ts";
-import { awaited, nextReleaseStatus } from "./release_status.ts";
+import { countAwaited, nextReleaseStatus } from "./release_status.ts";
 
 /** What releases need from the device controller. A view is undefined if the device has no resource. */
 export interface DeviceAccess {
@@ -90,7 +90,7 @@ export class Releases {
       versions: {
         keyPrefix: STABLE_VERSIONS_PREFIX.AgentRelease,
         present: ({ metadata, spec }) => releaseVersion(spec, resourceIdentity(metadata).generation),
-        rebuild: (release) => this.#stableFromHistory(release),
+        rebuild: (release) => this.#rebuildStableVersions(release),
         onOutcome: (name, outcome) => this.#history.onOutcome(name, outcome),
       },
       targets: (release, polled) => this.#targets(release, polled),
@@ -154,7 +154,7 @@ export class Releases {
    * Rebuilds a release's stable versions from its history. That is needed if their list was lost, or if an earlier
    * version of the operator rolled the release out.
    */
-  async #stableFromHistory({ metadata, spec }: AgentRelease): Promise<StableVersion[]> {
+  async #rebuildStableVersions({ metadata, spec }: AgentRelease): Promise<StableVersion[]> {
     const own = (await this.#history.recordsOf(metadata.name)).filter(({ uid }) =>
       uid === resourceIdentity(metadata).uid
     );
@@ -182,7 +182,7 @@ export class Releases {
   #target(release: AgentRelease, id: string, view: DeviceView | undefined): Target | undefined {
     const { fleet, time } = this.#context;
     const target = rolloutTargetOf(release, this.rollouts.stableOf(release) ?? [], view);
-    return target && targetAfterStep(target, id, fleet, time.nowMs());
+    return target && adjustTargetForClockStep(target, id, fleet, time.nowMs());
   }
 
   async #writeStatus(name: string): Promise<number | null> {
@@ -226,7 +226,7 @@ export class Releases {
     const { metadata: { generation, name }, spec, status } = release;
     const counts = fleet.counts.countsOf(name);
     const { targets } = counts;
-    if (awaited({ spec, counts, due: fleet.counts.of(name).count("due") }) > 0) return false;
+    if (countAwaited({ spec, counts, due: fleet.counts.of(name).count("due") }) > 0) return false;
     const hadEnded = status?.conditions?.some(({ type, status }) =>
       type === "Stalled" || (status === "False" && (type === "Progressing" || type === "Reconciling"))
     );

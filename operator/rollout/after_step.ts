@@ -18,29 +18,31 @@ import type { FleetCache } from "../cache/fleet_cache.ts";
  *
  * @param byMs The sum of the jumps that this operator has seen since the record was written
  */
-export function recordAfterStep(record: RolloutRecord, byMs: number, nowMs: number): RolloutRecord {
-  const restated = (instant: string, shiftMs = 0) => {
+export function adjustRecordForClockStep(record: RolloutRecord, byMs: number, nowMs: number): RolloutRecord {
+  const adjustInstant = (instant: string, shiftMs = 0) => {
     const atMs = Date.parse(instant) + shiftMs;
     if (isAhead(atMs, nowMs)) return new Date(nowMs).toISOString();
     return shiftMs === 0 ? instant : new Date(atMs).toISOString();
   };
-  const soaking = ({ id, soak }: Canary): Canary => {
-    const pausedAt = soak?.pausedAt && restated(soak.pausedAt, byMs);
-    return defined({ id, soak: soak && defined({ ...soak, since: restated(soak.since, byMs), pausedAt }) });
+  const adjustSoak = ({ id, soak }: Canary): Canary => {
+    const pausedAt = soak?.pausedAt && adjustInstant(soak.pausedAt, byMs);
+    return defined({ id, soak: soak && defined({ ...soak, since: adjustInstant(soak.since, byMs), pausedAt }) });
   };
   const { cohorts, content, crashes, doubtedAt, members, outageAt, proceededAt, stableAt } = record;
   return defined({
     ...record,
-    members: members.map(soaking),
+    members: members.map(adjustSoak),
     cohorts: cohorts?.map(({ passedAt, soaks, ...cohort }) =>
-      defined({ ...cohort, soaks: soaks.map(soaking), passedAt: passedAt && restated(passedAt, byMs) })
+      defined({ ...cohort, soaks: soaks.map(adjustSoak), passedAt: passedAt && adjustInstant(passedAt, byMs) })
     ),
-    crashes: crashes?.map(({ at, id }) => ({ id, at: restated(at) })),
-    doubtedAt: doubtedAt && restated(doubtedAt, byMs),
-    outageAt: outageAt && restated(outageAt, byMs),
-    stableAt: stableAt && restated(stableAt, byMs),
-    proceededAt: proceededAt && restated(proceededAt),
-    content: content?.since === undefined ? content : { ...content, since: restated(content.since, Math.min(0, byMs)) },
+    crashes: crashes?.map(({ at, id }) => ({ id, at: adjustInstant(at) })),
+    doubtedAt: doubtedAt && adjustInstant(doubtedAt, byMs),
+    outageAt: outageAt && adjustInstant(outageAt, byMs),
+    stableAt: stableAt && adjustInstant(stableAt, byMs),
+    proceededAt: proceededAt && adjustInstant(proceededAt),
+    content: content?.since === undefined
+      ? content
+      : { ...content, since: adjustInstant(content.since, Math.min(0, byMs)) },
   });
 }
 
@@ -48,7 +50,7 @@ export function recordAfterStep(record: RolloutRecord, byMs: number, nowMs: numb
  * Corrects a target device's times after the broker's clock has jumped. A heartbeat from before the jump is ignored,
  * and whatever the device had begun is timed from the jump.
  */
-export function targetAfterStep(target: Target, id: string, fleet: FleetCache, nowMs: number): Target {
+export function adjustTargetForClockStep(target: Target, id: string, fleet: FleetCache, nowMs: number): Target {
   const mark = fleet.clockStep;
   const { comeback, deferral, process, toldAtMs, tookAtMs } = target;
   // Treat a heartbeat from the future as received now. The clock was set back, which an operator that has just started

@@ -27,8 +27,8 @@ import { sameJson } from "../../fleet/resources/same_json.ts";
 import { snapshotMap } from "../../lib/bus/snapshot_map.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import type { OperatorContext, Queue } from "../controller/context.ts";
-import { type Recorder, recorder, storedRecord, writeRecord } from "../history/records.ts";
-import { type WorkloadWriter, workloadWriter } from "../history/workloads.ts";
+import { createRecorder, decodeRecord, type Recorder, writeRecord } from "../history/records.ts";
+import { createWorkloadWriter, type WorkloadWriter } from "../history/workloads.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 
 /**
@@ -85,8 +85,8 @@ export class RolloutHistory {
       return Promise.resolve(null);
     });
     this.#queue.add(CHECK_ALL);
-    this.record = recorder(context, `${KINDS[source.kind].prefix}change`);
-    if (source.kind === "FleetDeployment") this.#writeWorkload = workloadWriter(context, "workload-history");
+    this.record = createRecorder(context, `${KINDS[source.kind].prefix}change`);
+    if (source.kind === "FleetDeployment") this.#writeWorkload = createWorkloadWriter(context, "workload-history");
   }
 
   onCounts(name: string): void {
@@ -193,7 +193,7 @@ export class RolloutHistory {
     const { decoder, prefix } = KINDS[this.#source.kind];
     const entries = await snapshotMap(await bucket(BUCKETS.taskHistory), historyFilter(`${prefix}rollout`, name));
     return new Map(Array.from(entries, ([key, entry]) => {
-      const stored = storedRecord(decoder, entry);
+      const stored = decodeRecord(decoder, entry);
       malformed.report(BUCKETS.taskHistory, key, stored.problem);
       return [key, stored];
     }));

@@ -41,7 +41,7 @@ import { sameJson } from "../../fleet/resources/same_json.ts";
 import { forEachConcurrently, soonest } from "../../lib/async.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { LOST_RACE_PAUSE_MS, type Priority, RECONCILE_CONCURRENCY } from "../runtime/work_queue.ts";
-import { recordAfterStep } from "./after_step.ts";
+import { adjustRecordForClockStep } from "./after_step.ts";
 import { SharedDocuments } from "./shared_documents.ts";
 
 /**
@@ -192,10 +192,10 @@ export class Rollouts<R extends StagedResource> {
     const change = { ...wanted, isStable: isKnown };
     const targets = await this.#kind.targets(resource, polledIn(stored));
     const nowMs = time.nowMs();
-    const before = recordAfterStep(currentRollout(stored, { change, targets, nowMs }), steppedMs, nowMs);
+    const before = adjustRecordForClockStep(currentRollout(stored, { change, targets, nowMs }), steppedMs, nowMs);
     const facts = this.#facts(change, targets, before, nowMs);
     const guess = nextRollout(before, facts);
-    const next = sameJson(guess, stored) ? stored : await this.#confirmed(resource, before, guess, facts);
+    const next = sameJson(guess, stored) ? stored : await this.#confirmStep(resource, before, guess, facts);
     const isStored = next !== undefined &&
       (sameJson(next, stored) || (await time.confirm(watchedSinceMs) && await this.records.write(resource, next)));
     const record = this.of(resource);
@@ -268,7 +268,7 @@ export class Rollouts<R extends StagedResource> {
    * Recomputes `guess`, the rollout record that was computed from the caches, with fresh reads of the devices that it
    * depends on. Returns undefined if the caches lag too much to decide whether the rollout must be on hold.
    */
-  async #confirmed(resource: R, before: RolloutRecord, guess: RolloutRecord, facts: RolloutFacts) {
+  async #confirmStep(resource: R, before: RolloutRecord, guess: RolloutRecord, facts: RolloutFacts) {
     const witnesses = [before, guess].flatMap(({ hold }) => hold?.device ?? []);
     const kept = new Set(guess.cohorts?.flatMap(placesOf));
     const limited = new Set(guess.cohorts?.filter(({ size }) => size !== undefined).map(({ name }) => name));
@@ -286,7 +286,7 @@ export class Rollouts<R extends StagedResource> {
       ...isChoosing ? await this.#possibleCanaries(resource) : [],
     ]);
     if (ids.size === 0) return guess;
-    const { targets, unreadable } = await this.#withFreshReads(resource, facts.targets, ids);
+    const { targets, unreadable } = await this.#rereadTargets(resource, facts.targets, ids);
     const differs = (id: string, ...members: (keyof Target)[]) =>
       members.some((member) => targets.get(id)?.[member] !== facts.targets.get(id)?.[member]);
     // A hold from the post-rollout analysis rests on many devices, but only the device that it names is compared.
@@ -314,7 +314,7 @@ export class Rollouts<R extends StagedResource> {
     return ids;
   }
 
-  async #withFreshReads(resource: R, cached: Targets, ids: ReadonlySet<string>) {
+  async #rereadTargets(resource: R, cached: Targets, ids: ReadonlySet<string>) {
     const targets = new Map(cached);
     const unreadable: string[] = [];
     await forEachConcurrently(ids, RECONCILE_CONCURRENCY, async (id) => {

@@ -18,7 +18,7 @@ export interface StandingSource<S> {
   readonly standingOf: (deviceId: string) => S | undefined;
 }
 
-interface Known<S> {
+interface CachedStandings<S> {
   readonly basis: string;
   readonly standings: Map<string, S>;
   readonly stale: Set<string>;
@@ -27,7 +27,7 @@ interface Known<S> {
 /** Caches the devices' standings for each resource, keyed by the resource's name. */
 export class Standings<S> {
   readonly #context: OperatorContext;
-  readonly #known = new Map<string, Known<S>>();
+  readonly #known = new Map<string, CachedStandings<S>>();
 
   constructor(context: OperatorContext) {
     this.#context = context;

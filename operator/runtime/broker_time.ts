@@ -167,7 +167,7 @@ export class BrokerTime implements WatchedTime {
     const measured = { offsetMs: askedAtMs - skewMs - askedMs, errorMs: (answeredMs - askedMs) / 2 };
     const step = this.#stepTo(measured, answeredMs);
     const isBroken = step?.isSmall === false || this.#isInGap();
-    this.#measurement = step === undefined ? refined(this.#measurement, measured) : measured;
+    this.#measurement = step === undefined ? refineMeasurement(this.#measurement, measured) : measured;
     this.#measuredMs = answeredMs;
     this.#reportsTime = true;
     if (this.#watchedSinceMs !== null) {
@@ -195,7 +195,7 @@ export class BrokerTime implements WatchedTime {
  * Combines a new measurement with the known one. A slow answer is imprecise, so it moves the known offset only as far
  * as it proves that offset wrong.
  */
-function refined(known: Measurement | null, measured: Measurement): Measurement {
+function refineMeasurement(known: Measurement | null, measured: Measurement): Measurement {
   if (known === null || measured.errorMs <= known.errorMs) return measured;
   const { errorMs, offsetMs } = measured;
   return { ...known, offsetMs: Math.min(Math.max(known.offsetMs, offsetMs - errorMs), offsetMs + errorMs) };

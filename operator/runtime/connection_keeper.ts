@@ -15,8 +15,8 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { BrokerTime } from "./broker_time.ts";
 
-/** Interval between measurements of the broker's clock, in ms. */
-export const BROKER_CLOCK_REFRESH_MS = 60_000;
+/** Interval between checks of the connection, which ensure the buckets and measure the broker's clock, in ms. */
+export const CONNECTION_CHECK_INTERVAL_MS = 60_000;
 
 interface ConnectionKeeperOptions {
   readonly bus: Pick<Bus, "bucket" | "connected" | "loginInClear" | "onStatus">;
@@ -47,9 +47,9 @@ export class ConnectionKeeper {
     const backoff = new Backoff(clock, retry);
     try {
       while (!signal.aborted) {
-        const kept = await this.#keep();
-        if (kept) backoff.reset();
-        await this.#wakeUp.pause(kept ? BROKER_CLOCK_REFRESH_MS : backoff.nextMs(), signal);
+        const isReady = await this.#checkConnection();
+        if (isReady) backoff.reset();
+        await this.#wakeUp.pause(isReady ? CONNECTION_CHECK_INTERVAL_MS : backoff.nextMs(), signal);
       }
     } finally {
       for (const end of unlisten) end();
@@ -81,7 +81,7 @@ export class ConnectionKeeper {
     });
   }
 
-  async #keep(): Promise<boolean> {
+  async #checkConnection(): Promise<boolean> {
     const { bus, ensureBuckets, log, onAway, onReady, time } = this.#options;
     if (!bus.connected) return false;
     try {

@@ -5,7 +5,7 @@ import { createLogger } from "../../lib/log.ts";
 import { FakeClock, settle } from "../../testing/fakes/fake_clock.ts";
 import { MemoryBroker, type MemoryBus } from "../../testing/fakes/memory_bus.ts";
 import { BrokerTime } from "./broker_time.ts";
-import { BROKER_CLOCK_REFRESH_MS, ConnectionKeeper } from "./connection_keeper.ts";
+import { CONNECTION_CHECK_INTERVAL_MS, ConnectionKeeper } from "./connection_keeper.ts";
 
 interface World {
   readonly clock: FakeClock;
@@ -52,7 +52,7 @@ async function withKeeper(test: (world: World) => Promise<void>): Promise<void> 
 Deno.test("buckets are ensured at once and every minute, and reconciliation begins once", () =>
   withKeeper(async ({ clock, told, time }) => {
     assertEquals([told, time.watchedSinceMs], [["ensure", "ready"], clock.nowMs()]);
-    await clock.advance(2 * BROKER_CLOCK_REFRESH_MS);
+    await clock.advance(2 * CONNECTION_CHECK_INTERVAL_MS);
     assertEquals(told, ["ensure", "ready", "ensure", "ensure"]);
   }));
 
@@ -73,7 +73,7 @@ Deno.test("a cluster without a leader is an outage, although the connection stay
     told.length = 0;
     const { bucket } = bus;
     bus.bucket = () => Promise.reject(new FleetError("Cannot read: no leader", { code: "E_BUS_NO_LEADER" }));
-    await clock.advance(BROKER_CLOCK_REFRESH_MS);
+    await clock.advance(CONNECTION_CHECK_INTERVAL_MS);
     assertEquals([told, time.watchedSinceMs], [["away"], null]);
     bus.bucket = bucket;
     await clock.advance(100);
@@ -118,9 +118,9 @@ Deno.test("the operator works with a broker that does not report its time", () =
 Deno.test("a broker that stops reporting its time, but answers otherwise, does not break the watch for ever", () =>
   withKeeper(async ({ bus, clock, time }) => {
     bus.clockSkewMs = () => Promise.resolve(null);
-    await clock.advance(2 * BROKER_CLOCK_REFRESH_MS);
+    await clock.advance(2 * CONNECTION_CHECK_INTERVAL_MS);
     const { watchedSinceMs } = time;
     assertEquals(watchedSinceMs, clock.nowMs());
-    await clock.advance(2 * BROKER_CLOCK_REFRESH_MS);
+    await clock.advance(2 * CONNECTION_CHECK_INTERVAL_MS);
     assertEquals(await time.confirm(watchedSinceMs), true);
   }));

@@ -109,14 +109,14 @@ export class Interner {
   }
 
   json<T extends object>(value: T): T {
-    return this.sharedBy(JSON.stringify(value), () => value);
+    return this.internByKey(JSON.stringify(value), () => value);
   }
 
   /**
    * Returns the shared value for a key. Calls `make` only for a new key. Keys must be equal if and only if the values
    * are.
    */
-  sharedBy<T>(key: string, make: () => T): T {
+  internByKey<T>(key: string, make: () => T): T {
     return this.#intern(this.#values, key, make) as T;
   }
 

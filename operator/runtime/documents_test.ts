@@ -23,9 +23,9 @@ for (const beyond of [-1, 0, 1]) {
   Deno.test(`an interner starts over past the limit for its fleet, and goes on sharing: ${beyond} beyond`, () => {
     const interner = new Interner(20_000);
     const count = INTERNED_TEXTS_MAX + INTERNED_TEXTS_PER_DEVICE * 20_000 + beyond;
-    for (let index = 0; index < count; index++) interner.sharedBy(`t${index}`, () => "shared");
-    assertEquals(interner.sharedBy(`t${count - 1}`, () => "new"), "shared");
-    assertEquals(interner.sharedBy("t0", () => "new"), beyond > 0 ? "new" : "shared");
+    for (let index = 0; index < count; index++) interner.internByKey(`t${index}`, () => "shared");
+    assertEquals(interner.internByKey(`t${count - 1}`, () => "new"), "shared");
+    assertEquals(interner.internByKey("t0", () => "new"), beyond > 0 ? "new" : "shared");
   });
 }
 

@@ -48,7 +48,7 @@ const VOLATILE_MEMBERS: ReadonlySet<string> = new Set(["livenessSince", "lastTra
  * @param print Receives one line per write; a write that repeats unchanged is printed once
  * @param fleetSize Bounds how many writes are remembered; past that, each may be printed again
  */
-export function observing(
+export function makeReadOnly(
   { bus, store }: { readonly bus: Bus; readonly store: ResourceStore },
   print: (line: string) => void,
   fleetSize: number = FLEET_SIZE_DEFAULT,

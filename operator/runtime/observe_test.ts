@@ -3,7 +3,7 @@ import { BUCKET_SPECS, type BucketName, BUCKETS } from "../../contracts/buckets.
 import { FLEET_SIZE_DEFAULT } from "../../contracts/core/limits.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { MemoryBroker } from "../../testing/fakes/memory_bus.ts";
-import { OBSERVED_WRITES_BASE, OBSERVED_WRITES_PER_DEVICE, observing, wasObserved } from "./observe.ts";
+import { makeReadOnly, OBSERVED_WRITES_BASE, OBSERVED_WRITES_PER_DEVICE, wasObserved } from "./observe.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 
 const DEVICE = { name: "d1", labels: {}, spec: { groups: [] } };
@@ -14,7 +14,7 @@ async function world() {
   const bus = broker.connect();
   const real = { bus, store: new EmbeddedStore(await bus.bucket(BUCKETS.resources)) };
   const lines: unknown[] = [];
-  return { real, lines, ...observing(real, (line) => lines.push(JSON.parse(line))) };
+  return { real, lines, ...makeReadOnly(real, (line) => lines.push(JSON.parse(line))) };
 }
 
 Deno.test("observe: every bucket can be read, and none can be changed", async () => {

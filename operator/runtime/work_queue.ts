@@ -59,7 +59,7 @@ const REPLACED = "replaced";
 export type Priority = "normal" | "low";
 
 /** Keys in order of arrival, each at most once. */
-class Line extends Set<string> {
+class KeyQueue extends Set<string> {
   /**
    * One iterator serves all calls of `take`, because a new iterator would step over the slots of all keys that were
    * taken before.
@@ -78,7 +78,7 @@ class Line extends Set<string> {
 export class WorkQueue {
   readonly #options: WorkQueueOptions;
   readonly #clock: Clock;
-  readonly #waiting: Readonly<Record<Priority, Line>> = { normal: new Line(), low: new Line() };
+  readonly #waiting: Readonly<Record<Priority, KeyQueue>> = { normal: new KeyQueue(), low: new KeyQueue() };
   #isLowNext = false;
   readonly #running = new Map<string, Promise<void>>();
   /** Keys that were added while they were being handled. */
@@ -144,7 +144,7 @@ export class WorkQueue {
       this.#takeDue();
       while (this.#canStart() && !slice.isOver) this.#startNext();
       if (slice.isOver) await slice.renew();
-      else await this.#untilWork();
+      else await this.#waitForWork();
     }
     this.#alarm?.stop.abort(REPLACED);
     this.#alarm = undefined;
@@ -196,7 +196,7 @@ export class WorkQueue {
   }
 
   /** Waits until something may have changed. */
-  async #untilWork(): Promise<void> {
+  async #waitForWork(): Promise<void> {
     const dueMs = this.#delayed.nextDueMs ?? Infinity;
     if (dueMs < (this.#alarm?.dueMs ?? Infinity)) void this.#wakeAt(dueMs);
     await new Promise<void>((resolve) => this.#wake = resolve);

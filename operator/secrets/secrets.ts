@@ -85,8 +85,8 @@ export class Secrets {
    */
   async deliver(device: Recipient, entries: readonly DesiredDeployment[], stored = entries): Promise<void> {
     const { id } = device;
-    const present = this.#needed(device, stored).intersection(this.#delivered.get(id) ?? new Set());
-    const missing = this.#needed(device, entries).difference(present);
+    const present = this.#neededVersions(device, stored).intersection(this.#delivered.get(id) ?? new Set());
+    const missing = this.#neededVersions(device, entries).difference(present);
     if (missing.size === 0 || await this.#isRevoked(id)) return;
     for (const version of missing) {
       const secret = this.catalog.ofVersion(version);
@@ -96,7 +96,7 @@ export class Secrets {
       const bucket = await this.#context.bucket(BUCKETS.deviceSecrets);
       // A version always has the same value, so a conflict means that the value is already stored.
       await bucket.create(deviceSecretKey(id, version), documentBytes({ schema: SECRET_SCHEMA, ...found.value }));
-      this.#note(id, version, true);
+      this.#noteDelivery(id, version, true);
     }
   }
 
@@ -108,13 +108,13 @@ export class Secrets {
    * @param coming The workloads of the deployments that are placed on the device, which its entries may not have yet
    */
   unneeded(device: Recipient, entries: readonly DesiredDeployment[], coming: readonly PodmanV0[]): ReadonlySet<string> {
-    const needed = this.#needed(device, entries);
+    const needed = this.#neededVersions(device, entries);
     const workloads = [...entries.map(({ podmanV0 }) => podmanV0), ...coming];
     const newer = workloads.flatMap((workload) => namedBy(workload).secrets).flatMap((name) => {
       const [record] = this.catalog.candidates("secret", name, device);
       const newestFirst = record?.versions.map(({ version }) => version) ?? [];
-      const held = newestFirst.findLastIndex((version) => needed.has(version));
-      return held === -1 ? newestFirst : newestFirst.slice(0, held);
+      const oldestNeededIndex = newestFirst.findLastIndex((version) => needed.has(version));
+      return oldestNeededIndex === -1 ? newestFirst : newestFirst.slice(0, oldestNeededIndex);
     });
     return this.#delivered.get(device.id)?.difference(needed.union(new Set(newer))) ?? new Set();
   }
@@ -122,7 +122,7 @@ export class Secrets {
   async withdraw(id: string, versions: Iterable<string>): Promise<void> {
     for (const version of versions) {
       await (await this.#context.bucket(BUCKETS.deviceSecrets)).delete(deviceSecretKey(id, version));
-      this.#note(id, version, false);
+      this.#noteDelivery(id, version, false);
     }
   }
 
@@ -135,7 +135,7 @@ export class Secrets {
    * The versions of secrets that these entries name and that the device may have. An entry changes only in the device's
    * wave, but a device that leaves a group loses access to the group's values at once.
    */
-  #needed(device: Recipient, entries: readonly DesiredDeployment[]): Set<string> {
+  #neededVersions(device: Recipient, entries: readonly DesiredDeployment[]): Set<string> {
     return new Set(entries.flatMap(versionsOf).filter((version) => !this.catalog.isForeign(version, device)));
   }
 
@@ -191,11 +191,11 @@ export class Secrets {
   #onDelivery(key: string, isThere: boolean): void {
     const [id, version] = splitKey(key);
     if ((this.#delivered.get(id)?.has(version) ?? false) === isThere) return;
-    this.#note(id, version, isThere);
+    this.#noteDelivery(id, version, isThere);
     this.#listener.onDelivery(id);
   }
 
-  #note(id: string, version: string, isThere: boolean): void {
+  #noteDelivery(id: string, version: string, isThere: boolean): void {
     const versions = this.#delivered.get(id) ?? new Set<string>();
     if (isThere) versions.add(this.#context.interner.text(version));
     else versions.delete(version);

@@ -16,7 +16,7 @@ import {
 } from "../../fleet/tasks/run_record.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
 import { WriteThrottle } from "../controller/status_write.ts";
-import { type StoredRecord, storedRecord, writeRecord } from "../history/records.ts";
+import { decodeRecord, type StoredRecord, writeRecord } from "../history/records.ts";
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 import { readPlan, type RequeueMs, type TaskContext } from "./context.ts";
 import { RunProgress, RunResults } from "./progress.ts";
@@ -125,6 +125,6 @@ export class RunHistory {
 
   async #read(runId: string): Promise<StoredRecord<TaskHistoryRecord> | undefined> {
     const entry = await (await this.#context.bucket(BUCKETS.taskHistory)).get(runKey(runId));
-    return entry === null ? undefined : storedRecord(taskHistoryRecord, entry);
+    return entry === null ? undefined : decodeRecord(taskHistoryRecord, entry);
   }
 }

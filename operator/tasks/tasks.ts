@@ -63,7 +63,7 @@ export class Tasks {
   }
 
   /** How many devices of an active run are overdue from their reboot. */
-  notBack(runId: string, nowMs: number): number {
+  countOverdueReboots(runId: string, nowMs: number): number {
     return this.#reconciler.progressOf(runId)?.rebootingBefore(nowMs - REBOOT_OVERDUE_MS) ?? 0;
   }
 

@@ -252,6 +252,6 @@ Deno.test("an offline canary counts as absent, but one that reboots only counts 
   await world.report("c1", "rebooting");
   const { runId, tasks } = world;
   assertEquals(tasks.absentCanaries(runId, nowMs), 1);
-  assertEquals(tasks.notBack(runId, nowMs + REBOOT_OVERDUE_MS - 1_000), 0);
-  assertEquals(tasks.notBack(runId, nowMs + REBOOT_OVERDUE_MS + 1_000), 1);
+  assertEquals(tasks.countOverdueReboots(runId, nowMs + REBOOT_OVERDUE_MS - 1_000), 0);
+  assertEquals(tasks.countOverdueReboots(runId, nowMs + REBOOT_OVERDUE_MS + 1_000), 1);
 });

@@ -9,7 +9,7 @@ import type { SystemUpgradePhase, SystemUpgradeStatus } from "../../contracts/up
 import { alarmKey, type AlarmOf, type AlarmTopic } from "../../fleet/ports/alarms.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { keepAlarm } from "../../operator/control_plane/alarms.ts";
+import { maintainAlarm } from "../../operator/control_plane/alarms.ts";
 import { listen } from "../../operator/metrics/listener.ts";
 import { Monitor } from "../../operator/metrics/monitor.ts";
 import type { OperatorOptions } from "../../operator/operator.ts";
@@ -55,7 +55,7 @@ export class ScrapedFleet implements AsyncDisposable {
   /** Raises an alarm as the operator's checks do, which have tests of their own. */
   async raise<T extends AlarmTopic>(topic: T, alarm: AlarmOf[T]): Promise<void> {
     const context = { bus: this.world.bus, clock: systemClock, raised: this.#monitor.alarms };
-    this.#alarms.push(keepAlarm(context, topic, () => alarm, this.#closing.signal));
+    this.#alarms.push(maintainAlarm(context, topic, () => alarm, this.#closing.signal));
     if ("expiresAt" in alarm) this.#monitor.certificateExpiresAtMs = Date.parse(alarm.expiresAt);
     const heartbeats = await this.world.bus.bucket(BUCKETS.deviceHeartbeat);
     await waitUntil("the alarm", () => heartbeats.get(alarmKey(topic)));

@@ -22,7 +22,7 @@ export function startOperator(options: Omit<Parameters<typeof runOperator>[0], "
   const stopping = new AbortController();
   const sink = (line: string) => void lines.push(line);
   const running = runOperator({
-    observeOnHold: sink,
+    observeOnRestoreHold: sink,
     ...options,
     config: { ...options.config, metrics: { port: 0 } },
     log: createLogger({ sink, format: "json" }),

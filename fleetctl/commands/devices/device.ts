@@ -17,7 +17,7 @@ import { addMeter } from "./device_meter.ts";
 import { addReboot } from "./device_reboot.ts";
 import { addReplace } from "./device_replace.ts";
 import { addRevoke } from "./device_revoke.ts";
-import { notFound } from "../listing.ts";
+import { reportNotFound } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 
 const EXAMPLES = `
@@ -51,7 +51,7 @@ export function addDevice(root: Command, runner: CommandRunner): void {
   device.command("confirm").description("confirm that only one machine uses a device id now")
     .argument("<names...>", "device names")
     .addHelpText("after", CONFIRM_HELP)
-    .action((names: string[]) => runner.connected(confirmDeviceCommand, namedResources(root, "device", names)));
+    .action((names: string[]) => runner.runConnected(confirmDeviceCommand, namedResources(root, "device", names)));
 }
 
 async function confirmDeviceCommand({ names }: NamedResources, context: CommandContext): Promise<ExitCode> {
@@ -62,7 +62,7 @@ async function confirmDeviceCommand({ names }: NamedResources, context: CommandC
     run: (name) => confirm(name, context.fleet),
     done: async (name, exists) => {
       if (exists) await context.terminal.out(`${qualifiedName("Device", name)} confirmed\n`);
-      else exitCode = await notFound("Device", name, context);
+      else exitCode = await reportNotFound("Device", name, context);
     },
   }, context);
   return exitCode;

@@ -15,12 +15,12 @@ import { approve } from "../../../fleet/logins/admission.ts";
 import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../../fleet/logins/records.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { printableJson } from "../../../lib/printable.ts";
-import { checkedName, outputOption, type OutputOptions, suggestion } from "../../arguments.ts";
+import { outputOption, type OutputOptions, parseResourceName, suggestion } from "../../arguments.ts";
 import { EXIT } from "../../errors.ts";
 import { renderTable } from "../../render/table.ts";
 import { note, type Terminal } from "../../render/terminal.ts";
 import { type CommandRunner, requireActiveStore } from "../../runner.ts";
-import { addPlacementOptions, loginsBucket } from "./token.ts";
+import { addPlacementOptions, openLoginsBucket } from "./token.ts";
 import { tableLayout } from "../listing.ts";
 
 const HELP = `
@@ -46,7 +46,7 @@ interface ApproveOptions extends OutputOptions {
 }
 
 export function addApprove(device: Command, runner: CommandRunner): void {
-  const deviceName = (name: string) => checkedName(device, "Device", name, { isNew: true });
+  const deviceName = (name: string) => parseResourceName(device, "Device", name, { isNew: true });
   const command = device.command("approve").description("admit devices that wait for approval, or list them")
     .argument("[names...]", "device names")
     .option("--all", "approve every device that waits")
@@ -57,14 +57,14 @@ export function addApprove(device: Command, runner: CommandRunner): void {
       if (options.all && names.length > 0) command.error("give either names or --all");
       if (options.as !== undefined && names.length !== 1) command.error("--as needs exactly one device");
       if ((options.group ?? options.label) && !options.all && names.length === 0) command.error("give names or --all");
-      return runner.onServer((core) => approveCommand(core, { ...options, names }, runner));
+      return runner.runOnServer((core) => approveCommand(core, { ...options, names }, runner));
     });
 }
 
 async function approveCommand(core: BusCore, options: ApproveOptions, runner: CommandRunner): Promise<void> {
   const { all, as, group: groups, label: labels, names } = options;
   const { terminal } = runner.world;
-  const bucket = await loginsBucket(core);
+  const bucket = await openLoginsBucket(core);
   const keys = await KEYS.list(bucket);
   const waiting = keys.filter(({ record }) => needsApproval(record));
   if (names.length === 0 && (!all || waiting.length === 0)) return await printWaiting(waiting, options, terminal);

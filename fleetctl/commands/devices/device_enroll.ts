@@ -11,13 +11,13 @@ import { ZITADEL_DEVICE_ROLE } from "../../../lib/identity/identity_settings.ts"
 import { parseServiceKey, type ServiceKey } from "../../../lib/identity/token_request.ts";
 import { inputError } from "../../../lib/program.ts";
 import { shellWords } from "../../../lib/shell_command.ts";
-import { checkedName } from "../../arguments.ts";
+import { parseResourceName } from "../../arguments.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
-import { selfSigned } from "../../nats/certificates.ts";
+import { createSelfSigned } from "../../nats/certificates.ts";
 import { CA_FILE, readPlan } from "../../nats/control_files.ts";
 import { activationStep, addPassword } from "../../nats/device_passwords.ts";
 import { Folder } from "../../nats/folder.ts";
-import { backupDue, commitChange } from "../../nats/folder_change.ts";
+import { backupDueText, commitChange } from "../../nats/folder_change.ts";
 import { deviceUrls, tokenSettingsOf } from "../../nats/plan.ts";
 import { enrollInZitadel } from "../../nats/zitadel.ts";
 import { note } from "../../render/terminal.ts";
@@ -69,7 +69,10 @@ export function addEnroll(device: Command, runner: CommandRunner): void {
     )
     .addHelpText("after", HELP)
     .action((id, options) =>
-      runner.standalone(enrollCommand, { ...options, deviceId: checkedName(device, "Device", id, { isNew: true }) })
+      runner.runStandalone(enrollCommand, {
+        ...options,
+        deviceId: parseResourceName(device, "Device", id, { isNew: true }),
+      })
     );
 }
 
@@ -88,17 +91,17 @@ async function enrollCommand(options: EnrollOptions, world: FleetctlWorld): Prom
     throw inputError("--zitadel-token-file: this control plane was set up without --zitadel-url");
   }
   const trusted = control.read(CA_FILE);
-  if (trusted === null) throw control.unusable(CA_FILE, "it is missing");
+  if (trusted === null) throw control.unusableError(CA_FILE, "it is missing");
   const out = new Folder(options.out ?? deviceId);
   // Zitadel hands out a key only once, so find out first whether it can be saved.
   out.write(CA_FILE, trusted);
   await out.save();
   const tokens = options.withPassword || readmit !== undefined ? undefined : tokenSettingsOf(plan);
   const { flags, steps } = tokens === undefined
-    ? await passwordLogin(options, out, world)
+    ? await preparePasswordLogin(options, out, world)
     : issuer === undefined
-    ? await oidcLogin(deviceId, tokens, plan.oidcScope, out)
-    : await keyLogin({ ...options, issuer, projectId: tokens.audience }, out, world);
+    ? await prepareOidcLogin(deviceId, tokens, plan.oidcScope, out)
+    : await prepareKeyLogin({ ...options, issuer, projectId: tokens.audience }, out, world);
   await out.save();
   const servers = deviceUrls(plan).flatMap((url) => ["--nats-server", url]);
   const words = ["--device-id", deviceId, ...servers, "--ca-file", CA_FILE, ...flags, "--podman"];
@@ -111,7 +114,7 @@ async function enrollCommand(options: EnrollOptions, world: FleetctlWorld): Prom
   return EXIT.ok;
 }
 
-async function passwordLogin(options: EnrollOptions, out: Folder, world: FleetctlWorld): Promise<Login> {
+async function preparePasswordLogin(options: EnrollOptions, out: Folder, world: FleetctlWorld): Promise<Login> {
   const { deviceId, dir, readmit } = options;
   const known = readmit === undefined ? undefined : decodeWrittenSecret(await world.readInput(readmit)).trim();
   if (known !== undefined && !/^[0-9a-f]{64}$/.test(known)) {
@@ -123,7 +126,7 @@ async function passwordLogin(options: EnrollOptions, out: Folder, world: Fleetct
     world,
   );
   out.write("password", `${password}\n`);
-  if (!existed) await note(world.terminal, backupDue(folder));
+  if (!existed) await note(world.terminal, backupDueText(folder));
   else if (known === undefined) {
     await note(
       world.terminal,
@@ -137,14 +140,14 @@ async function passwordLogin(options: EnrollOptions, out: Folder, world: Fleetct
   };
 }
 
-async function keyLogin(
+async function prepareKeyLogin(
   options: EnrollOptions & { issuer: string; projectId: string },
   out: Folder,
   world: FleetctlWorld,
 ): Promise<Login> {
   const { deviceId, issuer, projectId, newKey = false, zitadelTokenFile } = options;
   const flags = ["--zitadel-key", KEY_FILE, "--zitadel-url", issuer, "--zitadel-project", projectId];
-  if (savedKey(out, KEY_FILE, deviceId) !== null && !newKey) return { flags, steps: [] };
+  if (readSavedKey(out, KEY_FILE, deviceId) !== null && !newKey) return { flags, steps: [] };
   if (zitadelTokenFile === undefined) {
     const steps = [
       `Run this again with --zitadel-token-file, or do the following at ${issuer}:`,
@@ -165,13 +168,14 @@ async function keyLogin(
  * Prepares a device's login at an OpenID issuer, with a key that is generated here. A second run reuses the saved key,
  * because the issuer may already know its public half.
  */
-async function oidcLogin(
+async function prepareOidcLogin(
   deviceId: string,
   { issuer, audience, requiredClaim }: TokenSettings,
   scopes: readonly string[] = [],
   out: Folder,
 ): Promise<Login> {
-  const key = savedKey(out, OIDC_KEY_FILE, deviceId) ?? parseServiceKey(out.write(OIDC_KEY_FILE, newKeyFile(deviceId)));
+  const key = readSavedKey(out, OIDC_KEY_FILE, deviceId) ??
+    parseServiceKey(out.write(OIDC_KEY_FILE, generateKeyFile(deviceId)));
   const { certificate, keySet } = await publicKeyFiles(key);
   out.write("certificate.pem", certificate);
   out.write("jwks.json", keySet);
@@ -186,23 +190,23 @@ async function oidcLogin(
   };
 }
 
-function savedKey(out: Folder, file: string, deviceId: string): ServiceKey | null {
+function readSavedKey(out: Folder, file: string, deviceId: string): ServiceKey | null {
   const text = out.read(file);
   if (text === null) return null;
   let key: ServiceKey;
   try {
     key = parseServiceKey(text);
   } catch (error) {
-    throw out.unusable(file, error);
+    throw out.unusableError(file, error);
   }
-  if (key.userId !== deviceId) throw out.unusable(file, `it belongs to user ${key.userId}, not ${deviceId}`);
+  if (key.userId !== deviceId) throw out.unusableError(file, `it belongs to user ${key.userId}, not ${deviceId}`);
   return key;
 }
 
 // Generates device keys for OpenID issuers that, unlike Zitadel, do not hand out keys.
 
 /** Generates an RSA key, and returns it in the file format that the agent reads. */
-function newKeyFile(deviceId: string): string {
+function generateKeyFile(deviceId: string): string {
   const { privateKey, publicKey } = generateKeyPairSync("rsa", { modulusLength: 2_048 });
   // Keycloak derives this ID from an uploaded certificate, and knows the key by no other.
   const keyId = createHash("sha256").update(publicKey.export({ type: "spki", format: "der" })).digest("base64url");
@@ -216,5 +220,5 @@ async function publicKeyFiles(
 ): Promise<{ readonly certificate: string; readonly keySet: string }> {
   const pem = String(privateKey.export({ type: "pkcs8", format: "pem" }));
   const key = { ...createPublicKey(pem).export({ format: "jwk" }), kid: keyId, use: "sig", alg: "RS256" };
-  return { certificate: await selfSigned(pem, userId), keySet: `${JSON.stringify({ keys: [key] }, null, 2)}\n` };
+  return { certificate: await createSelfSigned(pem, userId), keySet: `${JSON.stringify({ keys: [key] }, null, 2)}\n` };
 }

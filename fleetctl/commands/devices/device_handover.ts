@@ -44,8 +44,8 @@ import { note, withProgress } from "../../render/terminal.ts";
 import { type CommandContext, type CommandRunner, requireActiveStore } from "../../runner.ts";
 import { dropExposed, isExposed, ownSecrets, setAgainText } from "../../secrets/own_secrets.ts";
 import { deleteResource } from "../resources/delete.ts";
-import { notFound } from "../listing.ts";
-import { loginsBucket } from "./token.ts";
+import { reportNotFound } from "../listing.ts";
+import { openLoginsBucket } from "./token.ts";
 
 interface Options extends ChangeOptions {
   readonly from: string;
@@ -69,9 +69,9 @@ const WITH_FOLDER = "run this command where the control plane's folder is";
 const HAS_PASSWORD = `it is connected with a password; ${WITH_FOLDER}, and restart the servers as it tells you`;
 
 export function keepNameCommand(options: Options, runner: CommandRunner): Promise<void> {
-  return runner.onServer(async (core, settings) => {
+  return runner.runOnServer(async (core, settings) => {
     const { signal, terminal } = runner.world;
-    const logins = await loginsBucket(core);
+    const logins = await openLoginsBucket(core);
     using fleet = await runner.fleetOn(core);
     requireActiveStore(fleet, "replace");
     const folder = ownFolder(options, settings);
@@ -92,7 +92,7 @@ async function handOver(options: Options, context: Context): Promise<ExitCode> {
     revocation: (await REVOCATIONS.get(logins, id))?.record,
   });
   const [old, fresh] = [await read(options.from), await read(options.to)];
-  if (old.device === null) return await notFound("Device", old.id, context);
+  if (old.device === null) return await reportNotFound("Device", old.id, context);
   const [successor] = successorKeys(old, fresh);
   if (successor === undefined) {
     await note(
@@ -237,8 +237,8 @@ async function disconnect(id: string, context: Context): Promise<Eviction | unde
   const isRevoked = revokedSince((await REVOCATIONS.get(logins, id))?.record) !== undefined;
   await revokeDevice(logins, id, [], isRevoked ? { revokedAt } : { revokedAt, reason: HANDOVER_REASON });
   const endMs = systemClock.monotonicMs() + timeoutMs;
-  const waiting = () => awaitEviction(logins, id, endMs, signal);
-  const eviction = await withProgress(terminal, `waiting for ${id} to be disconnected`, waiting);
+  const waitForEviction = () => awaitEviction(logins, id, endMs, signal);
+  const eviction = await withProgress(terminal, `waiting for ${id} to be disconnected`, waitForEviction);
   if (eviction === undefined) await note(terminal, `${id}: ${NO_CALLOUT}`);
   if (eviction === "password") await note(terminal, `${id}: ${HAS_PASSWORD}`);
   if (eviction === "partial") {

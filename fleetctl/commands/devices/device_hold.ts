@@ -16,7 +16,7 @@ import type { SpecMembers } from "../../../fleet/ports/resource_store.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
 import { type DeviceHoldOptions, parseDeviceHold } from "../../../lib/device_hold_options.ts";
 import { shell } from "../../../lib/shell_command.ts";
-import { checked, checkedName } from "../../arguments.ts";
+import { decodeArgument, parseResourceName } from "../../arguments.ts";
 import { runBatch } from "../../changes/batch.ts";
 import { reviewChange } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
@@ -25,7 +25,7 @@ import { changeFields } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { findResources, notFound } from "../listing.ts";
+import { findResources, reportNotFound } from "../listing.ts";
 
 const HOLD_HELP = `
 Examples:
@@ -73,29 +73,31 @@ const REINSTATE: DeviceSpecEdit = {
 };
 
 export function addDeviceHolds(device: Command, runner: CommandRunner): void {
-  const deviceName = (name: string) => checkedName(device, "Device", name);
+  const deviceName = (name: string) => parseResourceName(device, "Device", name);
   const add = <Options>(name: string, help: string, change: (options: Options, nowMs: number) => DeviceSpecEdit) =>
     device.command(name).argument("<names...>", "device names").addHelpText("after", help)
       .action((names: string[], options: Options & ChangeOptions) =>
-        runner.connected(
+        runner.runConnected(
           (given: ChangeOptions & { names: string[] }, context) =>
-            reviewAndChange(given, checked(device, () => change(options, context.fleet.nowMs())), context),
+            reviewAndChange(given, decodeArgument(device, () => change(options, context.fleet.nowMs())), context),
           { ...options, names: names.map(deviceName) },
         )
       );
-  add("hold", HOLD_HELP, holding).description("suspend all changes to devices for a limited time")
+  add("hold", HOLD_HELP, deviceHoldEdit).description("suspend all changes to devices for a limited time")
     .requiredOption("--reason <text>", "why the devices are on hold; required")
     .option(
       "--until <when>",
       "when the hold ends: 4h, 3d, 2027-01-31 or 2027-01-31T18:00Z; at most 90 days (default: 24h)",
     );
   add("unhold", HOLD_HELP, () => UNHOLD).description("end a hold early");
-  addChangeOptions(add("retire", RETIRE_HELP, retiring)).description("take broken or sold devices out of the fleet")
+  addChangeOptions(add("retire", RETIRE_HELP, retirementEdit)).description(
+    "take broken or sold devices out of the fleet",
+  )
     .option("--reason <text>", "why the devices are retired");
   addChangeOptions(add("reinstate", RETIRE_HELP, () => REINSTATE)).description("undo a retirement");
 }
 
-function holding(options: DeviceHoldOptions, nowMs: number): DeviceSpecEdit {
+function deviceHoldEdit(options: DeviceHoldOptions, nowMs: number): DeviceSpecEdit {
   const hold = parseDeviceHold(options, nowMs);
   return {
     verb: "Hold",
@@ -114,7 +116,7 @@ function holding(options: DeviceHoldOptions, nowMs: number): DeviceSpecEdit {
   };
 }
 
-export function retiring(
+export function retirementEdit(
   { reason, replacedBy }: { reason?: string; replacedBy?: string },
   nowMs: number,
 ): DeviceSpecEdit {
@@ -138,7 +140,7 @@ export function retiring(
   };
 }
 
-export function changed(device: Device, { fields }: DeviceSpecEdit): Device {
+export function applySpecEdit(device: Device, { fields }: DeviceSpecEdit): Device {
   return { ...device, spec: defined({ ...device.spec, ...fields(device) }) as DeviceSpec };
 }
 
@@ -148,12 +150,12 @@ async function reviewAndChange(
   context: CommandContext,
 ): Promise<ExitCode> {
   if (change.asks) {
-    await reviewChange(change.verb, { ...options, kind: "Device" }, (device) => changed(device, change), context);
+    await reviewChange(change.verb, { ...options, kind: "Device" }, (device) => applySpecEdit(device, change), context);
   }
   if (!options.dryRun) return await changeDevices(options.names, change, context);
   let exitCode: ExitCode = EXIT.ok;
   const { missing } = await findResources({ kind: "Device", names: options.names }, context);
-  for (const name of missing) exitCode = await notFound("Device", name, context);
+  for (const name of missing) exitCode = await reportNotFound("Device", name, context);
   return exitCode;
 }
 
@@ -176,7 +178,7 @@ export async function changeDevices(
       return { result, notes };
     },
     done: async (name, { notes, result }) => {
-      if (result === null) exitCode = await notFound("Device", name, context);
+      if (result === null) exitCode = await reportNotFound("Device", name, context);
       else await terminal.out(`${qualifiedName("Device", name)} ${result.changed ? change.done : "unchanged"}\n`);
       for (const text of await notes ?? []) await note(terminal, `${name}: ${text}`);
     },

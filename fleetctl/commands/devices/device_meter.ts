@@ -37,7 +37,7 @@ export function addMeter(device: Command, runner: CommandRunner): void {
       .addOption(selectorOption()).option("--all", "all devices")
       .addHelpText("after", HELP)
       .action((names: string[], selection: SelectionOptions) =>
-        runner.connected(
+        runner.runConnected(
           (target: NamedResources & SelectionOptions, context) => changeSelected(target, change, context),
           { ...selection, ...selectedTargetOf(device, "device", names, selection) },
         )

@@ -12,14 +12,14 @@ import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { REBOOT_DEADLINE_S, rebootObstacle } from "../../../fleet/tasks/reboot.ts";
 import { printable } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
-import { checked, checkedName, collect } from "../../arguments.ts";
+import { collect, decodeArgument, parseResourceName } from "../../arguments.ts";
 import { runBatch } from "../../changes/batch.ts";
 import { warnOfOldOperator } from "../../changes/confirm.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../../changes/question.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { notFound } from "../listing.ts";
+import { reportNotFound } from "../listing.ts";
 import { createTask } from "../tasks/task.ts";
 
 const HELP = `
@@ -46,9 +46,9 @@ export function addReboot(device: Command, runner: CommandRunner): void {
     );
   addChangeOptions(reboot).addHelpText("after", HELP).action(
     (given: string[], options: Omit<RebootOptions, "names">) => {
-      if (options.group !== undefined) checked(reboot, () => allowedGroups(options.group, "--group"));
-      const names = given.map((name) => checkedName(device, "Device", name));
-      return runner.connected(rebootCommand, { ...options, names });
+      if (options.group !== undefined) decodeArgument(reboot, () => allowedGroups(options.group, "--group"));
+      const names = given.map((name) => parseResourceName(device, "Device", name));
+      return runner.runConnected(rebootCommand, { ...options, names });
     },
   );
 }
@@ -66,7 +66,7 @@ async function rebootCommand(options: RebootOptions, context: CommandContext): P
     items: [...new Set(options.names)],
     run: (name) => fleet.store.get("Device", name),
     done: async (name, device) => {
-      if (device === null) return void (exitCode = await notFound("Device", name, context));
+      if (device === null) return void (exitCode = await reportNotFound("Device", name, context));
       const obstacle = obstacleOf(device);
       if (obstacle === undefined) return void devices.push(device);
       await note(terminal, printable(`Cannot reboot ${name}: ${obstacle}`));

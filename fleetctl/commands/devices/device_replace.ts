@@ -12,7 +12,7 @@ import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { isPlacedOn } from "../../../fleet/resources/placement.ts";
 import type { ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { secretText } from "../../../fleet/secrets/catalog.ts";
-import { checkedName } from "../../arguments.ts";
+import { parseResourceName } from "../../arguments.ts";
 import { reviewChange } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions, requireConfirmation } from "../../changes/question.ts";
@@ -20,10 +20,10 @@ import { retryOnConflict, writeOnce } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { ownSecrets, passOn, setAgainText } from "../../secrets/own_secrets.ts";
+import { copySecretTo, ownSecrets, setAgainText } from "../../secrets/own_secrets.ts";
 import { keepNameCommand } from "./device_handover.ts";
-import { changed, changeDevices, retiring } from "./device_hold.ts";
-import { notFound } from "../listing.ts";
+import { applySpecEdit, changeDevices, retirementEdit } from "./device_hold.ts";
+import { reportNotFound } from "../listing.ts";
 import { folderOption } from "../nats/nats_init.ts";
 
 const HELP = `
@@ -43,7 +43,7 @@ lock out an old device that is online.
 Exit code 10 means that the replacement is not finished; the output says what is left to do.`;
 
 export function addReplace(device: Command, runner: CommandRunner): void {
-  const deviceName = (name: string) => checkedName(device, "Device", name);
+  const deviceName = (name: string) => parseResourceName(device, "Device", name);
   const replace = device.command("replace");
   addChangeOptions(replace).description("let a new or reflashed device take over from an old one")
     .argument("<old>", "the device to replace", deviceName).argument("<new>", "the device that takes over", deviceName)
@@ -57,7 +57,7 @@ export function addReplace(device: Command, runner: CommandRunner): void {
         if (from === to) {
           device.error("a device cannot replace itself; a new machine with the same id needs no command");
         }
-        return runner.connected(replaceCommand, { ...options, from, to });
+        return runner.runConnected(replaceCommand, { ...options, from, to });
       },
     );
 }
@@ -70,9 +70,9 @@ async function replaceCommand(
   const { fleet, fleet: { store }, terminal } = context;
   const { dryRun, from, to } = options;
   const [old, present] = await Promise.all([store.get("Device", from), store.get("Device", to)]);
-  if (old === null) return await notFound("Device", from, context);
-  const { labels, spec } = successor(old, to, present);
-  const relabeling = await relabelingInService(present, labels, context);
+  if (old === null) return await reportNotFound("Device", from, context);
+  const { labels, spec } = buildSuccessor(old, to, present);
+  const relabeling = await describeRelabeling(present, labels, context);
   if (relabeling !== undefined) {
     const why = `${to} runs deployments, and this would ${relabeling}`;
     requireConfirmation(`replace ${qualifiedName("Device", from)}`, why, options, terminal);
@@ -86,12 +86,12 @@ async function replaceCommand(
   for (const pinned of await pinnedTo(from, store)) {
     await note(terminal, `warning: ${pinned} selects ${DEVICE_ID_LABEL}=${from}; change it to ${to} yourself`);
   }
-  const { kept, withheld } = await secretsOf(old, context);
+  const { kept, withheld } = await splitOwnSecrets(old, context);
   for (const secret of withheld) await note(terminal, `warning: ${setAgainText(secret, to)}`);
-  const retire = retiring({ replacedBy: to }, fleet.nowMs());
+  const retire = retirementEdit({ replacedBy: to }, fleet.nowMs());
   const after = (device: Device) =>
     device.metadata.name === from
-      ? changed(device, retire)
+      ? applySpecEdit(device, retire)
       : { ...device, metadata: { ...device.metadata, labels }, spec };
   const review = { directEffect: joined([`retire ${from}`, relabeling]), alwaysAsks: relabeling !== undefined };
   await reviewChange("Swap", { ...options, ...review, kind: "Device", names: [from, to] }, after, context);
@@ -102,9 +102,9 @@ async function replaceCommand(
     return EXIT.ok;
   }
   // Secrets are copied before the groups. Otherwise the new device would start its containers with the groups' values.
-  for (const secret of kept) await passOn(secret, to, context);
+  for (const secret of kept) await copySecretTo(secret, to, context);
   await retryOnConflict("configure", store, "Device", to, async (stored) => {
-    const input = successor(old, to, stored);
+    const input = buildSuccessor(old, to, stored);
     const written = await writeOnce(() =>
       stored === null ? store.create("Device", input) : store.replace("Device", input, stored.metadata.resourceVersion)
     );
@@ -120,7 +120,7 @@ async function replaceCommand(
  *
  * @returns text that completes "This would …". Undefined if no label changes, or if the device runs nothing
  */
-async function relabelingInService(
+async function describeRelabeling(
   device: Device | null,
   labels: Readonly<Record<string, string>>,
   context: CommandContext,
@@ -146,7 +146,7 @@ async function runsDeployments(device: Device, { fleet }: CommandContext): Promi
  * Splits a device's own secrets into those to pass on and those to withhold. All are withheld if the device is revoked,
  * because whoever has the device knows them.
  */
-async function secretsOf({ metadata: { name }, spec }: Device, context: CommandContext) {
+async function splitOwnSecrets({ metadata: { name }, spec }: Device, context: CommandContext) {
   const own = await ownSecrets(name, context);
   if (own.length === 0) return { kept: [], withheld: [] };
   const revokedAt = spec.retired?.revokedAt ?? (await context.fleet.revokedAt(name)).found;
@@ -158,7 +158,7 @@ async function secretsOf({ metadata: { name }, spec }: Device, context: CommandC
  *
  * @throws {FleetError} `E_CONFLICT` if the names look mistaken, as when they are swapped
  */
-function successor({ metadata, spec: { groups, metered, retired } }: Device, name: string, stored: Device | null) {
+function buildSuccessor({ metadata, spec: { groups, metered, retired } }: Device, name: string, stored: Device | null) {
   const refusal = (why: string) => conflictError("replace", "Device", metadata.name, why);
   if ((retired?.replacedBy ?? name) !== name) throw refusal(`it was already replaced by ${retired?.replacedBy}`);
   if (stored?.spec.retired !== undefined) throw refusal(`${name} is retired; reinstate it first`);

@@ -23,9 +23,9 @@ import type { KvBucket } from "../../../lib/bus/port.ts";
 import { systemClock } from "../../../lib/deadline.ts";
 import { printableJson } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
-import { checked, checkedName, outputOption, type OutputOptions } from "../../arguments.ts";
+import { decodeArgument, outputOption, type OutputOptions, parseResourceName } from "../../arguments.ts";
 import { removalText } from "../../changes/preview.ts";
-import { addChangeOptions, agrees, type ChangeOptions, reviewConsequence } from "../../changes/question.ts";
+import { addChangeOptions, askYesOrNo, type ChangeOptions, reviewConsequence } from "../../changes/question.ts";
 import { predictLosses } from "../../changes/removals.ts";
 import { changeFields } from "../../changes/write.ts";
 import type { ConnectionSettings } from "../../connection/settings.ts";
@@ -36,10 +36,10 @@ import type { Folder } from "../../nats/folder.ts";
 import { renderTable } from "../../render/table.ts";
 import { note, type Terminal, withProgress } from "../../render/terminal.ts";
 import type { CommandRunner } from "../../runner.ts";
-import { rotationAdvice } from "../../secrets/held.ts";
+import { rotationAdvice } from "../../secrets/on_device.ts";
 import { folderOption } from "../nats/nats_init.ts";
 import { type PasswordState, revocationVerdict } from "./revocation_verdict.ts";
-import { loginsBucket } from "./token.ts";
+import { openLoginsBucket } from "./token.ts";
 
 const HELP = `
 Examples:
@@ -70,7 +70,7 @@ interface Context {
 
 export function addRevoke(device: Command, runner: CommandRunner): void {
   const deviceNames = (names: string[]) => [
-    ...new Set(names.map((name) => checkedName(device, "Device", name))),
+    ...new Set(names.map((name) => parseResourceName(device, "Device", name))),
   ];
   const revoke = device.command("revoke");
   addChangeOptions(revoke).description("disconnect devices and refuse their logins, or list the revoked devices")
@@ -78,7 +78,7 @@ export function addRevoke(device: Command, runner: CommandRunner): void {
     .option(
       "--reason <text>",
       "why the devices are revoked",
-      (text) => checked(revoke, () => reasonText(text.trim(), "--reason")),
+      (text) => decodeArgument(revoke, () => reasonText(text.trim(), "--reason")),
     )
     .option("--force", "revoke an id even if the fleet does not know it")
     .addOption(folderOption()).addOption(outputOption(["table", "json"])).addHelpText("after", HELP)
@@ -89,7 +89,7 @@ export function addRevoke(device: Command, runner: CommandRunner): void {
         return inContext(runner, (context) => revokeCommand(names, { ...options, isDirGiven }, context));
       }
       if (options.reason !== undefined || options.force || options.yes) revoke.error("give the devices to revoke");
-      return runner.onServer((core) => listCommand(core, options, runner.world.terminal));
+      return runner.runOnServer((core) => listCommand(core, options, runner.world.terminal));
     });
   device.command("unrevoke").description("undo a mistaken revocation").argument("<names...>", "device names")
     .addHelpText("after", HELP)
@@ -101,9 +101,9 @@ export function addRevoke(device: Command, runner: CommandRunner): void {
 
 function inContext(runner: CommandRunner, command: (context: Context) => Promise<ExitCode>): Promise<void> {
   const { signal, terminal } = runner.world;
-  return runner.onServer(async (core, settings) => {
+  return runner.runOnServer(async (core, settings) => {
     // A server sends a nonce only if it was configured by a release whose callout knows of revocations.
-    const logins = core.gotNonce ? await loginsBucket(core) : null;
+    const logins = core.gotNonce ? await openLoginsBucket(core) : null;
     const keys = Map.groupBy(logins === null ? [] : await KEYS.list(logins), ({ record }) => record.deviceId);
     const keysOf = (deviceId: string) => keys.get(deviceId) ?? [];
     using fleet = await runner.fleetOn(core);
@@ -130,9 +130,9 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
   let exitCode: ExitCode = names.length < given.length ? EXIT.notFound : EXIT.ok;
   if (names.length === 0) return exitCode;
   const action = `Revoke ${someNames(names.map((name) => qualifiedName("Device", name)))}`;
-  const retired = (device: Device) => ({ ...device, spec: { groups: [] } });
+  const clearGroups = (device: Device) => ({ ...device, spec: { groups: [] } });
   // If the store is down, the revocation must still lock a stolen device out.
-  const losses = await predictLosses({ kind: "Device", names }, retired, context).catch(() => undefined);
+  const losses = await predictLosses({ kind: "Device", names }, clearGroups, context).catch(() => undefined);
   const removals = losses?.removals ?? 0;
   const details = removals === 0 ? [] : [`it would ${removalText(removals)}, but only if they connect again`];
   await reviewConsequence(
@@ -141,7 +141,7 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
     terminal,
   );
   if (dryRun) {
-    for (const name of names) await nameSecrets(name, context);
+    for (const name of names) await printRotationAdvice(name, context);
     return exitCode;
   }
 
@@ -150,7 +150,7 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
   if (logins !== null) { for (const name of names) await revokeDevice(logins, name, keysOf(name), revocation); }
   // The secrets of all devices are listed first: retiring a device removes the entries that name its secrets, and a
   // store error ends the command.
-  for (const name of names) await nameSecrets(name, context);
+  for (const name of names) await printRotationAdvice(name, context);
   const endMs = systemClock.monotonicMs() + context.settings.timeoutMs;
   for (const name of names) {
     const eviction = logins === null ? "unsupported" : await withProgress(
@@ -187,7 +187,7 @@ async function revokePassword(folder: Folder, name: string, context: Context): P
   }
 }
 
-async function nameSecrets(name: string, { fleet, terminal }: Context): Promise<void> {
+async function printRotationAdvice(name: string, { fleet, terminal }: Context): Promise<void> {
   for (const line of await rotationAdvice(fleet, name)) await note(terminal, `${name}: ${line}`);
 }
 
@@ -212,14 +212,14 @@ async function offerTokenRevocation(
   const token = (await TOKENS.get(logins, id))?.record;
   if (token === undefined || tokenRefusal(token, Date.now()) !== null) return;
   const risk = `token/${id} let it join, and may still be on its disk or image`;
-  if (!yes && await agrees(`${risk}. Revoke that too? Devices that have joined are not affected.`, terminal)) {
+  if (!yes && await askYesOrNo(`${risk}. Revoke that too? Devices that have joined are not affected.`, terminal)) {
     await revokeToken(logins, id, new Date().toISOString());
     await terminal.out(`token/${id} revoked\n`);
   } else await note(terminal, `${risk}; to stop further joins: ${shell`fleetctl token revoke ${id}`}`);
 }
 
 /** Returns the spec fields that undo a revocation, or null if there is none. An earlier retirement stays in force. */
-function unrevoked({ spec: { retired } }: Device) {
+function unrevokeFields({ spec: { retired } }: Device) {
   if (retired?.revokedAt === undefined) return null;
   const { revokedAt, ...rest } = retired;
   return { retired: rest.at === revokedAt ? undefined : rest };
@@ -232,7 +232,7 @@ async function unrevokeCommand(
   let exitCode: ExitCode = EXIT.ok;
   for (const name of names) {
     // The device is reinstated before it may log in, so that it finds its deployments when it connects.
-    const device = await changeFields("reinstate", fleet.store, "Device", name, unrevoked);
+    const device = await changeFields("reinstate", fleet.store, "Device", name, unrevokeFields);
     const isListed = logins !== null && await REVOCATIONS.get(logins, name) !== null;
     if (isListed) await liftRevocation(logins, name, keysOf(name));
     if (!isListed && !device?.changed) {
@@ -255,7 +255,7 @@ async function unrevokeCommand(
 const STATES = { done: "Disconnected", partial: "ServerSilent", password: "HasPassword" };
 
 async function listCommand(core: BusCore, { output }: OutputOptions, terminal: Terminal): Promise<void> {
-  const items = (await REVOCATIONS.list(await loginsBucket(core)))
+  const items = (await REVOCATIONS.list(await openLoginsBucket(core)))
     .map(({ name, record: { eviction, reason, revokedAt } }) => (
       { name, state: eviction === undefined ? "Unconfirmed" : STATES[eviction], reason, revokedAt }
     )).sort((a, b) => a.revokedAt.localeCompare(b.revokedAt));

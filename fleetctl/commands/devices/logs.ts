@@ -104,7 +104,7 @@ export function addLogs(root: Command, runner: CommandRunner): void {
     if (options.since && options.until && isAfter(options.since, options.until)) {
       logs.error("--since must be earlier than --until, as in --since 2h --until 1h");
     }
-    return runner.onServer(async (core, { timeoutMs }) => {
+    return runner.runOnServer(async (core, { timeoutMs }) => {
       const { container, device } = await findLogSource(name, target, core, runner);
       await requireLogs(core, device, isForHost);
       const waitMs = timeoutMs + (isForHost ? HOST_LOG_TIMEOUT_MS : 0);
@@ -151,7 +151,7 @@ function toEndOfMillisecond(time: LogTime | undefined): LogTime | undefined {
   return time !== undefined && "atUs" in time ? { atUs: time.atUs + 999 } : time;
 }
 
-function leftOut({ earlier, hostCursor, nowUs }: LogAnswer): string {
+function omissionText({ earlier, hostCursor, nowUs }: LogAnswer): string {
   if (nowUs === undefined) return `${FULL_ANSWER}; a newer agent would send them`;
   if (earlier !== undefined) return "older lines are left out, because there are too many; read them with --until";
   if (hostCursor !== undefined) return "older lines are left out: the updater is too old, or the journal is damaged";
@@ -188,7 +188,7 @@ async function showLogs(
   }
   if (failure === undefined && lines.length < query.tail) {
     if (oldest.late) await note(terminal, SLOW_JOURNAL);
-    else if (oldest.cut) await note(terminal, leftOut(oldest));
+    else if (oldest.cut) await note(terminal, omissionText(oldest));
   }
   await show(lines);
   if (failure !== undefined) {

@@ -24,7 +24,7 @@ import { restartTargetText } from "../../../fleet/history/restarts.ts";
 import type { BusCore } from "../../../lib/bus/messaging/bus_core.ts";
 import { NatsBucket } from "../../../lib/bus/buckets/kv_bucket.ts";
 import { shell } from "../../../lib/shell_command.ts";
-import { checkedName } from "../../arguments.ts";
+import { parseResourceName } from "../../arguments.ts";
 import { DeviceRequests } from "../../connection/device_requests.ts";
 import { note, type Terminal, withProgress } from "../../render/terminal.ts";
 import type { CommandRunner } from "../../runner.ts";
@@ -58,12 +58,12 @@ interface Restart {
 
 export function addRestart(root: Command, runner: CommandRunner): void {
   root.command("restart").description("restart a deployment's containers on one device")
-    .argument("<device>", "device name", (name) => checkedName(root, "Device", name))
+    .argument("<device>", "device name", (name) => parseResourceName(root, "Device", name))
     .argument("<deployment[/container]>", "what to restart", (text) => parseContainers(root, text))
     .option("--recreate", "create the containers again: keeps their volumes, and deletes all their other files")
     .addHelpText("after", HELP)
     .action((deviceId: string, named: RestartTarget, { recreate }: { recreate?: true }) =>
-      runner.onServer((core, settings) => {
+      runner.runOnServer((core, settings) => {
         const target = defined({ ...named, recreate });
         const { timeoutMs } = settings;
         return restart({ deviceId, target, timeoutMs, author: runner.author(settings) }, core, runner.world.terminal);

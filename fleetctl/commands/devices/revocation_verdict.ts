@@ -26,10 +26,12 @@ const AT_ISSUER = "if it has a user at an issuer, deactivate that";
 export function revocationVerdict(
   { eviction, hasKey, name, password }: RevocationFacts,
 ): { readonly isOut: boolean; readonly steps: readonly string[] } {
-  const notOut = (...steps: string[]) => ({ isOut: false, steps });
-  if (password.state === "deleted") return notOut(`its password is deleted, but still works. ${password.activation}`);
+  const notLockedOut = (...steps: string[]) => ({ isOut: false, steps });
+  if (password.state === "deleted") {
+    return notLockedOut(`its password is deleted, but still works. ${password.activation}`);
+  }
   if (password.state === "kept") {
-    return notOut(
+    return notLockedOut(
       `its password still works; delete ${password.folder}/devices/${name}, and run install.sh --control-plane`,
     );
   }
@@ -41,24 +43,24 @@ export function revocationVerdict(
     case "done":
       return { isOut: true, steps: hasKey ? [] : [...ifPassword, AT_ISSUER] };
     case "password":
-      return notOut(
+      return notLockedOut(
         password.state === "unknown"
           ? `it is connected with a password; ${onControlPlane}`
           : "it is connected with a password that the folder no longer has; restart the servers with their new nats.conf",
       );
     case "partial":
-      return notOut(
+      return notLockedOut(
         "a NATS server does not answer; unless that server is down, the device may stay connected to it until it answers",
         ...ifPassword,
       );
     case undefined:
-      return notOut(
+      return notLockedOut(
         "the revocation is saved, but no callout has confirmed it; start or upgrade fleet-callout, which then " +
           "disconnects the device, and check with 'fleetctl nats check'",
         ...ifPassword,
       );
     case "unsupported":
-      return notOut(
+      return notLockedOut(
         "this control plane cannot refuse an issuer's tokens; run this release's 'install.sh --control-plane', and " +
           `repeat this command. Meanwhile, ${AT_ISSUER}: the device then has access until its token expires`,
         ...password.state === "none" ? ["a password that you have deleted works until NATS is reloaded"] : ifPassword,

@@ -40,8 +40,8 @@ import { printableJson } from "../../../lib/printable.ts";
 import { inputError } from "../../../lib/program.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import {
-  checked,
   collect,
+  decodeArgument,
   outputOption,
   type OutputOptions,
   parseSelector,
@@ -99,7 +99,7 @@ interface ExtendOptions {
 /** Adds `--group` and `--label`. */
 export function addPlacementOptions(command: Command): Command {
   const group = (name: string, previous?: string[]) =>
-    checked(command, () => groupsFormat([...new Set(collect(name, previous))], "--group"));
+    decodeArgument(command, () => groupsFormat([...new Set(collect(name, previous))], "--group"));
   return command.option("--group <group>", "put the devices in this group; repeatable", group)
     .option(
       "--label <label=value>",
@@ -109,7 +109,7 @@ export function addPlacementOptions(command: Command): Command {
 }
 
 function parseUses(command: Command, text: string): number {
-  return checked(command, () => integer(1, FLEET_SIZE_MAX)(/^\d+$/.test(text) ? Number(text) : text, "--uses"));
+  return decodeArgument(command, () => integer(1, FLEET_SIZE_MAX)(/^\d+$/.test(text) ? Number(text) : text, "--uses"));
 }
 
 /** Parses `--expires`, which needs a unit, into seconds. */
@@ -128,7 +128,7 @@ export function addToken(root: Command, runner: CommandRunner): void {
     token.command(name).description(description).addHelpText("after", HELP);
   const create = add("create", "create a join token, and write the file for install.sh");
   const server = (url: string, previous?: string[]) =>
-    collect(checked(create, () => serverUrl(url, "--device-server")), previous);
+    collect(decodeArgument(create, () => serverUrl(url, "--device-server")), previous);
   addPlacementOptions(create)
     .addOption(
       new Option("--uses <count>", "how many devices may join").default(1).argParser((text) => parseUses(create, text)),
@@ -141,7 +141,7 @@ export function addToken(root: Command, runner: CommandRunner): void {
     .option(
       "--prefix <text>",
       "the prefix of the devices' generated ids (default: the first group, or 'device')",
-      (text) => checked(create, () => idPrefix(text, "--prefix")),
+      (text) => decodeArgument(create, () => idPrefix(text, "--prefix")),
     )
     .option("--require-approval", "make each device wait for 'fleetctl device approve'")
     .option(
@@ -153,11 +153,11 @@ export function addToken(root: Command, runner: CommandRunner): void {
     .option("--out <file>", "the file to write, or - for standard output", "join.json")
     .action((options) => {
       const isDirGiven = create.getOptionValueSource("dir") === "cli";
-      return runner.onServer((core) => createCommand(core, { ...options, isDirGiven }, runner));
+      return runner.runOnServer((core) => createCommand(core, { ...options, isDirGiven }, runner));
     });
   add("list", "list the join tokens").addOption(outputOption(["table", "json", "wide"]))
-    .action((options) => runner.onServer((core) => listCommand(core, options, runner)));
-  const checkedIds = (ids: string[]) =>
+    .action((options) => runner.runOnServer((core) => listCommand(core, options, runner)));
+  const parseTokenIds = (ids: string[]) =>
     ids.map((given) => {
       const id = given.replace(/^token\//, "");
       // The message does not repeat the argument, because the user may have pasted the token's secret.
@@ -180,21 +180,21 @@ export function addToken(root: Command, runner: CommandRunner): void {
     )
     .action((given: string[], options: ExtendOptions) => {
       if ((options.expires ?? options.uses) === undefined) extend.error("give --expires, --uses or both");
-      const ids = checkedIds(given);
-      return runner.onServer((core) => extendCommand(core, ids, options, runner));
+      const ids = parseTokenIds(given);
+      return runner.runOnServer((core) => extendCommand(core, ids, options, runner));
     });
   addChangeOptions(add("revoke", "stop any more devices from joining with a token")).argument("<ids...>", "token ids")
     .action((given: string[], options: ChangeOptions) => {
-      const ids = checkedIds(given);
-      return runner.onServer(async (core) => revokeCommand(await loginsBucket(core), ids, options, runner));
+      const ids = parseTokenIds(given);
+      return runner.runOnServer(async (core) => revokeCommand(await openLoginsBucket(core), ids, options, runner));
     });
   add("confirm", "trust tokens again after a restore").argument("[ids...]", "token ids")
     .option("--all", "confirm every unconfirmed token")
     .action((given: string[], { all = false }) => {
       if (all === given.length > 0) token.error("give either token ids or --all");
-      const ids = checkedIds(given);
-      return runner.onServer(async (core) => {
-        const bucket = await loginsBucket(core);
+      const ids = parseTokenIds(given);
+      return runner.runOnServer(async (core) => {
+        const bucket = await openLoginsBucket(core);
         const unconfirmed = (await TOKENS.list(bucket)).flatMap(({ name, record }) => record.unconfirmed ? name : []);
         if (all && unconfirmed.length === 0) await note(runner.world.terminal, "no token is unconfirmed");
         await changeTokens(bucket, all ? unconfirmed : ids, confirmToken, "confirmed", runner);
@@ -204,7 +204,7 @@ export function addToken(root: Command, runner: CommandRunner): void {
 
 const RENEW = "run this release's 'install.sh --control-plane' or 'fleetctl nats init --join-tokens'";
 
-export async function loginsBucket(core: BusCore): Promise<KvBucket> {
+export async function openLoginsBucket(core: BusCore): Promise<KvBucket> {
   try {
     return await new NatsBus(core).bucket(BUCKETS.logins);
   } catch (cause) {
@@ -218,7 +218,7 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
   const { expires, group: groups = [], label: labels = {}, out, requireApproval = false, uses } = options;
   const { terminal } = world;
   if (out !== "-" && existsSync(out)) throw inputError(`--out: ${out} exists; delete it, or name another file`);
-  const bucket = await loginsBucket(core);
+  const bucket = await openLoginsBucket(core);
   // Only the control plane's folder knows the servers' other addresses.
   const folder = ownFolder(options, core.options);
   const servers = options.deviceServer ?? (folder ? deviceUrls(readPlan(folder)) : core.options.servers);
@@ -317,7 +317,7 @@ async function extendCommand(
     }
     return token;
   };
-  await changeTokens(await loginsBucket(core), ids, extend, "extended", runner);
+  await changeTokens(await openLoginsBucket(core), ids, extend, "extended", runner);
 }
 
 const STATES = { TokenRevoked: "Revoked", TokenExpired: "Expired", TokenUsedUp: "UsedUp" };
@@ -328,7 +328,7 @@ async function listCommand(
   { world: { terminal } }: CommandRunner,
 ): Promise<void> {
   const nowMs = Date.now();
-  const bucket = await loginsBucket(core);
+  const bucket = await openLoginsBucket(core);
   const refusals = new Map((await REFUSALS.list(bucket)).map(({ name, record }) => [name, record]));
   const items = (await TOKENS.list(bucket)).map(({ name: id, record }) => {
     const { createdAt, expiresAt, groups, labels, prefix, requiresApproval, used, uses } = record;

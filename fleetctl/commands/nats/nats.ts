@@ -74,11 +74,11 @@ export function addNats(root: Command, runner: CommandRunner): void {
     .option("--with-intents", "also restore upgrade orders (intents) and desired state; devices act on them at once")
     .addHelpText("after", BACKUP_HELP)
     .action((folder, options) =>
-      runner.onServer((core) => restoreCommand(core, new Folder(folder), options, terminal))
+      runner.runOnServer((core) => restoreCommand(core, new Folder(folder), options, terminal))
     );
   addChangeOptions(nats.command("resume").description("let the operators write again after a restore"))
     .addHelpText("after", BACKUP_HELP)
-    .action((options) => runner.onServer((core) => resumeCommand(core, options, runner)));
+    .action((options) => runner.runOnServer((core) => resumeCommand(core, options, runner)));
 }
 
 const HEARTBEATS_HELP = `
@@ -93,7 +93,9 @@ function addHeartbeats(nats: Command, runner: CommandRunner): void {
   nats.command("heartbeats").description("move a cluster's heartbeat bucket to disk, or back to memory")
     .addArgument(new Argument("<storage>", "where the servers keep the bucket").choices(["disk", "memory"]))
     .addHelpText("after", HEARTBEATS_HELP)
-    .action((storage) => runner.onServer((core) => heartbeatsCommand(core, storage === "disk", runner.world.terminal)));
+    .action((storage) =>
+      runner.runOnServer((core) => heartbeatsCommand(core, storage === "disk", runner.world.terminal))
+    );
 }
 
 async function heartbeatsCommand(core: BusCore, toDisk: boolean, terminal: Terminal): Promise<void> {
@@ -147,7 +149,7 @@ Exits with 1 if a server differs, or 5 if one is unreachable.`;
 function addCheck(nats: Command, runner: CommandRunner): void {
   nats.command("check").description("compare the running servers with the configuration that 'nats init' wrote")
     .addOption(folderOption()).addHelpText("after", CHECK_HELP)
-    .action((_options, command) => runner.standalone(checkCommand, command.optsWithGlobals()));
+    .action((_options, command) => runner.runStandalone(checkCommand, command.optsWithGlobals()));
 }
 
 interface CheckOptions {

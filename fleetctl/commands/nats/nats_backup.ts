@@ -43,7 +43,7 @@ export function addBackup(nats: Command, runner: CommandRunner): void {
     .option("--keep <count>", "save to a dated subfolder, keep this many, and spare the space that NATS needs", count)
     .addHelpText("after", HELP)
     .action((path, options) =>
-      runner.onServer((core, settings) =>
+      runner.runOnServer((core, settings) =>
         backupCommand(core, settings, { ...options, folder: new Folder(path) }, runner.world)
       )
     );

@@ -7,7 +7,7 @@ import { type Command, InvalidArgumentError, Option } from "commander";
 import { join, resolve } from "node:path";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import { kebab } from "../../../fleet/display/format.ts";
-import { type Served, servedBy } from "../../nats/served.ts";
+import { readServedSettings, type ServedSettings } from "../../nats/served.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import { decodeWrittenText } from "../../../lib/config/written_text.ts";
 import { certificatesIn } from "../../../lib/http/trusted_authorities.ts";
@@ -34,8 +34,8 @@ import {
 } from "../../nats/control_files.ts";
 import { type FleetTrust, NO_MOVES, readFleetTrust } from "../../nats/device_trust.ts";
 import { Folder } from "../../nats/folder.ts";
-import { backupDue, commitChange, previewChange } from "../../nats/folder_change.ts";
-import { lockouts } from "../../nats/lockouts.ts";
+import { backupDueText, commitChange, previewChange } from "../../nats/folder_change.ts";
+import { findLockouts } from "../../nats/lockouts.ts";
 import { address, DEFAULT_FOLDER, type Plan, plan as planDecoder, PLAN_DEFAULTS, serverName } from "../../nats/plan.ts";
 import { note } from "../../render/terminal.ts";
 import { type CommandRunner, type FleetctlWorld, requireActiveStore } from "../../runner.ts";
@@ -147,12 +147,12 @@ export function addInit(nats: Command, runner: CommandRunner): void {
     .option("--allow-lockout", "make a change even if it cuts off enrolled devices or their data")
     .option("--dry-run", "list the changes without making them")
     .addHelpText("after", INIT_HELP)
-    .action((options) => runner.standalone(() => initCommand(options, runner), options));
+    .action((options) => runner.runStandalone(() => initCommand(options, runner), options));
 }
 
 async function initCommand(options: InitOptions, runner: CommandRunner): Promise<ExitCode> {
   const { world } = runner;
-  const site = await siteFiles(options, world);
+  const site = await readTlsFiles(options, world);
   const change = (folder: Folder) => initialize(folder, options, site, runner);
   // Bad input must not leave a new folder behind.
   if (!options.dryRun && new Folder(options.dir).list("").length === 0) await previewChange(options.dir, change, world);
@@ -180,10 +180,10 @@ async function initCommand(options: InitOptions, runner: CommandRunner): Promise
  *
  * @returns who would lose access, and what else the person should know
  */
-async function initialize(folder: Folder, options: InitOptions, site: SiteFiles, runner: CommandRunner) {
+async function initialize(folder: Folder, options: InitOptions, site: TlsFiles, runner: CommandRunner) {
   const nowMs = Date.now();
   const isNew = folder.read(PLAN_FILE) === null;
-  const before = servedBy(folder);
+  const before = readServedSettings(folder);
   const plan = await planOf(folder, options, before);
   if (site.pair !== undefined) {
     const problem = await certificateProblem(site.pair, plan.host, nowMs);
@@ -193,9 +193,9 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
   }
   if (site.ca !== undefined) folder.write(SITE_TLS.ca, site.ca);
   await writeControlFiles(folder, plan, nowMs);
-  const after = servedBy(folder);
+  const after = readServedSettings(folder);
   let isOtherAuthority = false;
-  const problems = await lockouts(before, after, () => {
+  const problems = await findLockouts(before, after, () => {
     isOtherAuthority = true;
     return askServers(folder, before, runner);
   });
@@ -223,7 +223,7 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
       : [],
     ...expiryWarnings((await validity(after.chain))?.endMs, nowMs),
     ...isRestartDue ? ["restart the services that use these files, nats-server first"] : [],
-    ...!options.dryRun && isBackupDue(folder, before, after) ? [backupDue(folder)] : [],
+    ...!options.dryRun && isBackupDue(folder, before, after) ? [backupDueText(folder)] : [],
   ];
   return { lockedOut, notes };
 }
@@ -232,7 +232,7 @@ async function initialize(folder: Folder, options: InitOptions, site: SiteFiles,
  * Asks the running servers which CAs the devices trust. Logs in as the operator, with the files that the folder has
  * saved so far.
  */
-async function askServers(folder: Folder, { hosts, port }: Served, runner: CommandRunner): Promise<FleetTrust> {
+async function askServers(folder: Folder, { hosts, port }: ServedSettings, runner: CommandRunner): Promise<FleetTrust> {
   const urls = hosts.map((host) => `tls://${address(host, Number(port))}`);
   const login = {
     user: USERS.operator,
@@ -245,7 +245,7 @@ async function askServers(folder: Folder, { hosts, port }: Served, runner: Comma
       runner.world.resolveConnection({ ...flags, ...login, servers: flags.servers.length > 0 ? flags.servers : urls }),
   });
   let trust = NO_MOVES;
-  await asOperator.onServer(async (core) => {
+  await asOperator.runOnServer(async (core) => {
     using fleet = await asOperator.fleetOn(core);
     requireActiveStore(fleet, "list the devices");
     trust = await readFleetTrust(new NatsBus(core), fleet, passwordDevices(folder));
@@ -259,14 +259,14 @@ async function askServers(folder: Folder, { hosts, port }: Served, runner: Comma
  * Whether a change calls for a new backup of the folder. Files that `init` can derive again, such as the permissions of
  * a new release, need no backup.
  */
-function isBackupDue(folder: Folder, before: Served, after: Served): boolean {
+function isBackupDue(folder: Folder, before: ServedSettings, after: ServedSettings): boolean {
   const isSource = (name: string) => [PLAN_FILE, RECEIPT_KEY].includes(name) || /^(?:ca|tls)\/|\.seed$/.test(name);
   return before.logins !== after.logins || [...folder.changes.keys()].some(isSource);
 }
 
 /** Builds the new plan. Options override the folder's plan, which overrides the defaults. */
-async function planOf(folder: Folder, options: InitOptions, served: Served): Promise<Plan> {
-  const before = folder.json(PLAN_FILE, planDecoder);
+async function planOf(folder: Folder, options: InitOptions, served: ServedSettings): Promise<Plan> {
+  const before = folder.readJson(PLAN_FILE, planDecoder);
   if (before === null && options.host === undefined) {
     throw inputError("--host is required the first time: the name or address at which devices reach the server");
   }
@@ -294,13 +294,13 @@ function withoutOtherIssuer(saved: Plan | null, { oidcIssuer, zitadelUrl }: Init
   return Object.fromEntries(Object.entries(saved ?? {}).filter(([field]) => !isReplaced(field)));
 }
 
-interface SiteFiles {
+interface TlsFiles {
   readonly ca?: string;
   readonly pair?: CertifiedKey;
 }
 
 /** Reads the files of the `--tls-*` options. Each is read only once, because it may be a pipe. */
-async function siteFiles({ tlsCert, tlsKey, tlsCa }: InitOptions, world: FleetctlWorld): Promise<SiteFiles> {
+async function readTlsFiles({ tlsCert, tlsKey, tlsCa }: InitOptions, world: FleetctlWorld): Promise<TlsFiles> {
   const read = async (file: string) => decodeWrittenText(await world.readInput(file));
   // Only the certificates: this file goes to every device, and the source may also hold a key.
   const ca = tlsCa === undefined ? undefined : certificatesIn(await read(tlsCa)).join("");

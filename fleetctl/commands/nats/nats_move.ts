@@ -21,7 +21,7 @@ import { decodeWrittenText } from "../../../lib/config/written_text.ts";
 import { CA_BUNDLE_MAX_BYTES, certificatesIn } from "../../../lib/http/trusted_authorities.ts";
 import { printable } from "../../../lib/printable.ts";
 import { inputError } from "../../../lib/program.ts";
-import { checked, collect } from "../../arguments.ts";
+import { collect, decodeArgument } from "../../arguments.ts";
 import { addChangeOptions, type ChangeOptions, reviewConsequence } from "../../changes/question.ts";
 import { parseServers } from "../../connection/settings.ts";
 import { EXIT } from "../../errors.ts";
@@ -73,8 +73,12 @@ export function addMove(nats: Command, runner: CommandRunner): void {
       const servers = options.to && parseServers(options.to, "--to").servers;
       const authorities = options.trust === undefined ? undefined : await readAuthorities(options.trust, runner);
       const change = defined({ servers, authorities });
-      checked(move, () => documentOf(change, undefined, 1), (message) => message.replace(/servers(\[\d+\])?/, "--to"));
-      await runner.onServer((core) => moveCommand(core, change, options, runner));
+      decodeArgument(
+        move,
+        () => documentOf(change, undefined, 1),
+        (message) => message.replace(/servers(\[\d+\])?/, "--to"),
+      );
+      await runner.runOnServer((core) => moveCommand(core, change, options, runner));
     });
 }
 
@@ -117,7 +121,7 @@ async function moveCommand(core: BusCore, change: Change, options: MoveOptions, 
   const { terminal } = runner.world;
   const bus = new NatsBus(core);
   using fleet = await runner.fleetOn(core);
-  const bucket = await settingsBucket(bus);
+  const bucket = await openSettingsBucket(bus);
   const entry = await bucket.get(SERVER_MOVE_KEY);
   const before = reportedValue(decodeEntry(entry, serverMove, documentMaxBytes(bucket.name)));
   // Addresses or CAs of the earlier move that this command does not replace are kept, for devices that have missed that
@@ -174,7 +178,7 @@ function stateError(message: string): FleetError {
   return new FleetError(message, { code: "E_STATE" });
 }
 
-function settingsBucket(bus: Bus): Promise<KvBucket> {
+function openSettingsBucket(bus: Bus): Promise<KvBucket> {
   return bus.bucket(BUCKETS.settings).catch((error) => {
     if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
     throw stateError(

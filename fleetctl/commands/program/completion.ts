@@ -54,7 +54,7 @@ function quietListing(runner: CommandRunner): ListResources {
       terminal: { ...terminal, err: () => Promise.resolve() },
     });
     let resources: Awaited<ReturnType<ListResources>> = [];
-    await quiet.connected(async (_, { fleet }) => {
+    await quiet.runConnected(async (_, { fleet }) => {
       resources = await fleet.store.list(kind);
       return EXIT.ok;
     }, {}).catch(() => {});

@@ -36,7 +36,7 @@ export function addExplain(root: Command, runner: CommandRunner): void {
     .option("--recursive", "list all nested fields, without descriptions")
     .addHelpText("after", HELP)
     .action((text: string, options: { recursive?: boolean }) =>
-      runner.standalone(explainCommand, { ...options, ...findField(root, text) })
+      runner.runStandalone(explainCommand, { ...options, ...findField(root, text) })
     );
 }
 

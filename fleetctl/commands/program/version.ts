@@ -41,7 +41,7 @@ export function addVersion(root: Command, runner: CommandRunner): void {
       const versions: Versions = { client: { version: BUILD_VERSION, form: BUILD_FORM } };
       const print = jsonPrinter(output) ?? (output === "yaml" ? yamlText : versionLines);
       try {
-        if (!client) await runner.connected(addOperatorVersion, versions);
+        if (!client) await runner.runConnected(addOperatorVersion, versions);
       } finally {
         // A bug report needs the client's version most when nothing connects.
         await runner.world.terminal.out(print(versions));

@@ -32,7 +32,7 @@ import {
 } from "../../changes/plan.ts";
 import { planAll, previewApply, renderPreview, whyNothingStarts } from "../../changes/preview.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
-import { standIn } from "../../changes/retention.ts";
+import { placeholderForUnreadable } from "../../changes/retention.ts";
 import { readRolloutSources } from "../../changes/rollout_targets.ts";
 import { checkSpace } from "../../changes/space.ts";
 import { unsetSecretWarnings } from "../../changes/unset_secrets.ts";
@@ -45,7 +45,7 @@ import {
   readManifest,
   repeatedInputs,
 } from "../../manifest/read_manifest.ts";
-import { indented } from "../../render/description.ts";
+import { indentText } from "../../render/description.ts";
 import { note, say, type Terminal } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../../runner.ts";
 import { warnOfVolumeExchanges } from "../../changes/volume_exchanges.ts";
@@ -68,7 +68,7 @@ from devices. Every other change takes effect immediately, so preview it with --
 that would not fit into NATS's buckets.
 
 Example manifests:
-${indented(EXAMPLES.join("\n---\n"))}`;
+${indentText(EXAMPLES.join("\n---\n"))}`;
 
 type ApplyOptions = ChangeOptions & OutputOptions;
 
@@ -82,8 +82,8 @@ export function addApply(root: Command, runner: CommandRunner): void {
       if (files.length === 0) apply.error("missing manifest: use -f FILE, or -f - for standard input");
       if (files.filter((file) => file === "-").length > 1) apply.error("-f - can be given only once");
       // The manifests are read before connecting, so that a typo is reported without a server.
-      const inputs = await runner.interruptible(() => readManifests(files, runner.world));
-      await runner.connected(applyCommand, { ...options, inputs });
+      const inputs = await runner.runInterruptibly(() => readManifests(files, runner.world));
+      await runner.runConnected(applyCommand, { ...options, inputs });
     });
 }
 
@@ -125,7 +125,7 @@ type ApplyRequest = ApplyOptions & { readonly inputs: readonly ManifestInput[] }
  */
 export async function applyCommand(request: ApplyRequest, context: CommandContext): Promise<ExitCode> {
   requireNamespace(request.inputs, context.fleet.store.namespace);
-  await refuseLongHolds(request.inputs, context);
+  await refuseLongDeviceHolds(request.inputs, context);
   const deployments = request.inputs.flatMap((input) => input.kind === "FleetDeployment" ? [input.spec] : []);
   await warnOfOldOperator({ deployments, runs: request.inputs.flatMap(runSpecsOf) }, context);
   if (request.dryRun) await printPreview(request, context);
@@ -153,7 +153,7 @@ function requireNamespace(inputs: readonly ManifestInput[], namespace: string | 
 }
 
 /** Refuses device holds that are too long, except a hold that is already stored. */
-async function refuseLongHolds(inputs: readonly ManifestInput[], { fleet }: CommandContext): Promise<void> {
+async function refuseLongDeviceHolds(inputs: readonly ManifestInput[], { fleet }: CommandContext): Promise<void> {
   for (const { kind, name, spec } of inputs) {
     if (kind !== "Device" || !spec.hold || Date.parse(spec.hold.until) <= fleet.nowMs() + DEVICE_HOLD_MAX_S * 1_000) {
       continue;
@@ -190,7 +190,7 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
   });
   for (const text of notes.slice(0, FLEETCTL_PROBLEMS_MAX)) await note(terminal, text);
   // Devices still run an unreadable deployment, so a change can take it off them.
-  const standIns = [...unreadable.values()].filter(isDeployment).flatMap(standIn);
+  const standIns = [...unreadable.values()].filter(isDeployment).flatMap(placeholderForUnreadable);
   const before = [...readable, ...standIns];
   // Any other unreadable resource counts as a new resource, but keeps its labels and the fields that commands have set.
   const mended = inputs.map((input) => {

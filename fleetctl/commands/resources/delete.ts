@@ -18,7 +18,7 @@ import { reviewChange } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
 import { writeOnce } from "../../changes/write.ts";
-import { notFound } from "../listing.ts";
+import { reportNotFound } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 
 const HELP = `
@@ -42,7 +42,7 @@ export function addDelete(root: Command, runner: CommandRunner): void {
     .option("--ignore-not-found", "succeed even if a resource does not exist")
     .addHelpText("after", HELP)
     .action((kind: string, names: string[], options: DeleteOptions) =>
-      runner.connected(deleteCommand, { ...options, ...namedTargetOf(root, kind, names) })
+      runner.runConnected(deleteCommand, { ...options, ...namedTargetOf(root, kind, names) })
     );
   refuseKubectlOptions(root, command);
 }
@@ -63,13 +63,13 @@ function refuseKubectlOptions(root: Command, command: Command): void {
     return kind === undefined ? "KIND" : KINDS[kind].plural;
   };
   // The advice is a dry run, because `delete` cannot ask for confirmation under xargs.
-  const piped = (get: string) => `preview with: ${get} -o name | xargs fleetctl delete --dry-run`;
-  const byName = () =>
+  const pipeHint = (get: string) => `preview with: ${get} -o name | xargs fleetctl delete --dry-run`;
+  const byNameHint = () =>
     "use 'fleetctl delete KIND NAME...'; 'fleetctl apply -f FILE --dry-run' lists a file's resources";
-  refuse("-f, --filename [file]", byName);
-  refuse("--file [file]", byName);
-  refuse("-l, --selector [label=value]", (labels) => piped(shell`fleetctl get ${plural()} -l ${labels}`));
-  refuse("--all", () => piped(shell`fleetctl get ${plural()}`));
+  refuse("-f, --filename [file]", byNameHint);
+  refuse("--file [file]", byNameHint);
+  refuse("-l, --selector [label=value]", (labels) => pipeHint(shell`fleetctl get ${plural()} -l ${labels}`));
+  refuse("--all", () => pipeHint(shell`fleetctl get ${plural()}`));
 }
 
 /** Deletes the named resources. This is not atomic: resources deleted before an error stay deleted. */
@@ -79,7 +79,7 @@ export async function deleteCommand(
 ): Promise<ExitCode> {
   const { fleet: { store }, terminal } = context;
   const { kind, names, dryRun, ignoreNotFound } = options;
-  await reviewChange("Delete", options, afterDeletion, context);
+  await reviewChange("Delete", options, predictAfterDeletion, context);
   let exitCode: ExitCode = EXIT.ok;
   let foundAny = false;
   await runBatch({
@@ -91,7 +91,7 @@ export async function deleteCommand(
     done: async (name, existed) => {
       foundAny ||= existed;
       if (existed && !dryRun) await terminal.out(`${qualifiedName(kind, name)} deleted\n`);
-      if (!existed && !ignoreNotFound) exitCode = await notFound(kind, name, context);
+      if (!existed && !ignoreNotFound) exitCode = await reportNotFound(kind, name, context);
     },
   }, context);
   const { deleteHint } = KINDS[kind];
@@ -102,7 +102,7 @@ export async function deleteCommand(
 /**
  * Predicts a resource after its deletion: a device reappears without its groups and labels, and other kinds are gone.
  */
-function afterDeletion(resource: ResourceOf[ResourceKind]): Device | null {
+function predictAfterDeletion(resource: ResourceOf[ResourceKind]): Device | null {
   if (resource.kind !== "Device") return null;
   const labels = { [DEVICE_ID_LABEL]: resource.metadata.name };
   return { ...resource, metadata: { ...resource.metadata, labels }, spec: { groups: [] } };

@@ -18,7 +18,7 @@ import { JSONPATH, jsonPrinter, yamlStream } from "../../render/output.ts";
 import { note, withProgress } from "../../render/terminal.ts";
 import { kindArgument, type NamedResources, namedTargetOf, outputOption, type OutputOptions } from "../../arguments.ts";
 import { idOfHost } from "../device_lookup.ts";
-import { notFound, tableLayout } from "../listing.ts";
+import { reportNotFound, tableLayout } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { adviceDocument } from "../../../fleet/display/blocks.ts";
 
@@ -37,7 +37,7 @@ export function addDescribe(root: Command, runner: CommandRunner): void {
     .addOption(outputOption(["table", "json", "yaml", "wide", JSONPATH]))
     .addHelpText("after", HELP)
     .action((kind: string, names: string[], options: OutputOptions) =>
-      runner.connected(describeCommand, { ...options, ...namedTargetOf(root, kind, names, { orHostName: true }) })
+      runner.runConnected(describeCommand, { ...options, ...namedTargetOf(root, kind, names, { orHostName: true }) })
     );
 }
 
@@ -94,7 +94,7 @@ async function noteAmbiguity(error: unknown, { terminal }: CommandContext): Prom
 async function explainAbsence(kind: ResourceKind, name: string, context: CommandContext, known?: readonly Device[]) {
   const joins = kind === "Device" ? (await context.fleet.controlPlane(true)).found.joins : undefined;
   if (![joins?.waiting, joins?.returning].some((devices) => devices?.names.includes(name))) {
-    return await notFound(kind, name, context, known);
+    return await reportNotFound(kind, name, context, known);
   }
   await note(context.terminal, `device "${name}" waits for approval: ${shell`fleetctl device approve ${name}`}`);
   return EXIT.notFound;

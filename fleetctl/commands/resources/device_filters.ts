@@ -19,7 +19,7 @@ import {
 import { isUnpatchedSince } from "../../../fleet/devices/patching.ts";
 import { deviceSearch, imageUsers } from "../../../fleet/devices/search.ts";
 import { counted, kebab } from "../../../fleet/display/format.ts";
-import { checked, collectGroups, parseSpanSeconds } from "../../arguments.ts";
+import { collectGroups, decodeArgument, parseSpanSeconds } from "../../arguments.ts";
 import { note, withProgress } from "../../render/terminal.ts";
 import type { CommandContext } from "../../runner.ts";
 
@@ -37,7 +37,7 @@ const FILTERS = ["search", "group", "agentVersion", "image", "package", "unpatch
 
 export function addDeviceFilters(get: Command): Command {
   const search = (text: string, earlier = "") => `${earlier} ${nonEmpty(text)}`;
-  const agentVersion = (text: string) => checked(get, () => version(text, "--agent-version"));
+  const agentVersion = (text: string) => decodeArgument(get, () => version(text, "--agent-version"));
   return get
     .option(
       "--search <text>",
@@ -128,13 +128,13 @@ export async function filterDevices(
     }`;
     if (tooOld > 0) await note(context.terminal, warning);
   }
-  const remaining = image === undefined ? matching : await withImage(matching, image, context);
+  const remaining = image === undefined ? matching : await filterByImage(matching, image, context);
   return filters.package === undefined
     ? { devices: remaining }
-    : await withPackage(remaining, filters.package, context);
+    : await filterByPackage(remaining, filters.package, context);
 }
 
-async function withPackage(
+async function filterByPackage(
   devices: readonly Device[],
   query: PackageQuery,
   { fleet, terminal }: CommandContext,
@@ -152,7 +152,7 @@ async function withPackage(
   return { devices: devices.filter(({ metadata }) => matches.has(metadata.name)), packageVersions: matches };
 }
 
-async function withImage(devices: readonly Device[], image: string, { fleet, terminal }: CommandContext) {
+async function filterByImage(devices: readonly Device[], image: string, { fleet, terminal }: CommandContext) {
   const { found: groups, problem } = await withProgress(terminal, "reading images", () => fleet.imageGroups());
   if (problem !== undefined) throw new FleetError(`Cannot filter by image: ${problem}`, { code: "E_STATE" });
   const { found, unknown } = imageUsers(groups, image);

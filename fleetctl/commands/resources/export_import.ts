@@ -34,7 +34,7 @@ import {
   MOVED_KINDS,
   type MovedResource,
   readExport,
-  renumbered,
+  renumberStatus,
 } from "../../manifest/export_file.ts";
 import { FLEETCTL_PROBLEMS_MAX } from "../../manifest/read_manifest.ts";
 import { note, withProgress } from "../../render/terminal.ts";
@@ -61,7 +61,7 @@ export function addExport(root: Command, runner: CommandRunner): void {
   root.command("export").description("print the fleet's resources, to move them to another store")
     .option("--force", "export even if the fleet has moved to another store, or this store has lost resources")
     .addHelpText("after", HELP)
-    .action((options: ExportOptions) => runner.connected(exportCommand, options));
+    .action((options: ExportOptions) => runner.runConnected(exportCommand, options));
 }
 
 interface ImportOptions extends ChangeOptions {
@@ -78,10 +78,10 @@ export function addImport(root: Command, runner: CommandRunner): void {
     .option("--yes", "do not ask for confirmation")
     .addHelpText("after", HELP)
     .action(async ({ file, ...options }: ImportOptions & { file: string }) => {
-      const bytes = await runner.interruptible(() => runner.world.readInput(file, IMPORT_MAX_BYTES));
+      const bytes = await runner.runInterruptibly(() => runner.world.readInput(file, IMPORT_MAX_BYTES));
       const skipped = new Map<string, string>();
       const onSkipped: OnMalformed = (kind, name, problem) => skipped.set(qualifiedName(kind, name), problem);
-      await runner.connected(importCommand, { ...options, items: readExport(file, bytes, onSkipped), skipped });
+      await runner.runConnected(importCommand, { ...options, items: readExport(file, bytes, onSkipped), skipped });
     });
 }
 
@@ -179,7 +179,7 @@ async function importCommand(
     const pruned = extra.filter(({ kind }) => kind === "FleetDeployment").map(({ name }) => name);
     const deleted = new Set([...await deletedNames(store, "FleetDeployment", signal), ...pruned]);
     const kept = keep ? stored.filter(({ kind, metadata }) => !wanted.has(qualifiedName(kind, metadata.name))) : [];
-    const after = [...asImported(items, stored, fleet.nowMs()), ...kept];
+    const after = [...predictImport(items, stored, fleet.nowMs()), ...kept];
     // If this store is unused, no operator has been working towards its resources, so they are not the state before.
     return await previewTakeover(fleet, { before: fleet.isStoreUnused ? [] : stored, after, deleted });
   });
@@ -262,7 +262,7 @@ async function readStored(context: CommandContext) {
 }
 
 /** The resources as the store would hold them. Each keeps the identity that the file gives it. */
-function asImported(items: readonly MovedResource[], stored: FleetState, nowMs: number): FleetState {
+function predictImport(items: readonly MovedResource[], stored: FleetState, nowMs: number): FleetState {
   const existing = new Map(stored.map((one) => [qualifiedName(one.kind, one.metadata.name), one]));
   const created = { ...PLACEHOLDER_METADATA, creationTimestamp: new Date(nowMs).toISOString() };
   return items.map(({ kind, spec, status, ...given }) => {
@@ -289,10 +289,10 @@ async function importOne<K extends ResourceKind>(store: ResourceStore, item: Mov
     const result = await writeOnce(async () => {
       const written = stored === null
         ? await store.create(kind, item)
-        : await store.replace(kind, inputOver(stored, item), stored.metadata.resourceVersion);
+        : await store.replace(kind, prepareReplacement(stored, item), stored.metadata.resourceVersion);
       if (!written.ok || item.status === undefined) return written;
       const { generation, resourceVersion } = written.resource.metadata;
-      const status = renumbered(item.status, 1, generation);
+      const status = renumberStatus(item.status, 1, generation);
       return sameJson(status, written.resource.status)
         ? written
         : store.replaceStatus(kind, name, status, resourceVersion);
@@ -302,7 +302,10 @@ async function importOne<K extends ResourceKind>(store: ResourceStore, item: Mov
 }
 
 /** Prepares an item to replace a stored resource, by rewriting its identity annotation for the coming generation. */
-function inputOver<K extends ResourceKind>(stored: MaybeReadable<K>, item: MovedResource<K>): ResourceInput<K> {
+function prepareReplacement<K extends ResourceKind>(
+  stored: MaybeReadable<K>,
+  item: MovedResource<K>,
+): ResourceInput<K> {
   if (item.annotations?.[IDENTITY_ANNOTATION] === undefined) return item;
   const identity = resourceIdentity({ ...stored.metadata, annotations: item.annotations, generation: 1 });
   const generation = stored.metadata.generation + (sameJson(stored.spec, item.spec) ? 0 : 1);

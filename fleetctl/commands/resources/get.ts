@@ -34,7 +34,15 @@ import {
   firstDeviceFilter,
 } from "./device_filters.ts";
 import { printContainers } from "./containers.ts";
-import { asDevice, findResources, isSelected, notFound, tableColumns, tableLayout, tableRows } from "../listing.ts";
+import {
+  asDevice,
+  findResources,
+  isSelected,
+  reportNotFound,
+  tableColumns,
+  tableLayout,
+  tableRows,
+} from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { watchCommand } from "./watch.ts";
 import { sortedBySiteAndHost } from "../../../fleet/devices/familiar_names.ts";
@@ -101,13 +109,13 @@ function runList(root: Command, query: GetQuery, runner: CommandRunner): Promise
   if (query.containers && (query.kind !== "Device" || query.output === "name")) {
     root.error("--containers is only for devices, and not for -o name");
   }
-  return query.watch ? runner.untilInterrupted(getAndWatch, query) : runner.connected(getCommand, query);
+  return query.watch ? runner.runUntilInterrupted(getAndWatch, query) : runner.runConnected(getCommand, query);
 }
 
 /** Runs `get --watch`. Unlike `fleetctl watch`, it fails if a named resource does not exist yet. */
 async function getAndWatch(options: GetQuery, context: CommandContext, signal: AbortSignal) {
   const [missing] = options.names.length === 0 ? [] : (await findResources(options, context)).missing;
-  if (missing !== undefined) return await notFound(options.kind, missing, context);
+  if (missing !== undefined) return await reportNotFound(options.kind, missing, context);
   return await watchCommand({ ...options, asGet: true, isWanted: deviceMatcher(options) }, context, signal);
 }
 
@@ -136,7 +144,7 @@ export async function getCommand(query: GetQuery, context: CommandContext): Prom
   if (await fleet.isRestoreHeld()) {
     await note(terminal, "warning: NATS was restored, and statuses may be the backup's until 'fleetctl nats resume'");
   }
-  for (const name of listing.missing) await notFound(query.kind, name, context);
+  for (const name of listing.missing) await reportNotFound(query.kind, name, context);
   return listing.missing.length === 0 ? EXIT.ok : EXIT.notFound;
 }
 

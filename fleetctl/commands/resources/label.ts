@@ -13,7 +13,7 @@ import type { ResourceOf, ResourceStore } from "../../../fleet/ports/resource_st
 import { sameJson } from "../../../fleet/resources/same_json.ts";
 import { inputError } from "../../../lib/program.ts";
 import {
-  checked,
+  decodeArgument,
   kindArgument,
   type NamedResources,
   selectedTargetOf,
@@ -27,7 +27,7 @@ import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts"
 import { retryOnConflict, writeOnce } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { findResources, isSelected, notFound } from "../listing.ts";
+import { findResources, isSelected, reportNotFound } from "../listing.ts";
 
 const HELP = `
 Examples:
@@ -63,7 +63,7 @@ export function addLabel(root: Command, runner: CommandRunner): void {
       const { names = [], edits = [] } = Object.groupBy(words, (word) => /=|-$/.test(word) ? "edits" : "names");
       const target = selectedTargetOf(root, kind, names, flags);
       if (edits.length > 0 === (flags.list === true)) root.error("give either LABEL=VALUE or LABEL-, or --list");
-      return runner.connected(labelCommand, { ...flags, ...target, edits: parseEdits(root, target.kind, edits) });
+      return runner.runConnected(labelCommand, { ...flags, ...target, edits: parseEdits(root, target.kind, edits) });
     });
 }
 
@@ -71,7 +71,7 @@ function parseEdits(command: Command, kind: ResourceKind, words: readonly string
   const edits = new Map<string, string | null>();
   for (const word of words) {
     const [, label = word.slice(0, -1), value = null] = /^(.*?)=(.*)$/s.exec(word) ?? [];
-    checked(command, () => labelsFormat({ [label]: value ?? "" }, "labels"));
+    decodeArgument(command, () => labelsFormat({ [label]: value ?? "" }, "labels"));
     if (edits.has(label)) command.error(`label ${label} is given twice`);
     if (Object.hasOwn(KINDS[kind].forcedLabels?.("") ?? {}, label)) {
       command.error(`label ${label} is set automatically and cannot be changed`);
@@ -85,7 +85,7 @@ async function labelCommand(options: LabelOptions, context: CommandContext): Pro
   const { fleet: { store }, terminal } = context;
   const { kind, selector, edits, dryRun } = options;
   const { found, missing: [missing] } = await findResources(options, context);
-  if (missing !== undefined) return await notFound(kind, missing, context);
+  if (missing !== undefined) return await reportNotFound(kind, missing, context);
   const resources = found.filter((resource) => isSelected(resource, selector));
   if (resources.length === 0) throw new FleetError(`No ${KINDS[kind].singular} matches`, { code: "E_NOT_FOUND" });
   if (options.list) {
@@ -93,10 +93,10 @@ async function labelCommand(options: LabelOptions, context: CommandContext): Pro
     return EXIT.ok;
   }
   // Checks every resource before the first write, so that a refusal does not leave the fleet half labeled.
-  const changing = new Set(resources.filter((resource) => relabeled(resource, options) !== resource));
+  const changing = new Set(resources.filter((resource) => applyLabelEdits(resource, options) !== resource));
   if (kind === "Device" && changing.size > 0) {
     const names = [...changing].map(({ metadata }) => metadata.name);
-    await reviewChange("Label", { ...options, names }, (device) => relabeled(device, options), context);
+    await reviewChange("Label", { ...options, names }, (device) => applyLabelEdits(device, options), context);
   }
   const done = [...edits.values()].every((value) => value === null) ? "unlabeled" : "labeled";
   let exitCode: ExitCode = EXIT.ok;
@@ -110,7 +110,7 @@ async function labelCommand(options: LabelOptions, context: CommandContext): Pro
       const { name } = resource.metadata;
       const outcome = `${changing.has(resource) ? done : "not labeled"}${dryRun ? " (dry run)" : ""}`;
       if (exists) await terminal.out(`${qualifiedName(kind, name)} ${outcome}\n`);
-      else exitCode = await notFound(kind, name, context);
+      else exitCode = await reportNotFound(kind, name, context);
     },
   }, context);
   return exitCode;
@@ -125,7 +125,7 @@ function labelLines({ kind, metadata }: Resource, withName: boolean): string {
  * Returns a resource with the label edits applied. Returns the same object if nothing changes. @throws {FleetError}
  * `E_CONFLICT`, or `E_USAGE` for too many labels
  */
-function relabeled(resource: Resource, { edits, overwrite }: LabelOptions): Resource {
+function applyLabelEdits(resource: Resource, { edits, overwrite }: LabelOptions): Resource {
   const { kind, metadata } = resource;
   const pairs = new Map(Object.entries(metadata.labels ?? {}));
   for (const [label, value] of edits) {
@@ -146,7 +146,7 @@ function relabeled(resource: Resource, { edits, overwrite }: LabelOptions): Reso
 function write(store: ResourceStore, name: string, options: LabelOptions): Promise<boolean> {
   return retryOnConflict("label", store, options.kind, name, async (stored) => {
     if (stored === null) return false;
-    const { labels = {}, resourceVersion } = relabeled(stored, options).metadata;
+    const { labels = {}, resourceVersion } = applyLabelEdits(stored, options).metadata;
     const written = await writeOnce(() => store.replaceLabels(options.kind, name, labels, resourceVersion));
     return written !== "unknown" && written.ok ? true : "retry";
   });

@@ -36,7 +36,7 @@ import { renderDescription } from "../../render/description.ts";
 import { parsePath, type Path, valueText } from "../../render/jsonpath.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { isSelected, notFound } from "../listing.ts";
+import { isSelected, reportNotFound } from "../listing.ts";
 
 /** Largest `--timeout` of `fleetctl wait`, in s: two weeks, well within what a timer can hold. */
 const WAIT_TIMEOUT_MAX_S = 1_209_600;
@@ -82,7 +82,7 @@ export function addWait(root: Command, runner: CommandRunner): void {
       if (flags.for.length > 1 && wants(flags, "delete")) {
         root.error("--for delete cannot be combined with another --for");
       }
-      return runner.connected(waitCommand, { ...flags, ...target, timeoutS: takeTimeout(root) });
+      return runner.runConnected(waitCommand, { ...flags, ...target, timeoutS: takeTimeout(root) });
     });
 }
 
@@ -125,7 +125,7 @@ export async function waitCommand(
   const waiter = new Waiter(options, context);
   try {
     for await (const event of watchResources(context.fleet.store, kind, ending.signal)) {
-      const exitCode = await waiter.see(event);
+      const exitCode = await waiter.handleEvent(event);
       if (exitCode !== undefined) return exitCode;
       if (timeoutS === 0 && event.kind === "current") break;
     }
@@ -134,7 +134,7 @@ export async function waitCommand(
     ending.abort();
   }
   signal.throwIfAborted();
-  return await waiter.timedOut();
+  return await waiter.reportTimeout();
 }
 
 type Resource = ResourceOf[ResourceKind];
@@ -164,7 +164,7 @@ class Waiter {
    *
    * @returns the exit code once the wait is over
    */
-  async see(event: ResourceEvent<ResourceKind>): Promise<ExitCode | undefined> {
+  async handleEvent(event: ResourceEvent<ResourceKind>): Promise<ExitCode | undefined> {
     const { kind, selector } = this.#options;
     if (event.kind === "current") {
       this.#hasListed = true;
@@ -186,7 +186,7 @@ class Waiter {
     return this.#hasListed ? await this.#judge([name]) : undefined;
   }
 
-  async timedOut(): Promise<ExitCode> {
+  async reportTimeout(): Promise<ExitCode> {
     const { terminal } = this.#context;
     const { kind } = this.#options;
     const shown = [...this.#open].slice(0, FLEETCTL_PROBLEMS_MAX);
@@ -209,7 +209,7 @@ class Waiter {
     this.#hasPicked = true;
     for (const name of names) {
       const { resource, text } = this.#open.get(name) ?? {};
-      if (resource === undefined && mustExist) return await notFound(kind, name, this.#context);
+      if (resource === undefined && mustExist) return await reportNotFound(kind, name, this.#context);
       const outdated = resource && whyOutdated?.(resource);
       const verdicts: Verdict[] = outdated !== undefined
         ? [{ state: "waiting", text: outdated }]
@@ -361,12 +361,12 @@ function judgeGoal(goal: Goal, resource: ResourceOf[ResourceKind] | undefined): 
   }
   const found = status?.conditions?.find(({ type }) => type === goal.type);
   const text = found ? `${found.type} is ${found.status}: ${found.message}` : `it has no condition ${goal.type}`;
-  const isHeld = isReadyGoal(goal) && isBlocked(resource);
+  const isRolloutBlocked = isReadyGoal(goal) && isBlocked(resource);
   const stalled = status?.conditions?.find(({ type }) => type === "Stalled");
-  if (stalled !== undefined && isReadyGoal(goal) && !isHeld) {
+  if (stalled !== undefined && isReadyGoal(goal) && !isRolloutBlocked) {
     return verdict(false, stalled.message, true);
   }
   // The `Stalled` condition exists only while it is true, so its absence counts as `False`.
   const absent = goal.type === "Stalled" ? "False" : undefined;
-  return verdict((found?.status ?? absent) === goal.status, text, hasEnded || isHeld);
+  return verdict((found?.status ?? absent) === goal.status, text, hasEnded || isRolloutBlocked);
 }

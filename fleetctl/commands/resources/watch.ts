@@ -41,7 +41,7 @@ export function addWatch(root: Command, runner: CommandRunner): void {
     .addOption(selectorOption()).addOption(outputOption(WATCH_FORMATS))
     .addHelpText("after", HELP)
     .action((kind: string, names: string[], options: ListOptions) =>
-      runner.untilInterrupted(watchCommand, { ...options, ...namedResources(root, kind, names) })
+      runner.runUntilInterrupted(watchCommand, { ...options, ...namedResources(root, kind, names) })
     );
 }
 
@@ -77,7 +77,7 @@ export async function watchCommand(
     printJson?.(resource) ??
       (output === "yaml" ? `---\n${yamlText(resource)}` : nameLines(kind, [resource.metadata.name]));
   try {
-    for await (const change of changes(fleet.store, options, signal)) {
+    for await (const change of watchChanges(fleet.store, options, signal)) {
       if (output === "json" && !asGet) await terminal.out(printableJsonLine(change));
       else if (change.event === "malformed") {
         await note(terminal, `warning: ${qualifiedName(kind, change.name)} cannot be read: ${change.problem}`);
@@ -105,7 +105,7 @@ function withFollowedStatuses(context: CommandContext, { names }: NamedResources
 }
 
 /** Yields each change to the selected resources once, although the store lists everything again after a reconnect. */
-async function* changes(
+async function* watchChanges(
   store: ResourceStore,
   { kind, names, selector, isWanted = () => true }: WatchOptions,
   signal: AbortSignal,
@@ -187,7 +187,7 @@ class ChangeTable<K extends ResourceKind> {
     const layout = tableLayout(output, terminal);
     const grid = gridOf(columns, rows, layout.width);
     this.#measures = measure(grid).map((now, index) =>
-      grown(now, this.#measures[index], WIDTHS_MIN[grid.columns[index]?.title ?? ""])
+      widenMeasure(now, this.#measures[index], WIDTHS_MIN[grid.columns[index]?.title ?? ""])
     );
     const places = placeColumns(this.#measures, layout.width);
     // On a terminal, a longer value can push a column out, which the old header would still name.
@@ -198,7 +198,7 @@ class ChangeTable<K extends ResourceKind> {
   }
 }
 
-function grown(now: Measure, before: Measure = now, minChars = 0): Measure {
+function widenMeasure(now: Measure, before: Measure = now, minChars = 0): Measure {
   return {
     ...now,
     widestChars: Math.max(now.widestChars, before.widestChars, minChars),

@@ -8,17 +8,17 @@ import { type Architecture, ARCHITECTURES, version } from "../../../contracts/co
 import { type OciReference, ociReferenceText, parseOciReference } from "../../../contracts/releases/oci_reference.ts";
 import { printable, printableJson } from "../../../lib/printable.ts";
 import { inspectAsDevice, pushAgents, type RegistryOptions } from "../../artifacts/publish.ts";
-import { pinnedUrl, plannedArtifacts, pushPlan, readPushFile } from "../../artifacts/push_plan.ts";
+import { pinnedUrl, plannedArtifacts, planPush, readPushFile } from "../../artifacts/push_plan.ts";
 import {
   inspectionProblem,
-  type Pushed,
+  type PushedRelease,
   releaseArtifacts,
   renderInspection,
   renderPushed,
 } from "../../artifacts/render_artifact.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { note, withProgress } from "../../render/terminal.ts";
-import { checked, outputOption, type OutputOptions } from "../../arguments.ts";
+import { decodeArgument, outputOption, type OutputOptions } from "../../arguments.ts";
 import type { CommandRunner, FleetctlWorld } from "../../runner.ts";
 
 /** Maximum number of files per push: one for each architecture. */
@@ -76,7 +76,7 @@ export function addArtifact(root: Command, runner: CommandRunner): void {
     .addHelpText("after", INSPECT_HELP)
     .action((reference: string, options: InspectOptions) => {
       if (!/^(?:oci|https):\/\//.test(reference)) artifact.error("the reference must start with oci:// or https://");
-      return runner.standalone(inspectCommand, { ...options, reference });
+      return runner.runStandalone(inspectCommand, { ...options, reference });
     });
 }
 
@@ -93,8 +93,8 @@ function addPush(artifact: Command, runner: CommandRunner): void {
     if (files.length === 0 || files.length > PUSH_FILES_MAX) {
       push.error(`expected 1 to ${PUSH_FILES_MAX} files, one per architecture, but got ${files.length}`);
     }
-    const agentVersion = checked(push, () => version(options.agentVersion, "--agent-version"));
-    return runner.standalone(pushCommand, { ...options, files, reference, agentVersion });
+    const agentVersion = decodeArgument(push, () => version(options.agentVersion, "--agent-version"));
+    return runner.runStandalone(pushCommand, { ...options, files, reference, agentVersion });
   });
 }
 
@@ -129,15 +129,17 @@ async function pushCommand(options: PushOptions, world: FleetctlWorld): Promise<
   const { terminal } = world;
   const { reference, agentVersion: version, arch = [], output } = options;
   const files = await withProgress(terminal, "reading", () => Promise.all(options.files.map(readPushFile)));
-  const plan = pushPlan(files, version, arch);
+  const plan = planPush(files, version, arch);
   const result = await pushAgents(reference, plan, options, world);
   const artifacts = plannedArtifacts(plan, () => pinnedUrl(reference, plan));
-  const pushed: Pushed = { reference: ociReferenceText(reference), version, plan, result, artifacts };
+  const pushed: PushedRelease = { reference: ociReferenceText(reference), version, plan, result, artifacts };
   await terminal.out(output === "json" ? printableJson(pushedJson(pushed)) : renderPushed(pushed, terminal));
   return EXIT.ok;
 }
 
-function pushedJson({ reference, version, plan, result: { digest, unchanged, sent }, artifacts }: Pushed): unknown {
+function pushedJson(
+  { reference, version, plan, result: { digest, unchanged, sent }, artifacts }: PushedRelease,
+): unknown {
   const paths = new Set(plan.agents.filter(({ file }) => sent.has(file.sha256)).map(({ file }) => file.path));
   return { reference, digest, mediaType: plan.top.mediaType, version, unchanged, sent: [...paths], artifacts };
 }

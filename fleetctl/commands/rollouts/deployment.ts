@@ -22,7 +22,7 @@ import { EXIT, type ExitCode } from "../../errors.ts";
 import { note, withProgress } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { addFromCompose } from "./from_compose.ts";
-import { isSelected, notFound, printTargets } from "../listing.ts";
+import { isSelected, printTargets, reportNotFound } from "../listing.ts";
 import { addRolloutCommands } from "./rollout_commands.ts";
 import { addSkipWindow } from "./skip_window.ts";
 
@@ -48,7 +48,7 @@ export function addDeployment(root: Command, runner: CommandRunner): void {
   addDevicesCommand(deployment, "FleetDeployment", DEPLOYMENT_PHASE_NAMES)
     .addHelpText("after", DEVICES_HELP)
     .action((name: string, options: DevicesOptions) =>
-      runner.connected(deploymentDevicesCommand, { ...options, name })
+      runner.runConnected(deploymentDevicesCommand, { ...options, name })
     );
   addFromCompose(deployment, runner);
 }
@@ -57,7 +57,7 @@ export async function deploymentDevicesCommand(options: DevicesOptions, context:
   const { fleet, terminal } = context;
   const { name, phase, selector } = options;
   const deployment = await fleet.store.get("FleetDeployment", name);
-  if (deployment === null) return await notFound("FleetDeployment", name, context);
+  if (deployment === null) return await reportNotFound("FleetDeployment", name, context);
   const { generation, uid } = resourceIdentity(deployment.metadata);
   const { devices, found, problem } = await withProgress(terminal, "reading devices", async () => ({
     devices: byName(await fleet.store.list("Device")),

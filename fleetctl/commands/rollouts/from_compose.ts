@@ -7,7 +7,7 @@ import { type Command, InvalidArgumentError } from "commander";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { counted } from "../../../fleet/display/format.ts";
 import { printable } from "../../../lib/printable.ts";
-import { checkedName, collect, collectGroups } from "../../arguments.ts";
+import { collect, collectGroups, parseResourceName } from "../../arguments.ts";
 import { convertCompose, type ConvertOptions } from "../../compose/convert.ts";
 import { type Finding, pathText, waiversOf } from "../../compose/findings.ts";
 import { EXTENSION_KEY } from "../../compose/manifest_fields.ts";
@@ -48,7 +48,7 @@ export function addFromCompose(deployment: Command, runner: CommandRunner): void
     .requiredOption(
       "--name <name>",
       "the deployment's name; required",
-      (name) => checkedName(command, "FleetDeployment", name),
+      (name) => parseResourceName(command, "FleetDeployment", name),
     )
     .option(
       "--group <group>",
@@ -70,7 +70,7 @@ export function addFromCompose(deployment: Command, runner: CommandRunner): void
     )
     .addHelpText("after", HELP)
     .action((files: string[], options: Omit<ConvertOptions, "files">) =>
-      runner.standalone(fromComposeCommand, { ...options, files })
+      runner.runStandalone(fromComposeCommand, { ...options, files })
     );
 }
 

@@ -10,7 +10,7 @@ import type { ExitCode } from "../../errors.ts";
 import { listEnvelope } from "../../render/output.ts";
 import { withProgress } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { notFound, printTargets } from "../listing.ts";
+import { printTargets, reportNotFound } from "../listing.ts";
 import { addReleaseCreate } from "./release_create.ts";
 import { addRolloutCommands } from "./rollout_commands.ts";
 
@@ -40,13 +40,15 @@ export function addRelease(root: Command, runner: CommandRunner): void {
   addRolloutCommands(release, "AgentRelease", runner);
   addDevicesCommand(release, "AgentRelease", RELEASE_PHASE_NAMES)
     .addHelpText("after", DEVICES_HELP)
-    .action((name: string, options: DevicesOptions) => runner.connected(releaseDevicesCommand, { ...options, name }));
+    .action((name: string, options: DevicesOptions) =>
+      runner.runConnected(releaseDevicesCommand, { ...options, name })
+    );
 }
 
 async function releaseDevicesCommand(options: DevicesOptions, context: CommandContext): Promise<ExitCode> {
   const { fleet: { store }, terminal } = context;
   const { name, phase, selector } = options;
-  if (await store.get("AgentRelease", name) === null) return await notFound("AgentRelease", name, context);
+  if (await store.get("AgentRelease", name) === null) return await reportNotFound("AgentRelease", name, context);
   const all = await withProgress(terminal, "reading devices", () => store.list("Device"));
   const targets = devicesInPhase(all, name, phase, selector)
     .map((device) => ({ deviceId: device.metadata.name, device }));

@@ -15,7 +15,7 @@ import { counted } from "../../../fleet/display/format.ts";
 import type { Labels } from "../../../fleet/resources/kind.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { inputError } from "../../../lib/program.ts";
-import { checkedName, collectGroups, parseSelector, parseSpanSeconds } from "../../arguments.ts";
+import { collectGroups, parseResourceName, parseSelector, parseSpanSeconds } from "../../arguments.ts";
 import { checkPublished, pushAgents, type RegistryOptions } from "../../artifacts/publish.ts";
 import { pinnedUrl, plannedArtifacts, type PushPlan } from "../../artifacts/push_plan.ts";
 import { registryCaFile } from "../../artifacts/registry_access.ts";
@@ -25,7 +25,7 @@ import { impactText, releasePreviewLines } from "../../changes/preview.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange } from "../../changes/question.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { decodeManifest, type ManifestInput } from "../../manifest/decode_manifest.ts";
-import { indentedLines } from "../../render/description.ts";
+import { indentLines } from "../../render/description.ts";
 import { yamlText } from "../../render/output.ts";
 import { note, say, withProgress } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner, FleetctlWorld } from "../../runner.ts";
@@ -74,7 +74,7 @@ interface CreateRequest extends CreateOptions, Publication {
 export function addReleaseCreate(release: Command, runner: CommandRunner): void {
   const create = release.command("create");
   create.description("publish the agent builds of a release folder, and roll them out")
-    .argument("<name>", "release name", (name) => checkedName(create, "AgentRelease", name))
+    .argument("<name>", "release name", (name) => parseResourceName(create, "AgentRelease", name))
     .requiredOption("--from <folder>", "the release folder, such as dist/release; required")
     .requiredOption(
       "--to <address>",
@@ -104,10 +104,14 @@ export function addReleaseCreate(release: Command, runner: CommandRunner): void 
       if (!/^(?:oci|https):\/\//.test(to)) create.error("--to must start with oci:// or https://");
       if (print && group === undefined) create.error("--print needs --group, because it reads no stored release");
       const read = () => withProgress(world.terminal, `reading ${from}`, () => readReleaseFolder(from));
-      const folder = await runner.interruptible(read);
-      const request = { ...options, name, ...(to.startsWith("oci:") ? inRegistry : onHost)(folder, to) };
-      if (print) return await runner.standalone(printCommand, request);
-      await runner.connected((_, context) => {
+      const folder = await runner.runInterruptibly(read);
+      const request = {
+        ...options,
+        name,
+        ...(to.startsWith("oci:") ? planRegistryPublication : planHostPublication)(folder, to),
+      };
+      if (print) return await runner.runStandalone(printCommand, request);
+      await runner.runConnected((_, context) => {
         // Devices that have joined trust the fleet's CA for downloads, so the check of the download does too.
         const caFile = registryCaFile(options.registryCaFile, world.environment) ?? runner.settings?.caFile;
         return createCommand({ ...request, ...defined({ registryCaFile: caFile }) }, context, world);
@@ -125,7 +129,7 @@ function parseSoak(text: string): number {
  * Plans the publication of a release folder in an OCI registry. The tag is the version, unless the address has a tag.
  * If the folder has both build types, the compiled agents get that tag, and the script gets it with `-script` added.
  */
-function inRegistry({ builds, version }: ReleaseFolder, address: string): Publication {
+function planRegistryPublication({ builds, version }: ReleaseFolder, address: string): Publication {
   const [, repository, tag] = /^(oci:\/\/[^/]*\/[^:@]+?)\/*(?::([^/]+))?$/.exec(address) ?? [];
   if (repository === undefined) {
     throw inputError("Cannot use --to: it must be oci://HOST/REPOSITORY, with or without a tag");
@@ -141,7 +145,7 @@ function inRegistry({ builds, version }: ReleaseFolder, address: string): Public
   return { version, artifacts, pushes };
 }
 
-function onHost({ builds, path, version }: ReleaseFolder, address: string): Publication {
+function planHostPublication({ builds, path, version }: ReleaseFolder, address: string): Publication {
   // A token in the query stays at the end.
   const [, base, query] = /^([^?]*?)\/*(\?.*|)$/s.exec(address) ?? [];
   const artifacts = builds.flatMap(({ plan }) =>
@@ -203,7 +207,7 @@ async function review(
   const { groups, impact, results: [result] } = await readPreview([input], context);
   if (result === undefined || result.action === "unchanged") return;
   const lines = releasePreviewLines(result, impact, terminal.paint);
-  await say(terminal, `${qualifiedName(input.kind, input.name)}\n${indentedLines(lines)}`);
+  await say(terminal, `${qualifiedName(input.kind, input.name)}\n${indentLines(lines)}`);
   for (const text of misspelledGroups(group, groups)) await note(terminal, `warning: ${text}`);
   if (yes) return;
   // A downgrade needs confirmation, because one mistyped group hands every device to an older release.

@@ -14,7 +14,13 @@ import { pendingRemoval, removalId } from "../../../fleet/deployments/removal.ts
 import type { ResourceStore, StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
 import { printable, printableJson } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
-import { checkedName, type NamedResources, namedResources, outputOption, type OutputOptions } from "../../arguments.ts";
+import {
+  type NamedResources,
+  namedResources,
+  outputOption,
+  type OutputOptions,
+  parseResourceName,
+} from "../../arguments.ts";
 import { effectiveStarts, predictChange, reviewChange, withSpec } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { removalText } from "../../changes/preview.ts";
@@ -28,12 +34,12 @@ import {
 import { type RolloutStart, startLines, whyStopped } from "../../changes/rollout_preview.ts";
 import { changeFields, retryOnConflict, writeOnce } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
-import { indentedLines, renderDescription } from "../../render/description.ts";
+import { indentLines, renderDescription } from "../../render/description.ts";
 import { yamlStream } from "../../render/output.ts";
 import { note, say } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { addRolloutHistory } from "../history_commands.ts";
-import { notFound } from "../listing.ts";
+import { reportNotFound } from "../listing.ts";
 import { addUndo } from "./undo.ts";
 
 /** The spec field that each command sets. Only that field is written, so that fields from a newer version survive. */
@@ -56,8 +62,8 @@ interface Named {
 export function addRolloutCommands(parent: Command, kind: StagedKind, runner: CommandRunner): void {
   const { attemptNoun, contentNoun, exampleName, noun } = STAGED[kind];
   const example = (verb: string) => `  fleetctl ${noun} ${verb} ${exampleName}`;
-  const named = (command: string) =>
-    parent.command(command).argument("<name>", `${noun} name`, (name) => checkedName(parent, kind, name));
+  const addNamedCommand = (command: string) =>
+    parent.command(command).argument("<name>", `${noun} name`, (name) => parseResourceName(parent, kind, name));
   const descriptions = {
     pause: `stop the rollout; ${attemptNoun}s that have started still finish`,
     resume: `continue a paused ${noun}`,
@@ -68,7 +74,7 @@ export function addRolloutCommands(parent: Command, kind: StagedKind, runner: Co
       .argument("<names...>", `${noun} names`)
       .addHelpText("after", `\nExamples:\n${example(change)} --dry-run  show the effect on devices\n${example(change)}`)
       .action((given: string[], options: ChangeOptions) =>
-        runner.connected(changeRolloutCommand, {
+        runner.runConnected(changeRolloutCommand, {
           ...options,
           names: namedResources(parent, noun, given).names,
           kind,
@@ -82,10 +88,10 @@ it is rolling out. To wait for the result, use 'fleetctl wait'.
 
 Examples:
 ${example("status")}`;
-  named("status").description(`show a ${noun}'s progress; the exit code says whether it is done`)
+  addNamedCommand("status").description(`show a ${noun}'s progress; the exit code says whether it is done`)
     .addOption(outputOption(["table", "json", "yaml"]))
     .addHelpText("after", statusHelp)
-    .action((name: string, options: OutputOptions) => runner.connected(statusCommand, { ...options, kind, name }));
+    .action((name: string, options: OutputOptions) => runner.runConnected(statusCommand, { ...options, kind, name }));
   const proceedHelp = `
 A rollout holds itself when a canary fails, or when too many devices fail or go offline. This command
 makes the rollout ignore the failures so far and continue. New failures hold the rollout again.
@@ -95,11 +101,11 @@ Examples:
 ${example("proceed")} --dry-run  show the hold that you would override
 ${example("proceed")}`;
   const orRemoval = kind === "FleetDeployment" ? ", or confirm the removal of its containers" : "";
-  addChangeOptions(named("proceed"))
+  addChangeOptions(addNamedCommand("proceed"))
     .description(`continue a held ${noun} despite its failures${orRemoval}`)
     .addHelpText("after", proceedHelp)
-    .action((name: string, options: ChangeOptions) => runner.connected(proceedCommand, { ...options, kind, name }));
-  addUndo(named("undo"), kind, runner);
+    .action((name: string, options: ChangeOptions) => runner.runConnected(proceedCommand, { ...options, kind, name }));
+  addUndo(addNamedCommand("undo"), kind, runner);
   addRolloutHistory(parent, kind, runner);
 }
 
@@ -122,11 +128,11 @@ export async function changeRolloutCommand(
   let exitCode: ExitCode = EXIT.ok;
   for (const name of new Set(names)) {
     if (dryRun) {
-      if (await store.get(kind, name) === null) exitCode = await notFound(kind, name, context);
+      if (await store.get(kind, name) === null) exitCode = await reportNotFound(kind, name, context);
       continue;
     }
     const result = await changeRollout(store, kind, name, change);
-    if (result === null) exitCode = await notFound(kind, name, context);
+    if (result === null) exitCode = await reportNotFound(kind, name, context);
     else {
       await terminal.out(`${qualifiedName(kind, name)} ${resultText(change, result)}\n`);
       const start = starts.find((one) => one.kind === kind && one.name === name);
@@ -214,7 +220,7 @@ async function statusCommand(
 ): Promise<ExitCode> {
   const { fleet, terminal } = context;
   const resource = await fleet.store.get(kind, name);
-  if (resource === null) return await notFound(kind, name, context);
+  if (resource === null) return await reportNotFound(kind, name, context);
   const { description, progress } = await progressOf(resource, fleet);
   const document = { ...description.data, advice: description.advice.map(adviceDocument) };
   if (output === "table") await terminal.out(renderDescription(description, terminal));
@@ -229,9 +235,9 @@ async function proceedCommand(
   const { dryRun, kind, name } = options;
   const { fleet: { store }, terminal } = context;
   const report = (text: string, lines: readonly string[] = []) =>
-    say(terminal, `${qualifiedName(kind, name)} ${text}\n${indentedLines(lines)}`).then(() => EXIT.ok);
+    say(terminal, `${qualifiedName(kind, name)} ${text}\n${indentLines(lines)}`).then(() => EXIT.ok);
   const seen = await store.get(kind, name);
-  if (seen === null) return await notFound(kind, name, context);
+  if (seen === null) return await reportNotFound(kind, name, context);
   const resume = shell`fleetctl ${STAGED[kind].noun} resume ${name}`;
   const paused = seen.spec.paused ? `; it is paused until you run: ${resume}` : "";
   const removal = seen.kind === "FleetDeployment" ? pendingRemoval(seen) : undefined;
@@ -249,7 +255,7 @@ async function proceedCommand(
     await confirmChange(`Proceed ${effect}?`, lines, terminal);
   }
   return await retryOnConflict("proceed with", store, kind, name, async (stored): Promise<ExitCode | "retry"> => {
-    if (stored === null) return await notFound(kind, name, context);
+    if (stored === null) return await reportNotFound(kind, name, context);
     if (stored.spec.acknowledgedHold !== hold.id) {
       if (stored.status?.rollout?.hold?.id !== hold.id) {
         throw conflictError("proceed with", kind, name, "its hold has changed");
@@ -282,7 +288,7 @@ async function proceedWithRemoval(
     if (resourceIdentity(metadata).generation === generation) return { acknowledgedHold };
     throw conflictError("proceed with", kind, name, "it has just been edited");
   });
-  if (result === null) return await notFound(kind, name, context);
+  if (result === null) return await reportNotFound(kind, name, context);
   await terminal.out(`${subject} proceeds to ${effect}\n`);
   return EXIT.ok;
 }

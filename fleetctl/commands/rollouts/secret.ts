@@ -16,10 +16,10 @@ import { holdRule } from "../../../fleet/rollout/holds.ts";
 import { secretText, withoutValues } from "../../../fleet/secrets/catalog.ts";
 import { deleted, undone } from "../../../fleet/secrets/secret_store.ts";
 import { printableJson } from "../../../lib/printable.ts";
-import { checked, outputOption, type OutputOptions } from "../../arguments.ts";
+import { decodeArgument, outputOption, type OutputOptions } from "../../arguments.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange, requireConfirmation } from "../../changes/question.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
-import { indentedLines } from "../../render/description.ts";
+import { indentLines } from "../../render/description.ts";
 import { renderTable } from "../../render/table.ts";
 import { note, say, sayAside, withProgress } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
@@ -82,7 +82,7 @@ type Change = ChangeOptions & {
 export function addSecret(root: Command, runner: CommandRunner): void {
   const secret = root.command("secret").description("set, list or delete secrets and registry logins")
     .addHelpText("after", HELP);
-  const changing = (name: string, description: string, help: string) =>
+  const addChangeCommand = (name: string, description: string, help: string) =>
     addChangeOptions(
       // Commander would quote an excess argument, which is probably the value.
       secret.command(name).description(description).argument("[name]", "the secret's name").allowExcessArguments()
@@ -96,7 +96,7 @@ export function addSecret(root: Command, runner: CommandRunner): void {
   const changeOf = (command: Command, flags: Flags): Change => (
     { ...flags, ref: refOf(command, flags), timeoutS: flags.wait ? takeTimeout(root) : undefined }
   );
-  changing("set", "set a secret or a registry login for a group or a device", SET_HELP).addOption(waitOption())
+  addChangeCommand("set", "set a secret or a registry login for a group or a device", SET_HELP).addOption(waitOption())
     .option("--username <name>", "the user name of a registry login; the value is that user's password")
     .option("--from-file <file>", "read the value from this file")
     .option(
@@ -108,18 +108,18 @@ export function addSecret(root: Command, runner: CommandRunner): void {
       if ((change.ref.type === "login") !== (flags.username !== undefined)) {
         command.error("a registry login needs both --registry and --username");
       }
-      const value = await runner.interruptible(() => readValue(flags, runner.world));
-      await runner.connected(setCommand, { ...change, value });
+      const value = await runner.runInterruptibly(() => readValue(flags, runner.world));
+      await runner.runConnected(setCommand, { ...change, value });
     });
   secret.command("list").description(
     "list secrets and registry logins, and count the devices that still use an earlier value",
   )
     .addOption(outputOption(["table", "json", "wide"])).addHelpText("after", LIST_HELP)
-    .action((options: OutputOptions) => runner.connected(listCommand, options));
-  changing("undo", "roll back to the last stable value", UNDO_HELP).addOption(waitOption())
-    .action((_name, flags: Flags, command: Command) => runner.connected(undoCommand, changeOf(command, flags)));
-  changing("delete", "delete a secret or a registry login", DELETE_HELP)
-    .action((_name, flags: Flags, command: Command) => runner.connected(deleteCommand, changeOf(command, flags)));
+    .action((options: OutputOptions) => runner.runConnected(listCommand, options));
+  addChangeCommand("undo", "roll back to the last stable value", UNDO_HELP).addOption(waitOption())
+    .action((_name, flags: Flags, command: Command) => runner.runConnected(undoCommand, changeOf(command, flags)));
+  addChangeCommand("delete", "delete a secret or a registry login", DELETE_HELP)
+    .action((_name, flags: Flags, command: Command) => runner.runConnected(deleteCommand, changeOf(command, flags)));
 }
 
 function refOf(command: Command, { device, group, registry, username }: Flags): SecretRef {
@@ -127,7 +127,7 @@ function refOf(command: Command, { device, group, registry, username }: Flags): 
   if (excess.length > 0) command.error("too many arguments; a value comes from a file, standard input or a prompt");
   if ((name === undefined) === (registry === undefined)) command.error("give either a secret's name or --registry");
   if ((group ?? device) === undefined) command.error("give either --group or --device");
-  return checked(command, () => {
+  return decodeArgument(command, () => {
     if (username !== undefined) registryUser(username, "--username");
     return defined({
       type: registry === undefined ? "secret" : "login",
@@ -152,9 +152,9 @@ async function setCommand(
     // The value is unchanged, but the command still waits: a pipeline that is run again must not succeed with the value
     // that made it fail.
     const { using } = (await readPreview(secret, context)).deployments;
-    return await untilReady(using, new Map(), options, context, signal);
+    return await waitUntilReady(using, new Map(), options, context, signal);
   }
-  const unknown = await unknownOwner(ref, context) ?? await unknownRegistry(ref, context);
+  const unknown = await unknownOwnerWarning(ref, context) ?? await unknownRegistryWarning(ref, context);
   if (unknown !== undefined) await note(terminal, `warning: ${unknown}`);
   return await review("set", next, replace, options, context, signal);
 }
@@ -163,7 +163,7 @@ async function setCommand(
  * Returns a warning if a secret's device or group is unknown, which is often a typo. It is not an error, because a
  * value may be set before its devices exist.
  */
-async function unknownOwner({ device, group = "" }: SecretRef, { fleet: { store } }: CommandContext) {
+async function unknownOwnerWarning({ device, group = "" }: SecretRef, { fleet: { store } }: CommandContext) {
   if (device !== undefined) {
     return await store.get("Device", device) ? undefined : `there is no device ${device} yet${hostNameHint(device)}`;
   }
@@ -177,7 +177,7 @@ async function unknownOwner({ device, group = "" }: SecretRef, { fleet: { store 
  * Returns a warning if no image uses a login's registry. A login under another spelling of its registry, such as
  * `index.docker.io`, would never be delivered.
  */
-async function unknownRegistry({ name, type }: SecretRef, { fleet: { store } }: CommandContext) {
+async function unknownRegistryWarning({ name, type }: SecretRef, { fleet: { store } }: CommandContext) {
   if (type !== "login") return undefined;
   const containers = (await store.list("FleetDeployment")).flatMap(({ spec }) => spec.podmanV0.containers);
   return containers.some(({ image }) => registryOf(image) === name) ? undefined : `no image begins with ${name}/ yet`;
@@ -186,7 +186,7 @@ async function unknownRegistry({ name, type }: SecretRef, { fleet: { store } }: 
 async function undoCommand(options: Change, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {
   const { secrets } = context.fleet;
   const { replace, secret } = await secrets.open(options.ref);
-  if (secret.versions.length === 0) return await notSet(options.ref, context);
+  if (secret.versions.length === 0) return await reportNotSet(options.ref, context);
   const next = undone(secret, await secrets.goodVersions(), stampOf(context));
   if (next.versions.length === 0) {
     const text = `the ${secretText(options.ref)} has no earlier value, so this undo removes it, also from the devices`;
@@ -197,11 +197,11 @@ async function undoCommand(options: Change, context: CommandContext, signal: Abo
 
 async function deleteCommand(options: Change, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {
   const { replace, secret } = await context.fleet.secrets.open(options.ref);
-  if (secret.versions.length === 0) return await notSet(options.ref, context);
+  if (secret.versions.length === 0) return await reportNotSet(options.ref, context);
   return await review("delete", deleted(secret, stampOf(context)), replace, options, context, signal);
 }
 
-async function notSet(ref: SecretRef, { terminal }: CommandContext): Promise<ExitCode> {
+async function reportNotSet(ref: SecretRef, { terminal }: CommandContext): Promise<ExitCode> {
   await note(terminal, `there is no ${secretText(ref)}; 'fleetctl secret list' shows what is set`);
   return EXIT.notFound;
 }
@@ -226,12 +226,12 @@ async function review(
     if (dryRun) {
       await say(
         terminal,
-        `${action} (dry run)\n${indentedLines(lines.length > 0 ? lines : ["no device would change"])}`,
+        `${action} (dry run)\n${indentLines(lines.length > 0 ? lines : ["no device would change"])}`,
       );
       return EXIT.ok;
     }
     if (touchesDevices) {
-      await sayAside(terminal, indentedLines(lines));
+      await sayAside(terminal, indentLines(lines));
       requireConfirmation(action, "it is in use", options, terminal);
       await confirmChange(`${action}?`, [], terminal);
     }
@@ -239,11 +239,11 @@ async function review(
   const awaited = wait ? preview?.deployments : undefined;
   const marks = new Map<string, string>();
   for (const name of awaited?.restarting ?? []) {
-    marks.set(name, markOf((await fleet.store.get("FleetDeployment", name))?.status, ref));
+    marks.set(name, statusFingerprint((await fleet.store.get("FleetDeployment", name))?.status, ref));
   }
   await write(next);
   await terminal.out(`${secretText(ref)} ${DONE[verb]}\n`);
-  return awaited === undefined ? EXIT.ok : await untilReady(awaited.using, marks, options, context, signal);
+  return awaited === undefined ? EXIT.ok : await waitUntilReady(awaited.using, marks, options, context, signal);
 }
 
 function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): Promise<Preview> {
@@ -257,7 +257,7 @@ function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): P
  * Returns a fingerprint of a deployment's status that changes once the operator has seen a secret's new value. A
  * group's new value restarts the rollout. A device's new value may only change the counts of the running rollout.
  */
-function markOf(status: FleetDeploymentStatus | undefined, { device }: SecretRef): string {
+function statusFingerprint(status: FleetDeploymentStatus | undefined, { device }: SecretRef): string {
   return [status?.rollout?.startedAt, ...device === undefined ? [] : [status?.ready, status?.waiting]].join();
 }
 
@@ -272,9 +272,9 @@ function isTryingAgain({ failed, rollout }: FleetDeploymentStatus): boolean {
 /**
  * Waits until the named deployments are ready with a secret's new value.
  *
- * @param marks The {@link markOf} of each deployment before the change. An entry is removed once its mark differs
+ * @param marks The {@link statusFingerprint} of each deployment before the change. An entry is removed once its mark differs
  */
-async function untilReady(
+async function waitUntilReady(
   names: ReadonlySet<string>,
   marks: Map<string, string>,
   { ref, timeoutS }: Change,
@@ -294,7 +294,7 @@ async function untilReady(
       timeoutS,
       whyOutdated: ({ kind, metadata: { name }, spec, status }) => {
         if (kind !== "FleetDeployment") return undefined;
-        if (markOf(status, ref) !== marks.get(name)) marks.delete(name);
+        if (statusFingerprint(status, ref) !== marks.get(name)) marks.delete(name);
         if (marks.has(name)) return "the operator has not processed this change yet";
         return status && !spec.paused && isTryingAgain(status) ? "the devices that failed are trying again" : undefined;
       },

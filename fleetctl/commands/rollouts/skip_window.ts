@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { workloadVersion } from "../../../contracts/deployments/deployment_rollout.ts";
 import { qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { namedBy } from "../../../fleet/secrets/device_values.ts";
-import { checkedName } from "../../arguments.ts";
+import { parseResourceName } from "../../arguments.ts";
 import { reviewChange, withSpec } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
@@ -15,7 +15,7 @@ import { changeFields } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { notFound } from "../listing.ts";
+import { reportNotFound } from "../listing.ts";
 import { workloadTitle } from "../../../fleet/display/images.ts";
 import { printable } from "../../../lib/printable.ts";
 
@@ -32,9 +32,9 @@ Examples:
 export function addSkipWindow(parent: Command, runner: CommandRunner): void {
   addChangeOptions(parent.command("skip-window"))
     .description("roll out the current workload, secrets and labels now, outside the change window")
-    .argument("<name>", "deployment name", (name) => checkedName(parent, KIND, name))
+    .argument("<name>", "deployment name", (name) => parseResourceName(parent, KIND, name))
     .addHelpText("after", HELP)
-    .action((name: string, options: ChangeOptions) => runner.connected(skipWindowCommand, { ...options, name }));
+    .action((name: string, options: ChangeOptions) => runner.runConnected(skipWindowCommand, { ...options, name }));
 }
 
 async function skipWindowCommand(
@@ -45,7 +45,7 @@ async function skipWindowCommand(
   const { dryRun, name } = options;
   const report = (text: string) => terminal.out(`${qualifiedName(KIND, name)} ${text}\n`).then(() => EXIT.ok);
   const seen = await store.get(KIND, name);
-  if (seen === null) return await notFound(KIND, name, context);
+  if (seen === null) return await reportNotFound(KIND, name, context);
   if (seen.spec.window === undefined) return await report("unchanged (it has no window)");
   const version = workloadVersion(seen.spec.podmanV0);
   const { labels, secrets } = namedBy(seen.spec.podmanV0);
@@ -59,7 +59,7 @@ async function skipWindowCommand(
     if (workloadVersion(spec.podmanV0) === version) return spec.skipWindowFor === version && !hasValues ? null : fields;
     throw conflictError("skip the window of", KIND, name, "its workload has just been edited");
   });
-  if (result === null) return await notFound(KIND, name, context);
+  if (result === null) return await reportNotFound(KIND, name, context);
   if (hasValues) {
     await note(terminal, "the secrets and labels that have been edited so far skip the window too; later edits wait");
   }

@@ -41,10 +41,10 @@ import { hasNewerWorkload, predictRemoval } from "../../changes/retention.ts";
 import { startLines } from "../../changes/rollout_preview.ts";
 import { changeFields } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
-import { indentedLines } from "../../render/description.ts";
+import { indentLines } from "../../render/description.ts";
 import { note, say } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
-import { notFound } from "../listing.ts";
+import { reportNotFound } from "../listing.ts";
 
 interface UndoOptions extends ChangeOptions {
   readonly to?: number;
@@ -79,7 +79,7 @@ Examples:
       parseGeneration,
     )
     .addHelpText("after", help)
-    .action((name: string, options: UndoOptions) => runner.connected(undoCommand, { ...options, kind, name }));
+    .action((name: string, options: UndoOptions) => runner.runConnected(undoCommand, { ...options, kind, name }));
 }
 
 function parseGeneration(text: string): number {
@@ -94,7 +94,7 @@ async function undoCommand(
   const { fleet, terminal, terminal: { paint } } = context;
   const subject = qualifiedName(kind, name);
   const seen = await fleet.store.get(kind, name);
-  if (seen === null) return await notFound(kind, name, context);
+  if (seen === null) return await reportNotFound(kind, name, context);
   const placement = await placementToRestore(seen, context);
   const loss = placement === undefined ? await lostTargets(seen, context) : undefined;
   if (loss !== undefined) {
@@ -124,7 +124,7 @@ async function undoCommand(
   if (dryRun) {
     // The user asked for a rollback, so there is no warning about downgrades.
     const total = `nothing was changed; this would ${impactText({ ...impact, downgrades: 0 })}`;
-    await say(terminal, `${subject} (dry run) would go ${effect}\n${indentedLines(preview)}${total}\n`);
+    await say(terminal, `${subject} (dry run) would go ${effect}\n${indentLines(preview)}${total}\n`);
   }
   const cautions = [
     ...record ? contentWarnings(seen, record, placement) : keptWorkloadWarnings(seen),
@@ -144,9 +144,9 @@ async function undoCommand(
     if (sameJson(contentOf(stored.spec), contentOf(seen.spec))) return fields;
     throw conflictError("undo", kind, name, `it has just been changed to ${printable(contentText(stored.spec))}`);
   });
-  if (result === null) return await notFound(kind, name, context);
+  if (result === null) return await reportNotFound(kind, name, context);
   const resumed = isResumed ? ", and is no longer paused" : "";
-  await say(terminal, `${subject} goes ${effect}${resumed}\n${indentedLines(isAsking ? [] : starts)}`);
+  await say(terminal, `${subject} goes ${effect}${resumed}\n${indentLines(isAsking ? [] : starts)}`);
   return EXIT.ok;
 }
 
@@ -214,7 +214,7 @@ async function choose(
 ): Promise<Choice | undefined> {
   if (to !== undefined) return await rolloutAt(to, resource, fleet);
   if (placement === undefined || resource.kind !== "FleetDeployment") {
-    return await lastGood(resource, hasLostTargets, fleet);
+    return await chooseLastStable(resource, hasLostTargets, fleet);
   }
   if (!hasNewerWorkload(resource)) return undefined;
   // A workload that came with the edit may have become stable on the targets that remain.
@@ -241,7 +241,11 @@ function historyCommand({ kind, metadata: { name } }: StagedResource): string {
  *
  * @throws {FleetError} `E_STATE` if there is no rollback target
  */
-async function lastGood(resource: StagedResource, hasLostTargets: boolean, fleet: FleetAccess): Promise<Choice> {
+async function chooseLastStable(
+  resource: StagedResource,
+  hasLostTargets: boolean,
+  fleet: FleetAccess,
+): Promise<Choice> {
   const { kind, metadata: { name }, spec } = resource;
   const { contentNoun, noun } = STAGED[kind];
   const { lastGood, problem } = await readRollbackTargets(resource, fleet);

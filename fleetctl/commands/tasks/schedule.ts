@@ -22,16 +22,22 @@ import { readTicks, tickText } from "../../../fleet/schedules/ticks.ts";
 import { printableJson } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
-import { indented } from "../../render/description.ts";
+import { indentText } from "../../render/description.ts";
 import { note, say, withProgress } from "../../render/terminal.ts";
-import { checkedName, type NamedResources, namedResources, outputOption, type OutputOptions } from "../../arguments.ts";
+import {
+  type NamedResources,
+  namedResources,
+  outputOption,
+  type OutputOptions,
+  parseResourceName,
+} from "../../arguments.ts";
 import { confirmTasks, warnOfGroupSource, warnOfOldOperator } from "../../changes/confirm.ts";
 import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
 import { previewRun, renderTaskPreview } from "../../changes/task_preview.ts";
 import { changeFields } from "../../changes/write.ts";
 import { addScheduleHistory } from "../history_commands.ts";
-import { notFound } from "../listing.ts";
+import { reportNotFound } from "../listing.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 
 const KIND = "TaskSchedule";
@@ -48,7 +54,7 @@ const HELP = `
 A schedule starts a task at each scheduled time (a tick), unless its previous task is still active.
 All times are UTC.
 
-${indented(`apiVersion: ${API_VERSION}\nkind: ${KIND}\n${KINDS[KIND].example}`)}
+${indentText(`apiVersion: ${API_VERSION}\nkind: ${KIND}\n${KINDS[KIND].example}`)}
 
 Other forms: daily: {at: "02:00"}, yearly: {month: 1, day: 15, at: "02:00"}, cron: "0 2 1,15 * *"
 ${EXAMPLES}`;
@@ -59,11 +65,11 @@ export function addSchedule(root: Command, runner: CommandRunner): void {
   addChangeOptions(schedule.command("run-now")).description(
     "start the schedule's task now, in addition to its scheduled runs",
   )
-    .argument("<name>", "schedule name", (name) => checkedName(schedule, KIND, name))
+    .argument("<name>", "schedule name", (name) => parseResourceName(schedule, KIND, name))
     .addOption(outputOption(["table", "json"]))
     .addHelpText("after", EXAMPLES)
     .action((name: string, options: ChangeOptions & OutputOptions) =>
-      runner.connected(runNowCommand, { ...options, name })
+      runner.runConnected(runNowCommand, { ...options, name })
     );
   for (const suspend of [true, false]) {
     schedule.command(suspend ? "suspend" : "resume")
@@ -75,7 +81,7 @@ export function addSchedule(root: Command, runner: CommandRunner): void {
       .argument("<names...>", "schedule names")
       .addHelpText("after", EXAMPLES)
       .action((names: string[]) =>
-        runner.connected(suspendCommand, { ...namedResources(root, "schedule", names), suspend })
+        runner.runConnected(suspendCommand, { ...namedResources(root, "schedule", names), suspend })
       );
   }
   addScheduleHistory(schedule, runner);
@@ -91,7 +97,7 @@ async function suspendCommand(
   for (const name of new Set(names)) {
     const result = await changeFields(verb, fleet.store, KIND, name, suspend ? suspendingFields : resumingFields);
     if (result === null) {
-      exitCode = await notFound(KIND, name, context);
+      exitCode = await reportNotFound(KIND, name, context);
       continue;
     }
     await terminal.out(`${qualifiedName(KIND, name)} ${result.changed ? done : `unchanged (${already} suspended)`}\n`);
@@ -123,7 +129,7 @@ async function runNowCommand(
   const { fleet, fleet: { store }, terminal } = context;
   const { dryRun = false, name, output } = options;
   const schedule = await store.get(KIND, name);
-  if (schedule === null) return await notFound(KIND, name, context);
+  if (schedule === null) return await reportNotFound(KIND, name, context);
   const obstacle = await whyNotNow(schedule, fleet);
   if (obstacle !== undefined) throw conflictError("run", KIND, name, obstacle);
   const devices = await withProgress(terminal, "reading devices", () => store.list("Device"));
@@ -166,12 +172,15 @@ async function whyNotNow(schedule: TaskSchedule, fleet: FleetAccess): Promise<st
 async function requestRun({ metadata }: TaskSchedule, fleet: FleetAccess): Promise<string> {
   // An API server's clock may be ahead of the broker's, and a request from before the creation is ignored.
   const dueAt = new Date(Math.max(fleet.nowMs(), Date.parse(metadata.creationTimestamp))).toISOString();
-  const overtaken = () => conflictError("run", KIND, metadata.name, "it was changed or deleted after the preview");
+  const changedSincePreviewError = () =>
+    conflictError("run", KIND, metadata.name, "it was changed or deleted after the preview");
   const result = await changeFields("run", fleet.store, KIND, metadata.name, (stored) => {
     if (stored.spec.runRequestedAt === dueAt) return null;
-    if (stored.metadata.uid !== metadata.uid || stored.metadata.generation !== metadata.generation) throw overtaken();
+    if (stored.metadata.uid !== metadata.uid || stored.metadata.generation !== metadata.generation) {
+      throw changedSincePreviewError();
+    }
     return { runRequestedAt: dueAt };
   });
-  if (result === null) throw overtaken();
+  if (result === null) throw changedSincePreviewError();
   return runName(metadata, { dueAt, manual: true });
 }

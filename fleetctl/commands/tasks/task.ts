@@ -28,15 +28,15 @@ import { printableJson } from "../../../lib/printable.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import {
   addDevicesCommand,
-  checked,
-  checkedName,
   collect,
+  decodeArgument,
   type DevicesOptions,
   type ListOptions,
   type NamedResources,
   namedResources,
   outputOption,
   type OutputOptions,
+  parseResourceName,
   parseSpanSeconds,
   selectorOption,
 } from "../../arguments.ts";
@@ -51,7 +51,7 @@ import { renderTable } from "../../render/table.ts";
 import { note, say, withProgress } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { getCommand } from "../resources/get.ts";
-import { isSelected, notFound, printTargets, tableLayout } from "../listing.ts";
+import { isSelected, printTargets, reportNotFound, tableLayout } from "../listing.ts";
 import { WATCH_FORMATS, watchCommand } from "../resources/watch.ts";
 
 const HELP = `
@@ -101,15 +101,17 @@ export function addTask(root: Command, runner: CommandRunner): void {
   addListing("get").description("list tasks; same as 'fleetctl get tasks'")
     .addOption(selectorOption()).addOption(outputOption())
     .addHelpText("after", "\nExamples:\n  fleetctl task get upgrade-lab -o yaml")
-    .action((names: string[], options: ListOptions) => runner.connected(getCommand, query(names, options)));
+    .action((names: string[], options: ListOptions) => runner.runConnected(getCommand, query(names, options)));
   addListing("watch").description("follow tasks; same as 'fleetctl watch tasks'")
     .addOption(selectorOption()).addOption(outputOption(WATCH_FORMATS))
     .addHelpText("after", "\nExamples:\n  fleetctl task watch upgrade-lab")
-    .action((names: string[], options: ListOptions) => runner.untilInterrupted(watchCommand, query(names, options)));
+    .action((names: string[], options: ListOptions) => runner.runUntilInterrupted(watchCommand, query(names, options)));
   addListing("history").description("list the past year's finished and deleted tasks")
     .addOption(outputOption(["table", "json", "wide"]))
     .addHelpText("after", HISTORY_HELP)
-    .action((names: string[], options: OutputOptions) => runner.connected(taskHistoryCommand, query(names, options)));
+    .action((names: string[], options: OutputOptions) =>
+      runner.runConnected(taskHistoryCommand, query(names, options))
+    );
   addTaskDevices(task, runner);
 }
 
@@ -117,7 +119,7 @@ function addRun(task: Command, runner: CommandRunner): void {
   const deadline = new Option("--deadline <duration>", "time allowed for all devices, from 60s to 7d")
     .default(parseDeadline(DEADLINE_DEFAULT), DEADLINE_DEFAULT).argParser(parseDeadline);
   const run = task.command("run").description("start a system upgrade or a reboot")
-    .argument("<name>", "name for the new task", (name) => checkedName(task, "TaskRun", name))
+    .argument("<name>", "name for the new task", (name) => parseResourceName(task, "TaskRun", name))
     .requiredOption("--group <group>", "target devices in this group; required, repeatable", collect)
     .addOption(selectorOption()).addOption(deadline)
     .option("--reboot", "only reboot the devices; the default deadline is then 15m");
@@ -132,8 +134,12 @@ function addRun(task: Command, runner: CommandRunner): void {
           deadlineSeconds: isShort ? REBOOT_DEADLINE_S : options.deadline,
           ...options.reboot ? { rebootV1: {} } : { systemUpgradeV1: {} },
         };
-        const spec = checked(run, () => taskRunSpec(given, ""), (text) => text.replace(/^allowedGroups/, "--group"));
-        return runner.connected(taskRunCommand, { ...options, name, spec });
+        const spec = decodeArgument(
+          run,
+          () => taskRunSpec(given, ""),
+          (text) => text.replace(/^allowedGroups/, "--group"),
+        );
+        return runner.runConnected(taskRunCommand, { ...options, name, spec });
       },
     );
 }
@@ -154,7 +160,7 @@ export async function taskRunCommand(
   { fleet, fleet: { store }, terminal }: CommandContext,
 ): Promise<ExitCode> {
   const { dryRun = false, name, output, spec } = options;
-  if (await store.get("TaskRun", name) !== null) throw nameTaken(name);
+  if (await store.get("TaskRun", name) !== null) throw nameTakenError(name);
   const devices = await withProgress(terminal, "reading devices", () => store.list("Device"));
   const preview = { task: name, ...previewRun(spec, devices, fleet.nowMs()) };
   for (const text of misspelledGroups(spec.allowedGroups, groupsOf(devices))) await note(terminal, `warning: ${text}`);
@@ -183,17 +189,17 @@ export async function createTask(store: ResourceStore, name: string, spec: TaskR
   const written = await writeOnce(() => store.create("TaskRun", { name, labels: {}, spec }));
   if (written !== "unknown") {
     if (written.ok) return;
-    throw nameTaken(name);
+    throw nameTakenError(name);
   }
   const stored = await store.get("TaskRun", name);
   if (stored === null) {
     const message = "Cannot start the task: the server did not answer and has not created it; try again";
     throw new FleetError(message, { code: "E_BUS_UNKNOWN_OUTCOME" });
   }
-  if (!sameJson(stored.spec, spec)) throw nameTaken(name);
+  if (!sameJson(stored.spec, spec)) throw nameTakenError(name);
 }
 
-function nameTaken(name: string): FleetError {
+function nameTakenError(name: string): FleetError {
   return conflictError("start", "TaskRun", name, "it already exists, and a task runs only once; use another name");
 }
 
@@ -257,18 +263,20 @@ interface TaskDevicesOptions extends DevicesOptions {
 }
 
 function addTaskDevices(task: Command, runner: CommandRunner): void {
-  const parseReason = (value: string) => checked(task, () => reason(value, "--reason"));
+  const parseReason = (value: string) => decodeArgument(task, () => reason(value, "--reason"));
   addDevicesCommand(task, "TaskRun", TASK_PHASE_NAMES)
     .option("--reason <reason>", "only devices with this reason, such as DiskFull", parseReason)
     .addHelpText("after", DEVICES_HELP)
-    .action((name: string, options: TaskDevicesOptions) => runner.connected(taskDevicesCommand, { ...options, name }));
+    .action((name: string, options: TaskDevicesOptions) =>
+      runner.runConnected(taskDevicesCommand, { ...options, name })
+    );
 }
 
 export async function taskDevicesCommand(options: TaskDevicesOptions, context: CommandContext): Promise<ExitCode> {
   const { fleet, terminal } = context;
   const { name, phase, output } = options;
   const run = await fleet.store.get("TaskRun", name);
-  if (run === null) return await notFound("TaskRun", name, context);
+  if (run === null) return await reportNotFound("TaskRun", name, context);
   const { devices, found, leftOut, plan, problem } = await withProgress(terminal, "reading devices", async () => ({
     devices: byName(await fleet.store.list("Device")),
     ...await fleet.task(run.metadata.uid),

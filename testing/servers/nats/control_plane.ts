@@ -4,7 +4,7 @@
  * @module
  */
 import { USERS } from "../../../fleetctl/nats/accounts.ts";
-import { passwordOf, writeControlFiles } from "../../../fleetctl/nats/control_files.ts";
+import { ensurePassword, writeControlFiles } from "../../../fleetctl/nats/control_files.ts";
 import { Folder } from "../../../fleetctl/nats/folder.ts";
 import { type Plan, PLAN_DEFAULTS } from "../../../fleetctl/nats/plan.ts";
 import type { BusOptions } from "../../../lib/bus/nats_settings.ts";
@@ -33,7 +33,7 @@ export async function startControlPlane(
   const plan = { ...PLAN_DEFAULTS, host, listen: host, dataDir: `${dir}/data`, targetDir: dir, ...choices };
   const init = async (ports: Partial<Plan>) => {
     const folder = new Folder(dir);
-    for (const id of deviceIds) passwordOf(folder, `devices/${id}`);
+    for (const id of deviceIds) ensurePassword(folder, `devices/${id}`);
     await writeControlFiles(folder, { ...plan, ...ports }, Date.now());
     await folder.save();
   };

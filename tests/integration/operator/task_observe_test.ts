@@ -1,6 +1,6 @@
 import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../../contracts/buckets.ts";
-import { observing } from "../../../operator/runtime/observe.ts";
+import { makeReadOnly } from "../../../operator/runtime/observe.ts";
 import { testOnNats } from "../../../testing/operator/brokers.ts";
 import { FleetTasks } from "../../../testing/operator/fleet_tasks.ts";
 import { waitUntil } from "../../../testing/wait_until.ts";
@@ -10,7 +10,7 @@ testOnNats(
   async (world) => {
     const tasks = new FleetTasks(world);
     const lines: string[] = [];
-    const readOnly = observing(world, (line) => lines.push(line));
+    const readOnly = makeReadOnly(world, (line) => lines.push(line));
     const printed = (write: string) =>
       waitUntil(write, () => lines.some((line) => line.includes(`"write":"${write}"`)));
     try {

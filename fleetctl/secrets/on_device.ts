@@ -14,7 +14,7 @@ import { isPlacedOn } from "../../fleet/resources/placement.ts";
 import { type KnownSecret, type Recipient, SecretCatalog, secretText } from "../../fleet/secrets/catalog.ts";
 import { memberOf, namedBy } from "../../fleet/secrets/device_values.ts";
 
-interface HeldSecrets {
+interface SecretsOnDevice {
   /** Such as `secret db-password of group edge`. A secret that was made on the device has no owner in its name. */
   readonly names: readonly string[];
   /** Why the device may have more secrets than these. */
@@ -34,7 +34,7 @@ interface Facts {
  * would suggest that there is nothing to rotate.
  */
 export async function rotationAdvice(fleet: FleetAccess, deviceId: string): Promise<string[]> {
-  const { doubts, names } = await readHeldSecrets(fleet, deviceId);
+  const { doubts, names } = await readSecretsOnDevice(fleet, deviceId);
   const lines = names.length === 0 ? [] : [`if it was stolen, rotate what it had: ${names.join(", ")}`];
   if (doubts.length > 0) {
     const which = names.length === 0 ? "which secrets it had" : "whether it had others";
@@ -43,7 +43,7 @@ export async function rotationAdvice(fleet: FleetAccess, deviceId: string): Prom
   return lines.length > 0 ? lines : ["it has no secret or registry login to rotate"];
 }
 
-async function readHeldSecrets(fleet: FleetAccess, id: string): Promise<HeldSecrets> {
+async function readSecretsOnDevice(fleet: FleetAccess, id: string): Promise<SecretsOnDevice> {
   const problems = new Set<string>();
   const orElse = <T>(reading: Promise<T>, fallback: T) =>
     reading.catch((error) => {

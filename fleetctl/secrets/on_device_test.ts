@@ -4,7 +4,7 @@ import { FleetError } from "../../contracts/core/errors.ts";
 import { ago, MemoryFleet } from "../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../testing/fleetctl/memory_fleetctl.ts";
 import { containerOf, entryDocument } from "../../testing/samples/workload_samples.ts";
-import { rotationAdvice } from "./held.ts";
+import { rotationAdvice } from "./on_device.ts";
 
 async function open() {
   const fleet = await MemoryFleet.open();
