@@ -1,6 +1,6 @@
 /**
- * The dashboard's web server, which `fleetctl dashboard` and `fleet-operator dashboard` both start. It has no users of
- * its own: it has a key for one person, or a proxy for a team.
+ * The dashboard's web server, which `fleetctl dashboard` and `fleet-operator dashboard` both start. It has no user
+ * accounts: a key protects one person's dashboard, and a proxy protects a team's.
  *
  * The browser polls with an ETag, because a stream for each tab would use up a browser's six connections to a host. The
  * page of a log does not poll, since that would cost the device traffic for as long as a tab stays open.
@@ -37,13 +37,16 @@ export function isLoopbackHost(host: string): boolean {
   return /^(?:localhost|127(?:\.\d+){3}|::1|\[::1\])$/.test(host);
 }
 
-/** Stops DNS rebinding. Any port passes, so that an SSH tunnel works. */
+/** Rejects host names other than loopback, to stop DNS rebinding. Any port passes, so that an SSH tunnel works. */
 const requireLoopbackName: MiddlewareHandler = async (c, next) => {
   if (isLoopbackHost(new URL(c.req.url).hostname)) return await next();
   return c.text("Cannot serve this host name: use 127.0.0.1, or set behindProxy for a team's dashboard\n", 421);
 };
 
-/** Keeps out the other users of this machine. The key moves from the address into a cookie. */
+/**
+ * Rejects requests without the key, to keep out the other users of this machine. A key in the URL is moved into a
+ * cookie.
+ */
 function requireKey(key: string): MiddlewareHandler {
   const digest = (text: string) => createHash("sha256").update(text).digest();
   const matches = (given = "") => timingSafeEqual(digest(given), digest(key));
@@ -59,7 +62,10 @@ function requireKey(key: string): MiddlewareHandler {
   };
 }
 
-/** `SameSite` is not enough, because every port of 127.0.0.1 is the same site. */
+/**
+ * Rejects forms sent from another origin. A `SameSite` cookie is not enough, because every port of 127.0.0.1 is the
+ * same site.
+ */
 const requireSameOrigin: MiddlewareHandler = async (c, next) => {
   if (c.req.header("sec-fetch-site") === "same-origin") return await next();
   return c.text("Cannot accept a form that was not sent from this dashboard\n", 403);
@@ -70,13 +76,16 @@ export const DASHBOARD_FORM_MAX_BYTES = 1_048_576;
 
 interface DashboardOptions {
   readonly host: string;
-  /** With 0 the system picks one. */
+  /** The port to listen on. With 0, the system picks a free port. */
   readonly port: number;
-  /** Tells this fleet from others, in the header and the title. */
+  /** The name that distinguishes this fleet from others, in each page's header and title. */
   readonly fleetName: string;
-  /** Makes it one person's dashboard. Without it, no route writes or reads a log. */
+  /**
+   * The access key and command runner of one person's dashboard. Without them, the dashboard is read-only and shows no
+   * logs.
+   */
   readonly personal?: { readonly key: string; readonly run: RunCommand };
-  /** Accepts any host name. */
+  /** Whether to accept any host name, and not only loopback. */
   readonly behindProxy?: boolean;
   readonly log: Logger;
 }
@@ -96,14 +105,18 @@ const ASSETS = [
 ] as const;
 
 export class Dashboard implements AsyncDisposable {
-  /** Shown until {@link show} is called. */
+  /** The message that every page displays until {@link show} is called. */
   waitingFor = "Connecting to NATS";
   readonly #options: DashboardOptions;
   readonly #closing = new AbortController();
   readonly #server: Deno.HttpServer<Deno.NetAddr>;
   #live: LiveFleet | undefined;
 
-  /** Listens until it is disposed. @throws {FleetError} `E_LISTEN` */
+  /**
+   * Starts the server, which listens until the dashboard is disposed.
+   *
+   * @throws {FleetError} `E_LISTEN`
+   */
   constructor(options: DashboardOptions) {
     this.#options = options;
     const { host, port } = options;
@@ -119,7 +132,7 @@ export class Dashboard implements AsyncDisposable {
     return this.#server.addr.port;
   }
 
-  /** Follows a fleet until the signal aborts. */
+  /** Watches a fleet and serves its pages until the signal aborts. */
   show(fleet: FleetAccess, signal: AbortSignal): Promise<void> {
     this.#live = new LiveFleet(fleet, this.#options.log);
     return this.#live.run(signal);
@@ -172,8 +185,8 @@ export class Dashboard implements AsyncDisposable {
       requireSameOrigin,
       bodyLimit({ maxSize: DASHBOARD_FORM_MAX_BYTES, onError: (c) => c.text(tooLarge, 413) }),
     );
-    // The second half of a double click gets the answer to the first. Other forms do not wait, because a restart on a
-    // silent device takes minutes, and must not delay an undo.
+    // A double click submits a form twice, so identical requests share one running command. Different forms run
+    // concurrently, because a restart on a silent device takes minutes, and must not delay an undo.
     const running = new Map<string, Promise<Page>>();
     const add = (action: Action, kind?: ResourceKind) =>
       app.on(

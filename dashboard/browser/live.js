@@ -9,7 +9,10 @@ let isAsking = false;
 
 const keyOf = (node) => `${node.nodeName} ${node.id || node.dataset?.key || ""}`;
 
-/** Changes only what differs, so focus, selection, scrolling and a screen reader's position survive. */
+/**
+ * Updates `node` to match `wanted`. It changes only what differs, so focus, selection, scrolling and a screen reader's
+ * position survive.
+ */
 function patch(node, wanted) {
   if (node.isEqualNode(wanted) || node.nodeName === "FORM") return;
   if (node.nodeType !== Node.ELEMENT_NODE) {
@@ -32,7 +35,7 @@ function patch(node, wanted) {
   };
   for (const child of [...wanted.childNodes]) {
     let match = next;
-    // Only elements are worth searching for: skipping ahead to some white space would discard them.
+    // Search ahead only for elements. Skipping ahead to matching white space would discard the elements in between.
     while (match && keyOf(match) !== keyOf(child)) match = child instanceof Element ? match.nextSibling : null;
     if (match) {
       removeUpTo(match);
@@ -43,7 +46,7 @@ function patch(node, wanted) {
   removeUpTo(null);
 }
 
-/** Returns why the page could not be updated, if it could not. */
+/** Fetches the page again and applies the changes. Returns a message if the server's answer is not a page. */
 async function update() {
   const response = await fetch(location.href, {
     headers: etag ? { "if-none-match": etag } : {},

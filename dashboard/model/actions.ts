@@ -1,6 +1,6 @@
 /**
- * The buttons. Each stands for a `fleetctl` command line, so a button cannot check, preview or record anything
- * differently from the command.
+ * The actions behind the dashboard's buttons. Each action runs a `fleetctl` command line, so a button cannot check,
+ * preview or record anything differently from the command.
  *
  * @module
  */
@@ -15,20 +15,20 @@ import { activeStop } from "../../fleet/schedules/schedule_plan.ts";
 import { type ShellCommand, shellWords } from "../../lib/shell_command.ts";
 
 export interface CommandLine {
-  /** Without the program's name. */
+  /** The arguments, without the program's name. */
   readonly argv: readonly string[];
   readonly stdin: string;
-  /** Given for a dry run, so that it need not read a large fleet again. */
+  /** The devices that the dashboard has cached. A dry run uses them instead of reading a large fleet again. */
   readonly devices?: Device[] | undefined;
 }
 
 interface CommandResult {
   readonly ok: boolean;
-  /** Its standard output. */
+  /** The command's standard output. */
   readonly output: string;
-  /** Its standard error. */
+  /** The command's standard error. */
   readonly notes: string;
-  /** Both, in the order in which it printed them. */
+  /** Standard output and standard error together, in the order in which the command printed them. */
   readonly text: string;
 }
 
@@ -36,30 +36,33 @@ interface CommandResult {
 export type RunCommand = (command: CommandLine) => Promise<CommandResult>;
 
 export interface ActionField {
-  /** An option without its dashes, or `operand`, or `stdin`. */
+  /** How the command receives the value: the name of an option without its dashes, or `operand`, or `stdin`. */
   readonly name: string;
   readonly label: string;
   readonly hint?: string;
   readonly required?: true;
   /** Whether each comma-separated value becomes an argument of its own. */
   readonly repeats?: true;
-  /** For values that the command would misread rather than reject. */
+  /**
+   * The format that each value must have. It is needed only where the command would misread a bad value rather than
+   * reject it.
+   */
   readonly format?: { readonly pattern: RegExp; readonly expected: string };
 }
 
 export interface Action<R = never> {
   readonly command: string;
   readonly label: string;
-  /** Precedes the resource in the question. Default the label. */
+  /** The words before the resource in the confirmation question, such as "Proceed with". Defaults to the label. */
   readonly verb?: string;
   readonly effect: string;
-  /** Always passed. */
+  /** Options that are always passed to the command. */
   readonly options?: readonly string[];
   readonly fields?: readonly ActionField[];
-  /** For a command that has neither `--dry-run` nor `--yes`. `effect` is then the whole preview. */
+  /** Set if the command has neither `--dry-run` nor `--yes`. `effect` is then the whole preview. */
   readonly noDryRun?: true;
   readonly destructive?: true;
-  /** Default always. */
+  /** Whether to offer the action for a resource in its current state. By default the action is always offered. */
   readonly applies?: (resource: R, nowMs: number) => boolean;
 }
 
@@ -168,7 +171,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
         hint: "Separated by commas. site=lab sets a label, and site- removes it.",
         required: true,
         repeats: true,
-        // Any other word would name a second device.
+        // The command would take any other word for the name of a second device.
         format: { pattern: /=|-$/, expected: "LABEL=VALUE or LABEL-" },
       }],
     },
@@ -237,7 +240,7 @@ export const ACTIONS: { readonly [K in ResourceKind]: readonly Action<ResourceOf
   ],
 };
 
-/** Its button stands beside each container of a device, and fills in the field. */
+/** Restarts a container. A device's page has this button beside each container, with the container's name filled in. */
 export const RESTART: Action = {
   command: "restart",
   label: "Restart",
@@ -279,7 +282,10 @@ function valuesOf({ name, repeats }: ActionField, form: URLSearchParams): string
   return (repeats ? typed.split(",") : [typed]).map((value) => value.trim()).filter(Boolean);
 }
 
-/** Everything else is for the command to check. */
+/**
+ * Returns the first problem with a form: a blank required field, or a value in the wrong format. The command checks
+ * everything else.
+ */
 export function formProblem({ fields = [] }: Action, form: URLSearchParams): string | undefined {
   for (const field of fields) {
     const { format, label, required } = field;
@@ -291,7 +297,9 @@ export function formProblem({ fields = [] }: Action, form: URLSearchParams): str
   return undefined;
 }
 
-/** Whatever was typed stays a value: it can never become an option. */
+/**
+ * Builds an action's command line from its form. A typed value never becomes an option, even if it starts with a dash.
+ */
 export function commandLine(
   action: Pick<Action, "command" | "fields" | "options">,
   name: string | undefined,

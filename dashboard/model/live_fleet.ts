@@ -1,6 +1,7 @@
 /**
- * Keeps a {@link FleetView} in step with the store, and knows when it has fallen behind. All viewers share its reads
- * from NATS, which happen only while somebody looks; a slow one never holds up a page.
+ * Keeps a {@link FleetView} in step with the store, and detects when the view has fallen behind. Additional data is
+ * read from NATS only when a page asks for it. All viewers share those reads, and a page waits only briefly for a slow
+ * one.
  *
  * @module
  */
@@ -30,7 +31,7 @@ export const DASHBOARD_READ_REST_FACTOR = 8;
 export const DASHBOARD_READ_KEPT_MS = 60_000;
 
 export interface Read<T> {
-  /** Undefined until a read has succeeded. */
+  /** The result of the latest successful read, or undefined if there has been none. */
   readonly value: T | undefined;
   readonly ageMs: number;
   /** Why the latest read failed. */
@@ -40,7 +41,7 @@ export interface Read<T> {
 interface Entry {
   result?: { readonly value: unknown; readonly atMs: number };
   problem?: string | undefined;
-  /** Infinite while a read is running. */
+  /** When the value may be read again, on the monotonic clock. Infinite while a read is running. */
   dueAtMs: number;
   usedAtMs: number;
   /** Resolves when the running read ends, or has kept pages waiting long enough. */
@@ -55,7 +56,10 @@ export class ReadCache {
     this.#clock = clock;
   }
 
-  /** `key` must identify what `load` reads. Never rejects. */
+  /**
+   * Returns the value cached under `key`, which must identify what `load` reads. If the value is stale, calls `load`
+   * and waits briefly for its result. Never rejects.
+   */
   async get<T>(key: string, load: () => Promise<T>): Promise<Read<T>> {
     const entry = this.#entries.get(key) ?? { dueAtMs: -Infinity, usedAtMs: 0 };
     this.#entries.set(key, entry);
@@ -94,7 +98,7 @@ export class ReadCache {
     } catch (error) {
       entry.problem = errorText(error);
     }
-    // The cap is for a read that was slow only because it sat out an outage.
+    // The delay is capped, because a read may have been slow only while waiting for an outage to end.
     entry.dueAtMs = this.#clock.monotonicMs() + Math.min(restMs, DASHBOARD_READ_KEPT_MS);
   }
 }
@@ -106,12 +110,15 @@ export const DASHBOARD_OLD_AFTER_MS = 10_000;
 
 /** Initial delay before a failed watch is retried, in ms. */
 const RETRY_MIN_MS = 500;
-/** How long reading a watch may hold the event loop before yielding, in ms. */
+/** How long reading a watch may block the event loop before yielding, in ms. */
 const SLICE_MS = 10;
 
 export type AgentState = TargetState | "noRelease" | "retired";
 
-/** Both the counts and the lists behind them use this, so they always agree. */
+/**
+ * Returns the upgrade state of a device's agent. The front page's counts and the device list's filter both use this
+ * function, so they always agree.
+ */
 export function agentState({ spec, status }: Device): AgentState {
   return spec.retired === undefined ? (status && targetState(status)) ?? "noRelease" : "retired";
 }
@@ -156,7 +163,7 @@ export class LiveFleet {
     return this.#devices.hasSynced;
   }
 
-  /** When the view was last known to be current. Undefined while it is. */
+  /** When the view was last known to be current. Undefined while the view is current. */
   get oldSinceMs(): number | undefined {
     const isRecent = this.fleet.nowMs() - this.#currentAtMs < DASHBOARD_OLD_AFTER_MS;
     return this.#isFollowing && (isRecent || !this.isLoaded) ? undefined : this.#currentAtMs;
@@ -174,14 +181,14 @@ export class LiveFleet {
     return maps[kind];
   }
 
-  /** Sorted by site, host name and id. */
+  /** Returns all devices, sorted by site, host name and id. */
   devices(): Device[] {
     const { devices } = this.view;
     this.#sortedNames ??= sortedBySiteAndHost([...devices.keys()].sort(), (name) => devices.get(name));
     return this.#sortedNames.map((name) => devices.get(name)).filter((device) => device !== undefined);
   }
 
-  /** Runs until the signal aborts. */
+  /** Keeps the view up to date until the signal aborts. */
   async run(signal: AbortSignal): Promise<void> {
     using _ = { [Symbol.dispose]: this.fleet.onConnection((connected) => this.#isConnected = connected) };
     const running = [this.#pollAndPrune(signal), ...this.#definitions.map((watch) => watch.run(signal))];
@@ -198,14 +205,14 @@ export class LiveFleet {
   async #pollAndPrune(signal: AbortSignal): Promise<void> {
     const { deploymentTallies, runTallies } = this.view;
     while (!signal.aborted) {
-      // To a watch, a frozen server looks like a quiet fleet. Any read tells them apart.
+      // A watch cannot tell a frozen server from a quiet fleet, so check that the server answers a read.
       this.#isAnswering = await this.fleet.heartbeat("probe").then(() => true, () => false);
       if (this.#isFollowing) this.#currentAtMs = this.fleet.nowMs();
       if (this.#isAnswering) {
         this.isStoreUnused = await this.fleet.checkStoreUnused?.().catch(() => undefined) ?? this.isStoreUnused;
       }
       this.reads.dropUnused();
-      // A tally is read under its UID, and goes with that read.
+      // The read that loads a tally is cached under the resource's UID. Drop the tally once that read is dropped.
       for (const tallies of [runTallies, deploymentTallies]) {
         for (const uid of tallies.keys()) if (!this.reads.has(uid)) tallies.delete(uid);
       }

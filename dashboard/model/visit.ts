@@ -1,5 +1,5 @@
 /**
- * One request for a page: what it may read, and the caveats that it collects on the way.
+ * One request for a page. It reads the page's data, and collects warnings about data that is missing or old.
  *
  * @module
  */
@@ -46,7 +46,7 @@ import { DASHBOARD_OLD_AFTER_MS, type LiveFleet } from "./live_fleet.ts";
 /** In a fleet of up to this many devices, one pass over all statuses is cheaper than asking for each device of a page. */
 const ONE_PASS_DEVICES_MAX = 2_000;
 
-/** `isComplete` is false if something that may hide a finding has not been read. */
+/** The fleet's status report. `isComplete` is false while data that could reveal more findings has not been read. */
 export type FindingsReport = StatusReport & { readonly isComplete: boolean };
 
 export class Visit {
@@ -56,7 +56,7 @@ export class Visit {
   readonly canAct: boolean;
   readonly nowMs: number;
   readonly notes = new Set<string>();
-  /** The age of the oldest read on the page, if that is worth mentioning. */
+  /** The age of the oldest data on the page, or 0 if no data is older than {@link DASHBOARD_OLD_AFTER_MS}. */
   lagMs = 0;
   #report: Promise<FindingsReport> | undefined;
 
@@ -67,17 +67,20 @@ export class Visit {
     this.nowMs = live.fleet.nowMs();
   }
 
-  /** Undefined if it is missing or blank. */
+  /** Returns a query parameter of the page's URL, or undefined if the parameter is missing or blank. */
   query(name: string): string | undefined {
     return this.url.searchParams.get(name)?.trim() || undefined;
   }
 
-  /** From the store, and so never behind it. Null if there is none of that name. */
+  /** Reads a resource from the store, bypassing the view, which may lag. Returns null if there is no such resource. */
   async readStoredResource<K extends ResourceKind>(kind: K, name: string): Promise<ResourceOf[K] | null> {
     return accepts(KINDS[kind].name, name) ? await this.live.fleet.store.get(kind, name) : null;
   }
 
-  /** Undefined while the first read is running. See `ReadCache`. */
+  /**
+   * Reads through the shared `ReadCache`, and adds any problem to the page's notes. Returns undefined until a read has
+   * succeeded.
+   */
   async read<T extends object>(key: string, load: (fleet: FleetAccess) => Promise<T>): Promise<T | undefined> {
     const { ageMs, problem, value } = await this.live.reads.get(key, () => load(this.live.fleet));
     const why = problem ?? (value && "problem" in value ? value.problem : undefined);
@@ -100,12 +103,12 @@ export class Visit {
     return history?.found;
   }
 
-  /** Newest first. */
+  /** Reads the history records of ended runs, newest first. */
   endedRuns(): Promise<readonly TaskHistoryRecord[] | undefined> {
     return this.readHistory("runs", (fleet) => fleet.taskHistory());
   }
 
-  /** Those of one name, or of all. */
+  /** Reads the rollout history of the named release or deployment. Without a name, reads that of the whole kind. */
   rollouts(name?: string, kind: StagedKind = "AgentRelease"): Promise<readonly RolloutHistoryRecord[] | undefined> {
     return this.readHistory(`rollouts ${kind} ${name ?? ""}`, (fleet) => STAGED[kind].rollouts(fleet, name));
   }
@@ -125,7 +128,7 @@ export class Visit {
     return rows;
   }
 
-  /** The same, with their containers. */
+  /** Adds the latest heartbeats and the deployment statuses to one page of devices. */
   async rowsWithContainers(devices: readonly Device[]): Promise<readonly ResourceRow<Device>[]> {
     const names = devices.map(({ metadata }) => metadata.name);
     const batchSize = this.live.view.devices.size > ONE_PASS_DEVICES_MAX ? STATUSES_ONE_BY_ONE_MAX : names.length;
@@ -150,7 +153,10 @@ export class Visit {
     return found;
   }
 
-  /** Those of the devices that match a package query, with a summary. Without an answer, the summary says why. */
+  /**
+   * Returns the devices that match a package query, with a summary. If the query cannot be answered, the summary says
+   * why.
+   */
   async packageMatches(
     text: string,
     devices: readonly Device[],
@@ -167,7 +173,7 @@ export class Visit {
     return answer;
   }
 
-  /** Puts the tally of a run or deployment into the view. Returns whether it is there. */
+  /** Loads the tally of a run's or deployment's device results into the view. Returns whether the read has finished. */
   async loadTally(resource: TaskRun | FleetDeployment): Promise<boolean> {
     const { view } = this.live;
     const { uid } = resource.kind === "TaskRun" ? resource.metadata : resourceIdentity(resource.metadata);
@@ -178,7 +184,10 @@ export class Visit {
     );
   }
 
-  /** The deployments that are unhealthy on each device, with their reasons. No device's status shows them. */
+  /**
+   * Returns the unhealthy deployments and their reasons, by device id. They come from the deployments' tallies, because
+   * a device's status does not list them.
+   */
   async unhealthyDeployments(): Promise<ReadonlyMap<string, readonly string[]>> {
     const { view } = this.live;
     const failing = [...view.deployments.values()].filter(({ status }) => status?.failed || status?.unhealthy);
@@ -196,7 +205,7 @@ export class Visit {
     return found;
   }
 
-  /** What `fleetctl status` would print. */
+  /** Returns the report that `fleetctl status` would print. It is computed once for each request. */
   report(): Promise<FindingsReport> {
     return this.#report ??= this.#readReport();
   }
@@ -221,7 +230,8 @@ export class Visit {
       ...[...reportedRuns(view, this.nowMs), ...talliedDeployments(view)].map((resource) => this.loadTally(resource)),
     ]);
     view.buckets = usage?.found ?? new Map();
-    // While cut off, judge as of the last contact. Otherwise every passing deadline would blame the operator.
+    // While the dashboard has no contact with the fleet, compute the findings as of the last contact. Otherwise every
+    // deadline that passes would be blamed on the operator.
     const report = statusReport(view, this.live.oldSinceMs ?? this.nowMs);
     const findings = isLoaded ? report.findings : report.findings.filter(needsNoDevices);
     return { ...report, findings, isComplete: usage !== undefined && checks.every(Boolean) };
@@ -232,7 +242,10 @@ export class Visit {
   }
 }
 
-/** The other findings count shares of the fleet, and would raise false alarms before all devices have been read. */
+/**
+ * Whether a finding can be shown before all devices have been read. The other findings count shares of the fleet, and
+ * would raise false alarms.
+ */
 function needsNoDevices({ code, subject }: Finding): boolean {
   return code === "OperatorDown" || /^(?:task|deployment|schedule|bucket)\//.test(subject);
 }

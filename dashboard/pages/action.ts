@@ -1,5 +1,6 @@
 /**
- * What follows a button: a form if the command needs input, then its preview and question, then its result.
+ * The pages that an action's button leads to: a form if the command needs input, then a preview with a confirmation
+ * question, then the result.
  *
  * @module
  */
@@ -24,14 +25,14 @@ import { h, KIND_PATHS, type MarkupContent, resourcePath, verbatim } from "../pa
 
 interface ActionRequest {
   readonly action: Action;
-  /** Undefined if the action creates something. */
+  /** The resource to act on. Undefined if the action creates something. */
   readonly target: { readonly kind: ResourceKind; readonly name: string } | undefined;
   readonly run: RunCommand;
 }
 
 /**
- * What the user confirms. Counts may change meanwhile, but another spec, another hold or a removal needs a new
- * confirmation.
+ * Identifies the state of a resource that the user confirms. Counts may change after the preview, but another spec,
+ * another rollout hold or a pending removal needs a new confirmation.
  */
 function confirmationStamp(resource: ResourceOf[ResourceKind] | undefined): string {
   if (resource === undefined) return "new";
@@ -40,7 +41,7 @@ function confirmationStamp(resource: ResourceOf[ResourceKind] | undefined): stri
   return [resource.metadata.uid, resource.metadata.generation, rolloutHoldId, isRemoving].join();
 }
 
-/** Only a `posted` form can change anything. */
+/** Renders the next step of an action. The command takes effect only if a `posted` form confirms it. */
 export async function actionPage(
   visit: Visit,
   { action, run, target }: ActionRequest,

@@ -1,5 +1,6 @@
 /**
- * The devices, searched and filtered, and the sites. The filter is in the address, so a list can be shared.
+ * The list of devices, with its search and filters, and the list of sites. The filters are in the URL, so a list can be
+ * shared.
  *
  * @module
  */
@@ -49,7 +50,7 @@ export const AGENT_STATES: readonly (readonly [state: AgentState, text: string, 
 const CONTACTS = ["Online", "Off as usual", "Silent", "Never seen"] as const;
 
 const FILTERS = ["q", "state", "liveness", "containers", "unpatched", "finding"];
-/** The findings that a device's liveness or state shows. */
+/** The findings that the REASON column leaves out, because a device's liveness or state already shows them. */
 const SHOWN_ALREADY: ReadonlySet<DeviceProblemCode> = new Set([
   "DevicesSilent",
   "DevicesNeverSeen",
@@ -68,7 +69,7 @@ function containerStateOf({ metadata }: Device, failed: FailedDeployments): stri
 
 /** The columns of `fleetctl get devices`, plus the problems of a device whose agent is up to date. */
 function deviceColumns(nowMs: number, failed: FailedDeployments): Column<ResourceRow<Device>>[] {
-  // Names a metered device's interval. Otherwise it looks wrong that the device is online after minutes of silence.
+  // Mark metered devices. Otherwise it looks wrong that a device is online after minutes of silence.
   const seenCell = ({ heartbeatAtMs, status }: ResourceRow<Device>) =>
     heartbeatAtMs === undefined
       ? undefined
@@ -100,7 +101,10 @@ function deviceColumns(nowMs: number, failed: FailedDeployments): Column<Resourc
   });
 }
 
-/** Retired devices are in none of the fleet's liveness counts. */
+/**
+ * Classifies a device for the liveness filter. Returns undefined for a retired device, which is in none of the fleet's
+ * liveness counts.
+ */
 function contactOf({ spec, status }: Device, nowMs: number): (typeof CONTACTS)[number] | undefined {
   if (spec.retired !== undefined) return undefined;
   if (status?.liveness === "Online") return "Online";

@@ -13,15 +13,18 @@ import { copyable } from "../parts/blocks.ts";
 import { heading, messagePage, type Page } from "../parts/layout.ts";
 import { formatTimes, h, link, logsPath, type MarkupContent, remark, resourcePath, verbatim } from "../parts/markup.ts";
 
-/** Each is an option of `fleetctl logs`, which checks its value. */
+/** The form fields that limit which lines are read. Each is an option of `fleetctl logs`, which checks its value. */
 const LIMITS: readonly ActionField[] = [
   { name: "since", label: "Since", hint: "15m, 2h or 1d" },
   { name: "until", label: "Until", hint: "2027-01-31T12:00Z" },
   { name: "tail", label: "Last lines" },
 ];
-/** Also with `--since`, where the command would fetch every line, which may be megabytes. */
+/**
+ * Default number of lines. It also applies with `--since`, where the command would otherwise fetch every line, which
+ * may be megabytes.
+ */
 const TAIL_DEFAULT = "200";
-/** The whole page waits in memory, here and in the browser. */
+/** Maximum number of lines, because both the server and the browser keep the whole page in memory. */
 const TAIL_MAX = 10_000;
 const LOGS = {
   command: "logs",

@@ -35,7 +35,7 @@ import { AGENT_STATES } from "./devices.ts";
 import { resourceTable } from "./resource.ts";
 import { runMark } from "./runs.ts";
 
-/** How much the page shows at a glance. The page says what it leaves out. */
+/** Maximum number of items in each part of the front page. The page says what it leaves out. */
 const SHOWN_MAX = { findings: 30, unfolded: 3, lines: 30, curves: 12, siteTiles: 96, sites: 4, upcoming: 5, runs: 5 };
 
 export async function nowPage(visit: Visit): Promise<Page> {
@@ -77,7 +77,7 @@ export async function nowPage(visit: Visit): Promise<Page> {
   return { title, body };
 }
 
-/** Gives the all-clear only if everything has been read and is current. */
+/** Returns the page's headline. It says that all is well only if everything has been read and is current. */
 function titleOf({ live, notes }: Visit, report: FindingsReport): string {
   if (live.oldSinceMs !== undefined) return "No contact with the fleet";
   if (!report.isComplete && !report.findings.some(({ urgent }) => urgent)) return "Checking the fleet…";
@@ -91,7 +91,7 @@ function omissionRemark(count: number): MarkupContent {
 async function renderUnderWay(visit: Visit, { at, underWay }: FindingsReport): Promise<MarkupContent> {
   const { isLoaded, view } = visit.live;
   if (!isLoaded) {
-    // Curves need the devices, but the operator's counts are already here.
+    // Curves cannot be drawn until the devices are loaded, so show the counts from the resources' statuses meanwhile.
     const releases = [...view.releases.values()].filter(({ status }) => status?.current !== status?.targets);
     const runs = [...view.runs.values()].filter(({ status }) => status?.completedAt === undefined);
     const deployments = [...view.deployments.values()].filter(({ status }) => status?.pending);
@@ -108,7 +108,7 @@ async function renderUnderWay(visit: Visit, { at, underWay }: FindingsReport): P
   const [lines, curves] = [still.slice(0, SHOWN_MAX.lines), moving.slice(0, SHOWN_MAX.curves)];
   return [
     lines.map((one) => progressLine(one, nowMs)),
-    // A release can take weeks, which must not flatten tonight's curves.
+    // Limit the time axis, so that a release that has taken weeks does not squeeze the curves of the last few hours.
     curves.length > 0 && curveChart(curves, nowMs, DAY_MS / 2),
     omissionRemark(underWay.length - lines.length - curves.length),
   ];
@@ -136,7 +136,7 @@ function renderShares(all: readonly Share[]): MarkupContent {
   const total = parts.reduce((sum, [, , count]) => sum + count, 0);
   let x = 0;
   const segments = parts.map(([, style, count]) => {
-    // Each gets at least 1%, so that three failures among 100,000 devices still show.
+    // Each segment gets at least 1% of the bar, so that three failures among 100,000 devices still show.
     const width = 1 + (100 - parts.length) * count / total;
     x += width;
     return h`<rect class="${style}" x="${(x - width).toFixed(1)}%" width="${width.toFixed(1)}%" height="14"/>`;
@@ -149,7 +149,11 @@ function renderShares(all: readonly Share[]): MarkupContent {
   return h`<svg class="bar" height="14" aria-hidden="true">${segments}</svg><ul class="shares">${items}</ul>`;
 }
 
-/** @param trouble The share of a site's devices that are down or silent, or whose agent upgrade has failed */
+/**
+ * Returns the style and symbol of a site's tile.
+ *
+ * @param trouble The share of the site's devices that are down or silent, or whose agent upgrade has failed
+ */
 function tileMark(trouble: number): [style: string, sign: string] {
   if (trouble > 0.5) return ["bad", "✕"];
   return trouble > 0.1 ? ["busy", "!"] : ["idle", ""];

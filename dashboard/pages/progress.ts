@@ -151,7 +151,11 @@ export async function deploymentProgress(visit: Visit, deployment: FleetDeployme
   });
 }
 
-/** @param devices Undefined if they are no longer known */
+/**
+ * Renders the progress curve, the failures by reason and the device list of a release, run or deployment.
+ *
+ * @param devices The targets to list, or undefined if they are not known
+ */
 async function renderProgress<T extends { readonly deviceId: string }>(
   visit: Visit,
   curve: Curve & { readonly waves?: readonly WaveStatus[] | undefined },
@@ -175,7 +179,7 @@ async function renderProgress<T extends { readonly deviceId: string }>(
   const findings = await visit.findingsAbout(curve.subject);
   const isCurveShown = curve.endedAt !== undefined || isMoving(curve, nowMs);
   const progress = targets > 0 && (isCurveShown ? panel : foldedPanel)("Progress", waves, curveChart([curve], nowMs));
-  // A finding has already named the commonest reasons.
+  // Fold the failures if there is a finding, because the finding already names the commonest reasons.
   const failures = items.length > 0 &&
     (findings.length > 0 ? foldedPanel : panel)("Failures by reason", trait, h`<ul class="rows reasons">${items}</ul>`);
   const list = devices && await deviceList(visit, devices, findings.flatMap(({ why }) => why));
@@ -183,19 +187,26 @@ async function renderProgress<T extends { readonly deviceId: string }>(
 }
 
 interface Targets<T> {
-  /** By the names that `--phase` takes. */
+  /** The number of targets in each phase, under the names that `--phase` takes. */
   readonly counts: readonly (readonly [phase: string, count: number])[];
   readonly inPhase: (phase: string) => readonly T[];
-  /** Why it failed; false if it did not, and undefined if it gave no reason. */
+  /** Returns why a target failed: false if it did not fail, and undefined if it gave no reason. */
   readonly failure: (target: T) => string | false | undefined;
   readonly columns: (liveness: Column<NoInfer<T>>[], nowMs: number) => Column<NoInfer<T>>[];
 }
 
 const FAILED_PHASES = ["failed", "rolled-back", "quarantined", "lost", "late", "unhealthy"];
-/** A longer list would bury the rest of the page, so it is shown only once the user has chosen a count. */
+/**
+ * Maximum number of devices to list until the user chooses a phase or reason. A longer list would bury the rest of the
+ * page.
+ */
 const UNASKED_ROWS_MAX = 20;
 
-/** @param findingLines The lines of the findings above the list */
+/**
+ * Renders the count of each phase as a tab, and lists the devices of the chosen phase or failure reason.
+ *
+ * @param findingLines The lines of the findings above the list. Errors that these lines quote are not repeated
+ */
 async function deviceList<T extends { readonly deviceId: string }>(
   visit: Visit,
   { columns, counts, failure, inPhase }: Targets<T>,

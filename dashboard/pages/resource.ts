@@ -61,9 +61,12 @@ import { familiarName } from "../../fleet/devices/familiar_names.ts";
 export const DASHBOARD_RUNS_MAX = 50;
 
 interface Extras<R> {
-  /** Above the description. */
+  /** Renders the resource's progress, above the description. */
   readonly progress?: (visit: Visit, resource: R) => Promise<MarkupContent>;
-  /** Below the description. The history outlives the resource, and is undefined if there is none. */
+  /**
+   * Renders the resource's history, below the description. The history outlives the resource. Returns undefined if
+   * there is no history.
+   */
   readonly history?: (visit: Visit, name: string, exists: boolean) => Promise<MarkupContent>;
 }
 
@@ -122,7 +125,7 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   const isUndoRefused = isStaged(resource) && await refusesUndo(visit, resource);
   const actions = actionsFor(kind, resource, nowMs).filter(({ label }) => !(isUndoRefused && label === "Undo"));
   for (const note of described?.notes ?? []) visit.notes.add(note);
-  // The history below has every rollout.
+  // Leave out the description's rollouts, because the history below lists every rollout.
   const blocks = described?.blocks.filter((block) => !isSection(block, "Rollouts")) ?? [];
   const leadFields = LEAD_FIELDS[kind];
   const fields = new Map(blocks.flatMap((block) => "fields" in block ? block.fields : []));
@@ -135,7 +138,7 @@ export async function resourcePage<K extends ResourceKind>(visit: Visit, kind: K
   ];
   const isDetailField = ([field]: Field) => field !== "Name" && !leadFields.includes(field);
   const details = blocks.map((block) => "fields" in block ? { fields: block.fields.filter(isDetailField) } : block);
-  // A finding says what to do, so the advice would mostly repeat it.
+  // Fold the advice if there is a finding, because the finding already says what to do.
   const advice = described && advicePanel(visit, described.advice, findings.length > 0 ? foldedPanel : panel);
   const logs = kind === "Device" && h`<a class="button" href="${logsPath(name)}">Logs</a>`;
   const cards = findings.map((finding) => findingCard(visit, finding));
@@ -158,7 +161,7 @@ function isSection(block: Block, title: string): boolean {
   return "title" in block && block.title === title;
 }
 
-/** A device's containers, its advice and its health matter more than its details. */
+/** Renders a device's panels. Containers, advice and health come first, because they matter more than the details. */
 function devicePanels(
   { canAct }: Visit,
   device: string,
@@ -174,7 +177,7 @@ function devicePanels(
   ];
 }
 
-/** People know a device by its host name and site, and a deployment by its images. */
+/** Returns what people recognize a resource by: a device's host name and site, or a deployment's images. */
 function knownAs(resource: ResourceOf[ResourceKind]): string | undefined {
   if (resource.kind === "FleetDeployment") return `of ${shortImages(resource)}`;
   return resource.kind === "Device" ? familiarName(resource) : undefined;
@@ -185,7 +188,10 @@ function shortImages({ spec }: FleetDeployment): string {
   return images.map((image) => shortImage(image, images)).join(", ");
 }
 
-/** Without it, a change that waits for its window would look stuck until the reader reaches the details. */
+/**
+ * Renders the change window that a deployment waits for. Without this panel, the change would look stuck until the
+ * reader reaches the details.
+ */
 function waitPanel(resource: ResourceOf[ResourceKind]): MarkupContent {
   if (resource.kind !== "FleetDeployment" || resource.status?.window === undefined) return undefined;
   return description([section("Waiting for the change window", { fields: windowFields(resource) })]);
@@ -201,7 +207,7 @@ async function describe<K extends ResourceKind>(
   return await (kind === "Device" ? visit.read(`device ${uid} ${generation}`, load) : load(withCachedRollouts(visit)));
 }
 
-/** Every refresh describes the releases again, which must not read their history each time. */
+/** Wraps the fleet so that rollout history comes from the cache, instead of being read on every refresh of a page. */
 function withCachedRollouts(visit: Visit): FleetAccess {
   const rollouts = async (name?: string) => ({ found: await visit.rollouts(name) ?? [], unreadable: [] });
   return { ...visit.live.fleet, rollouts };
@@ -228,7 +234,7 @@ export async function resourceTable<K extends ResourceKind>(
 ): Promise<MarkupContent> {
   const { columns, loadRows, plural, wideColumns } = KINDS[kind];
   const rows = (await loadRows?.(resources, withCachedRollouts(visit)))?.rows ?? resources;
-  // A page has room for what runs where, which a terminal shows only with `-o wide`.
+  // A page has room for images and groups, which a terminal shows only with `-o wide`.
   const images = (row: ResourceOf[ResourceKind]) => row.kind === "FleetDeployment" ? shortImages(row) : undefined;
   const whatAndWhere = [
     ...kind === "FleetDeployment" ? [{ title: "IMAGES", cuttable: true, cell: images }] : [],
@@ -307,7 +313,10 @@ async function runRecord(visit: Visit, name: string, exists: boolean): Promise<M
   ];
 }
 
-/** False until the history has been read. */
+/**
+ * Whether undo would be refused because there is no stable version to roll back to. False until the history has been
+ * read.
+ */
 async function refusesUndo(visit: Visit, resource: StagedResource): Promise<boolean> {
   const { generation, uid } = resource.metadata;
   const way = await visit.read(`way back ${uid} ${generation}`, (fleet) => readRollbackTargets(resource, fleet));

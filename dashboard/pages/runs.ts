@@ -1,5 +1,6 @@
 /**
- * A year of runs: a square for each, in a row for each schedule, then totals by month and the list.
+ * The page of the past year's runs. It has a row for each schedule with a square for each run, then totals by month,
+ * then the list of runs.
  *
  * @module
  */
@@ -33,7 +34,7 @@ import { DASHBOARD_RUNS_MAX, resourceTable } from "./resource.ts";
 
 type Run = TaskHistoryRecord;
 
-/** Per schedule and month: enough for a daily one. */
+/** Maximum number of squares for each schedule and month, which is enough for a daily schedule. */
 const SQUARES_MAX = 31;
 
 export function runMark({ phase }: Run): [tone: Tone, sign: string] {

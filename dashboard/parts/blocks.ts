@@ -1,6 +1,6 @@
 /**
- * Renders the tables and descriptions of `fleet/display/` as HTML, as `fleetctl/render/` does as text, and findings
- * with the buttons and commands that answer them.
+ * Renders the tables and descriptions of `fleet/display/` as HTML, as `fleetctl/render/` does as text. Also renders
+ * findings, with the buttons and commands that they suggest.
  *
  * @module
  */
@@ -46,7 +46,11 @@ export function cellText(value: CellValue): string | undefined {
 /** The buttons at the end of a row. */
 type RowControls<Row> = (row: Row) => MarkupContent;
 
-/** @param pathOf Makes the first column a link */
+/**
+ * Renders a table, or nothing if there are no rows.
+ *
+ * @param pathOf Returns the page that a row's first cell links to
+ */
 export function table<Row>(
   label: string,
   all: readonly Column<Row>[],
@@ -74,7 +78,7 @@ export function table<Row>(
   </table></div>`;
 }
 
-/** The rows that `?page=` selects, and the links to their neighbours. */
+/** Returns the rows that `?page=` selects, and the links to the previous and next pages. */
 export function paginate<Row>(visit: Visit, all: readonly Row[], anchor = "", size = DASHBOARD_ROWS_MAX) {
   const { pathname, searchParams } = visit.url;
   const last = Math.max(1, Math.ceil(all.length / size));
@@ -95,7 +99,9 @@ export function paginate<Row>(visit: Visit, all: readonly Row[], anchor = "", si
   };
 }
 
-/** Leaves out counts, which a page shows as links above its list of devices. */
+/**
+ * Renders a resource's description as panels. Leaves out counts, which a page shows as links above its list of devices.
+ */
 export function description(
   blocks: readonly Block[],
   frame = panel,
@@ -155,7 +161,10 @@ function button(action: Action, name: string | undefined, style = action.destruc
   return h`<a class="button ${style}" href="${actionPath(action, name)}">${action.label}…</a>`;
 }
 
-/** The form leads straight to the question, because it has the only answer that the restart needs. */
+/**
+ * Renders a container's Logs and Restart buttons. Restart leads straight to the confirmation, because the button
+ * submits the container's name, which is the only input.
+ */
 export function containerButtons(device: string, container: string): MarkupContent {
   return h`<form class="controls" method="post" action="${actionPath(RESTART, device)}" data-key="${container}">
     <a class="button" href="${logsPath(device, { container })}" aria-label="Logs of ${container}">Logs</a>
@@ -164,9 +173,9 @@ export function containerButtons(device: string, container: string): MarkupConte
 }
 
 /**
- * Buttons, or on a read-only dashboard the commands that they stand for.
+ * Renders the actions as buttons, or on a read-only dashboard as commands to copy.
  *
- * @param options.first A link that stands before the buttons, and like them is not on a read-only dashboard
+ * @param options.first A link to show before the buttons. A read-only dashboard leaves it out
  * @param options.main The action whose button comes first and stands out
  */
 export function controls(
@@ -216,7 +225,7 @@ export function findingCard(visit: Visit, original: Finding): Markup {
   const { code, since, subject, urgent, what } = finding;
   const { name, path, word } = parseSubject(subject);
   const isOwnPage = path === visit.url.pathname;
-  // The front page has a title for the findings that can wait.
+  // The front page needs no "Can wait" tag, because it lists those findings under a title that says so.
   const tag = (urgent || isOwnPage) && h`<span class="tag">${urgent ? "Urgent" : "Can wait"}</span>`;
   return h`<article class="finding ${urgent && "urgent"}" data-key="${code} ${subject}">
     <p class="about">
@@ -226,7 +235,10 @@ export function findingCard(visit: Visit, original: Finding): Markup {
   </article>`;
 }
 
-/** One line that opens. Its link is inside, because a screen reader takes the whole line for a button. */
+/**
+ * Renders a finding as one line that the reader can expand. The link to the subject is in the expanded part, because a
+ * screen reader takes the whole line for a button.
+ */
 export function foldedFinding(visit: Visit, original: Finding): Markup {
   const finding = withFamiliarNames(original, visit.live.view.devices);
   const { code, since, subject, what } = finding;
@@ -275,12 +287,15 @@ function logsPathOf({ canAct }: Visit, action: SuggestedAction | undefined): str
   return logsPath(action.name, { container, host, previous: previous ? "on" : undefined });
 }
 
-/** The name by which the table of buttons knows a suggested action, such as `release undo`. */
+/** Returns the `command` under which `ACTIONS` lists a suggested action, such as `release undo`. */
 function subcommandOf({ noun, verb }: SuggestedAction): string {
   return verb === "delete" ? `${verb} ${noun}` : `${noun} ${verb}`;
 }
 
-/** Adds thousands separators to counts. What follows ": " may quote a device, and stays as it is. */
+/**
+ * Formats the timestamps in a finding's text, and adds thousands separators to its counts. Numbers after ": " stay as
+ * they are, because that part may quote a device.
+ */
 function formatCountsAndTimes(text: string): MarkupContent {
   const counts = /(?<=^| )[1-9]\d{3,6}(?= (?:of|more|such|that|have|devices)\b)/g;
   return formatTimes(
@@ -295,7 +310,8 @@ function devicesPath({ code, subject, urgent }: Finding, action: SuggestedAction
     return withQuery(path, { health: "down" });
   }
   if (code === "SiteSilent" || code === "SiteDown") return path;
-  // A total silence is urgent even while every intermittent device is still excused.
+  // The silence of the whole fleet is urgent even while intermittent devices still count as excused, so an urgent
+  // finding must not filter by health.
   if (code === "DevicesSilent") return withQuery(path, { liveness: "Silent", health: urgent ? undefined : "silent" });
   const isOfDevices = subject === "fleet" && code !== "Unreadable" && DEVICE_PROBLEMS.some((one) => one === code);
   if (isOfDevices) return withQuery(path, { finding: code });

@@ -19,9 +19,9 @@ import {
 } from "./markup.ts";
 
 export type Curve = Omit<Activity, "estimatedEnd" | "commonTrait"> & Partial<Activity> & {
-  /** Default the page of its subject. */
+  /** The page that the caption links to. Defaults to the page of the curve's subject. */
   readonly path?: string;
-  /** Set once nothing more will happen. */
+  /** When the rollout or run ended. Undefined while it is under way. */
   readonly endedAt?: string | undefined;
 };
 
@@ -35,13 +35,16 @@ const TICKS_MAX = 8;
 /** A rollout counts as moving for this long after its latest success, in ms. That spans the soak between most waves. */
 const MOVING_FOR_MS = 60 * MINUTE_MS;
 
-/** Whether its curve would show more than its caption does. */
+/**
+ * Whether a rollout or run has had a recent success, and is neither held nor paused. Otherwise its curve would show no
+ * more than the caption does.
+ */
 export function isMoving({ progress, state }: Curve, nowMs: number): boolean {
   const latest = progress.findLast(({ succeeded }, index) => succeeded > (progress[index - 1]?.succeeded ?? 0));
   return state !== "Held" && state !== "Paused" && nowMs - Date.parse(latest?.at ?? "") <= MOVING_FOR_MS;
 }
 
-/** The caption without the curve. */
+/** Renders a curve's caption without the chart. */
 export function progressLine(curve: Curve, nowMs: number): Markup {
   return h`<figure data-key="${curve.subject}">${caption(curve, nowMs)}</figure>`;
 }
@@ -65,13 +68,17 @@ class TimeAxis {
     for (let atMs = Math.ceil(this.#fromMs / stepMs) * stepMs; atMs < this.#toMs; atMs += stepMs) this.ticks.push(atMs);
   }
 
-  /** In percent; outside 0 to 100 for a time that is off the axis. */
+  /** Returns the horizontal position of a time, in percent. It is outside 0 to 100 for a time that is off the axis. */
   x(at: string | number): number {
     return Math.round(1_000 * (new Date(at).getTime() - this.#fromMs) / (this.#toMs - this.#fromMs)) / 10;
   }
 }
 
-/** @param pastMaxMs How far back the axis may reach */
+/**
+ * Renders curves one above another, on a shared time axis.
+ *
+ * @param pastMaxMs How far back the axis may reach
+ */
 export function curveChart(curves: readonly Curve[], nowMs: number, pastMaxMs = Infinity): Markup {
   const axis = new TimeAxis(curves, nowMs, pastMaxMs);
   const nowX = curves.some(({ endedAt }) => endedAt === undefined) ? axis.x(nowMs) : Infinity;
@@ -125,7 +132,8 @@ function plot(curve: Curve, axis: TimeAxis, nowMs: number): Markup {
     line += `${x - lastX > 5 ? `H${(x - 1).toFixed(1)}` : ""}L${x} ${y(point.succeeded)}`;
     lastX = x;
   }
-  // Older operators recorded no times, and those of a large run take a moment to read.
+  // The times of successes may be missing: older operators recorded none, and a large run's times take a moment to
+  // read.
   const hasTimes = succeeded === 0 || progress.some((point) => point.succeeded > 0);
   const events = Object.entries({
     "Started": startedAt,
@@ -158,7 +166,7 @@ function plot(curve: Curve, axis: TimeAxis, nowMs: number): Markup {
 function failureBars({ progress }: Curve, axis: TimeAxis): MarkupContent {
   const bars = progress.map(({ at, failed }, index) => ({ at, count: failed - (progress[index - 1]?.failed ?? 0) }))
     .filter(({ count }) => count > 0);
-  // The floor keeps a lone failure from looking like a flood.
+  // Scale the bars to at least ten failures, so that a single failure does not get a bar of full height.
   const most = Math.max(10, ...bars.map(({ count }) => count));
   return bars.map(({ at, count }) =>
     h`<rect class="failure" x="${(axis.x(at) - 0.3).toFixed(1)}%" y="${BASE + 3}" width="0.6%" rx="1"

@@ -1,5 +1,5 @@
 /**
- * The frame around every page: navigation, and the banners that say how far to trust it.
+ * The frame around every page: navigation, and the banners that warn of missing or outdated data.
  *
  * @module
  */
@@ -13,7 +13,7 @@ export interface Page {
   readonly title: string;
   readonly body: MarkupContent;
   readonly status?: 200 | 404 | 409 | 422 | 500 | 503;
-  /** A question or its result, which must not change under the reader. */
+  /** Set if the page must not refresh by itself, as for a confirmation question, a command's result or a log. */
   readonly isStatic?: true;
 }
 
@@ -30,20 +30,20 @@ export function messagePage(status: NonNullable<Page["status"]>, title: string, 
   return { title, status, body: heading(title, text) };
 }
 
-/** The way from a page back to `/`, which holds under whatever prefix a proxy adds. */
+/** Returns the relative path from a page to `/`, which works under any path prefix that a proxy adds. */
 function relativeRoot(pathname: string): string {
   return "../".repeat(pathname.split("/").length - 2) || "./";
 }
 
 /**
- * Makes a page's addresses relative, so that pages can write theirs from `/` and still work under a path prefix. Only
- * attributes match, because quotes in text are escaped.
+ * Makes a page's URLs relative, so that templates can use absolute paths and still work under a path prefix. The
+ * pattern matches only attributes, because quotes in text are escaped.
  */
 export function withRelativeLinks(page: Markup, pathname: string): string {
   return page.replace(/(?<=\s(?:href|src|action)=")\//g, relativeRoot(pathname));
 }
 
-/** `visit` is undefined if there is no fleet to show. */
+/** Renders a page as a complete HTML document. `visit` is undefined if there is no fleet to show. */
 export async function layout({ body, isStatic, title }: Page, fleetName: string, visit?: Visit): Promise<Markup> {
   const findings = (await visit?.report())?.findings ?? [];
   const urgent = findings.filter(({ urgent }) => urgent).length;

@@ -11,10 +11,12 @@ import { SITE_LABEL } from "../../fleet/rollout/target.ts";
 import { printable } from "../../lib/printable.ts";
 
 export type Markup = HtmlEscapedString;
-/** `false` and `undefined` leave nothing. */
+/** A value that a template can contain. `false` and `undefined` render as nothing. */
 export type MarkupContent = Markup | string | number | false | undefined | readonly MarkupContent[];
 
-/** Escapes every string, and makes visible the characters that could hide or reorder text. */
+/**
+ * The template tag for HTML. It escapes every string, and makes visible the characters that could hide or reorder text.
+ */
 export function h(strings: TemplateStringsArray, ...values: MarkupContent[]): Markup {
   const makePrintable = (value: MarkupContent): MarkupContent =>
     typeof value === "string" ? printable(value) : Array.isArray(value) ? value.map(makePrintable) : value;
@@ -26,12 +28,12 @@ export function verbatim(text: string): Markup {
   return html`${text}` as Markup;
 }
 
-/** `12,480` */
+/** Formats a number with thousands separators, as in `12,480`. */
 export function formatNumber(count: number): string {
   return String(count).replace(/\B(?=(\d{3})+$)/g, ",");
 }
 
-/** `12,480 devices` */
+/** Formats a count with its noun, as in `12,480 devices`. */
 export function formatCount(count: number, noun: string): string {
   return `${formatNumber(count)} ${noun}${count === 1 ? "" : "s"}`;
 }
@@ -42,12 +44,12 @@ export function capitalize(text: string): string {
 
 export const DAY_MS = 86_400_000;
 
-/** `9 Jun` */
+/** Formats a day in UTC, as in `9 Jun`. */
 export function dayText(atMs: number): string {
   return new Date(atMs).toUTCString().slice(5, 11).replace(/^0/, "");
 }
 
-/** In UTC, and as short as is unambiguous: `03:07`, `9 Jun 03:07` or `9 Jun 2025`. */
+/** Formats a time in UTC, in the shortest unambiguous form: `03:07`, `9 Jun 03:07` or `9 Jun 2025`. */
 export function timeText(at: string | number, nowMs: number): string {
   const date = new Date(at);
   const [atMs, clock] = [date.getTime(), date.toUTCString().slice(-12, -7)];
@@ -89,7 +91,7 @@ export function resourcePath(kind: ResourceKind, name: string): string {
   return `${KIND_PATHS[kind]}/${encodeURIComponent(name)}`;
 }
 
-/** Without a container or a log of the host, it shows the agent's own lines. */
+/** Returns the path of a device's log page. Without a container or a host log, the page shows the agent's own log. */
 export function logsPath(
   device: string,
   log: Partial<Record<"container" | "host" | "previous", string | undefined>> = {},
@@ -97,7 +99,7 @@ export function logsPath(
   return withQuery(`${resourcePath("Device", device)}/logs`, log);
 }
 
-/** Names can be reused, so the record of a run needs its UID. */
+/** Returns the path of an ended run's page. The path includes the run's UID, because names can be reused. */
 export function endedRunPath({ name, runId }: { readonly name: string; readonly runId: string }): string {
   return withQuery(resourcePath("TaskRun", name), { uid: runId });
 }
@@ -126,7 +128,7 @@ function idOf(title: string): string {
   return title.toLowerCase().replace(/\W+/g, "-");
 }
 
-/** Its id is the title in kebab case. */
+/** Renders a section with a title. The section's id is the title in kebab case. */
 export function panel(title: string, ...content: MarkupContent[]): Markup {
   return h`<section class="panel" id="${idOf(title)}"><h2>${title}</h2>${content}</section>`;
 }
