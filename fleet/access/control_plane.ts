@@ -23,7 +23,7 @@ import {
   type ControlPlane,
   type Missing,
 } from "../ports/alarms.ts";
-import { holderOfFleet } from "./open_store.ts";
+import { readStoreOfFleet } from "./open_store.ts";
 
 export interface ControlPlaneSources {
   readonly bus: Bus;
@@ -48,7 +48,7 @@ export async function readControlPlane(sources: ControlPlaneSources, hasDevices:
   // A restarted server has no heartbeat bucket until an operator creates it. Then there are no alarms either.
   const alarms = await readAlarms(bus, nowMs()).catch(ifNoBucket<Alarms>({}));
   const hold = await sources.readRestoreHold?.() ?? alarms.hold?.hold ?? "none";
-  const active = await holderOfFleet(bus, store).catch(ifNoBucket(store));
+  const active = await readStoreOfFleet(bus, store).catch(ifNoBucket(store));
   return {
     ...alarms,
     hold: hold === "none" ? undefined : { hold },

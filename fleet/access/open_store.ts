@@ -82,7 +82,7 @@ export async function readActiveStore(bus: Buckets): Promise<StoreId | undefined
 }
 
 /** The store that contains the fleet, or `own` if none does yet. */
-export async function holderOfFleet(bus: Buckets, own: StoreId): Promise<StoreId> {
+export async function readStoreOfFleet(bus: Buckets, own: StoreId): Promise<StoreId> {
   return await readActiveStore(bus) ?? (own.namespace === undefined || await hasEmbeddedFleet(bus) ? {} : own);
 }
 

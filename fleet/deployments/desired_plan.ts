@@ -52,7 +52,7 @@ export interface GenerationFacts {
 }
 
 /** A device's stored desired state. Entries are keyed by what follows the device id in their key. */
-export interface HeldDesired {
+export interface StoredDesiredState {
   readonly entries: ReadonlyMap<string, EntryFacts>;
   readonly generation: GenerationFacts | null;
 }
@@ -90,7 +90,7 @@ export interface DesiredPlan<D extends PlacedDeployment = PlacedDeployment> {
 export function planEntries<D extends PlacedDeployment>(
   subject: PlacementSubject | null,
   facts: DeploymentFacts<D>,
-  stored: HeldDesired,
+  stored: StoredDesiredState,
   assign: (deployment: D) => Assignment,
 ): DesiredPlan<D> {
   const known = new Set<string>();
@@ -161,7 +161,7 @@ export interface NextGeneration {
  *
  * @param hasChanged Whether this reconcile wrote or deleted an entry
  */
-export function nextGeneration(stored: HeldDesired, hasChanged: boolean, nowMs: number): NextGeneration | null {
+export function nextGeneration(stored: StoredDesiredState, hasChanged: boolean, nowMs: number): NextGeneration | null {
   const { entries, generation } = stored;
   const last = generation?.value ?? null;
   let newestRevision = 0;
@@ -176,7 +176,7 @@ export function nextGeneration(stored: HeldDesired, hasChanged: boolean, nowMs: 
  * were lost, or while it may run one that is `withheld`; `needless` while it has nothing to run or remove.
  */
 export function firstGeneration(
-  stored: HeldDesired,
+  stored: StoredDesiredState,
   reports: ReportedNames,
   facts: DeploymentFacts,
   withheld: readonly PlacedDeployment[] = [],

@@ -6,10 +6,10 @@ import {
   type EntryFacts,
   firstGeneration,
   type GenerationFacts,
-  type HeldDesired,
   nextGeneration,
   type PlacedDeployment,
   planEntries,
+  type StoredDesiredState,
 } from "./desired_plan.ts";
 
 const EDGE: PlacementSubject = { groups: ["edge"], labels: { site: "lab" } };
@@ -35,7 +35,7 @@ function facts(deployments: readonly PlacedDeployment[], deleted: readonly strin
 function storedState(
   entries: Record<string, Partial<EntryFacts>>,
   generation: GenerationFacts | null = null,
-): HeldDesired {
+): StoredDesiredState {
   return {
     entries: new Map(
       Object.entries(entries).map(([name, changes]) => [
@@ -48,7 +48,7 @@ function storedState(
 }
 
 /** Gives the device an entry at once if it has none that can be read, and another of the deployment `changed`. */
-function planAtOnce(subject: PlacementSubject | null, all: DeploymentFacts, present: HeldDesired) {
+function planAtOnce(subject: PlacementSubject | null, all: DeploymentFacts, present: StoredDesiredState) {
   const put = { schema: 1, deploymentId: "", name: "", generation: 1, podmanV0: { containers: [] } };
   return planEntries(
     subject,
@@ -59,7 +59,7 @@ function planAtOnce(subject: PlacementSubject | null, all: DeploymentFacts, pres
 }
 
 /** The plan as short text: `+name` over nothing, `~name@revision` over a revision, `-token@revision`. */
-function planned(subject: PlacementSubject | null, all: DeploymentFacts, present: HeldDesired): string[] {
+function planned(subject: PlacementSubject | null, all: DeploymentFacts, present: StoredDesiredState): string[] {
   const { puts, deletes } = planAtOnce(subject, all, present);
   return [
     ...puts.map(({ deployment: { name }, revision }) => revision === null ? `+${name}` : `~${name}@${revision}`),

@@ -15,7 +15,7 @@ import type { DeploymentOnDevice, FleetAccess } from "../ports/fleet_access.ts";
 import type { StagedResource } from "../ports/resource_store.ts";
 import { hasSucceeded } from "../rollout/conditions.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { isTarget } from "./hold_findings.ts";
+import { isTarget } from "./rollout_hold_findings.ts";
 import { isSilentAt } from "./outage_findings.ts";
 
 /** How many devices are read for one finding: as many as a first wave has. */

@@ -26,7 +26,7 @@ import { type Finding, FINDING_CODES, instantOf } from "./finding.ts";
 import type { SiteCounts } from "./fleet_counts.ts";
 import { fleetFindings } from "./fleet_findings.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { unrecoveredDeviceFindings } from "./hold_findings.ts";
+import { unrecoveredDeviceFindings } from "./rollout_hold_findings.ts";
 import { outageFindings } from "./outage_findings.ts";
 import { resourceFindings } from "./resource_health.ts";
 import { rolloutFindings } from "./rollout_findings.ts";

@@ -27,7 +27,7 @@ import {
   suggestWithNext,
 } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
-import { changeTitle, remedyHint, rolloutHoldFinding, rolloutHoldOf } from "./hold_findings.ts";
+import { changeTitle, remedyHint, rolloutHoldFinding, rolloutHoldOf } from "./rollout_hold_findings.ts";
 import { deploymentObstacles, releaseObstacles } from "./obstacle_findings.ts";
 import { DOWN_URGENT_AFTER_MS, isDeploymentOut } from "./outages.ts";
 

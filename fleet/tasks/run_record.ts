@@ -42,7 +42,7 @@ export function historyRecord({ metadata, spec, status }: TaskRun): TaskHistoryR
 }
 
 /** The record of a run deleted before it had a plan, and so before any device was involved. */
-export function deletedUnplanned(run: TaskRun, deletedAtMs: number): TaskHistoryRecord {
+export function recordOfUnplannedRun(run: TaskRun, deletedAtMs: number): TaskHistoryRecord {
   const { metadata, spec, status } = run;
   return defined({
     schema: TASK_PLAN_SCHEMA,
@@ -76,7 +76,7 @@ interface DeletedRunFacts {
  * The record of a run that was deleted while it was running. It needs only the plan, so even an operator that never saw
  * the run can write it.
  */
-export function deletedWhileRunning(manifest: TaskPlanManifest, facts: DeletedRunFacts): TaskHistoryRecord {
+export function recordOfInterruptedRun(manifest: TaskPlanManifest, facts: DeletedRunFacts): TaskHistoryRecord {
   const { canaries, deletedAtMs, lastError, others } = facts;
   return defined({
     schema: TASK_PLAN_SCHEMA,

@@ -2,7 +2,13 @@ import { assertEquals } from "@std/assert";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import { planManifest } from "../../testing/samples/task_documents.ts";
 import { taskRun, waveCounts } from "../../testing/samples/task_samples.ts";
-import { deletedUnplanned, deletedWhileRunning, historyRecord, isNewerRecord, lateFromMs } from "./run_record.ts";
+import {
+  historyRecord,
+  isNewerRecord,
+  lateFromMs,
+  recordOfInterruptedRun,
+  recordOfUnplannedRun,
+} from "./run_record.ts";
 import { nextRunStatus } from "./run_state.ts";
 import { pure } from "../../testing/pure.ts";
 
@@ -32,7 +38,7 @@ pure("historyRecord() records only a finished run", () => {
 });
 
 pure("a deleted run's record shows the deletion and its devices' states", () => {
-  const record = deletedWhileRunning(planManifest, {
+  const record = recordOfInterruptedRun(planManifest, {
     deletedAtMs: 5_000,
     canaries: waveCounts({ targets: 1, released: 1, succeeded: 1 }),
     others: waveCounts({ targets: 2, released: 2, failed: 1 }),
@@ -42,20 +48,20 @@ pure("a deleted run's record shows the deletion and its devices' states", () => 
   const { completedAt, failed, name, phase, reason, released, succeeded } = record;
   assertEquals([name, phase, reason, released, succeeded, failed], [planManifest.name, "Running", "Deleted", 3, 1, 1]);
   assertEquals(completedAt, "1970-01-01T00:00:05.000Z");
-  const early = deletedUnplanned(RUN, 5_000);
+  const early = recordOfUnplannedRun(RUN, 5_000);
   assertEquals(taskHistoryRecord(early, ""), early);
   assertEquals([early.phase, early.reason, early.targets], ["Planning", "Deleted", 0]);
 });
 
 pure("lateFromMs() is the deadline, or the run's end if that came first", () => {
-  const ended = { ...deletedUnplanned(RUN, 5_000), expiresAt: "1970-01-01T00:00:06.000Z" };
+  const ended = { ...recordOfUnplannedRun(RUN, 5_000), expiresAt: "1970-01-01T00:00:06.000Z" };
   assertEquals(lateFromMs(ended), 5_000);
   assertEquals(lateFromMs({ ...ended, completedAt: "1970-01-01T00:00:08.000Z" }), 6_000);
   assertEquals(lateFromMs({ expiresAt: ended.expiresAt }), 6_000);
 });
 
 pure("isNewerRecord() is true for more late results, or a newly finished run", () => {
-  const record = (changes: Partial<TaskHistoryRecord>) => ({ ...deletedUnplanned(RUN, 5_000), ...changes });
+  const record = (changes: Partial<TaskHistoryRecord>) => ({ ...recordOfUnplannedRun(RUN, 5_000), ...changes });
   assertEquals(isNewerRecord(record({}), record({})), false);
   assertEquals(isNewerRecord(record({ lateFailed: 1 }), record({})), true);
   assertEquals(isNewerRecord(record({}), record({ lateSucceeded: 1 })), false);

@@ -18,8 +18,8 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import type {
   DeploymentFacts,
   GenerationFacts,
-  HeldDesired,
   PlacedDeployment,
+  StoredDesiredState,
 } from "../../fleet/deployments/desired_plan.ts";
 import type { DeploymentSurvey } from "../../fleet/deployments/figures.ts";
 import { type WorkloadHealth, workloadHealth } from "../../fleet/deployments/health.ts";
@@ -42,9 +42,11 @@ export interface KnownDeployment extends PlacedDeployment {
   readonly workloadGeneration: number;
 }
 
-type CachedDesiredState = Pick<HeldDesired, "generation"> & { readonly entries: ReadonlyMap<string, CachedEntry> };
+type CachedDesiredState = Pick<StoredDesiredState, "generation"> & {
+  readonly entries: ReadonlyMap<string, CachedEntry>;
+};
 
-interface DeviceRecord extends HeldDesired {
+interface DeviceRecord extends StoredDesiredState {
   readonly entries: Map<string, CachedEntry>;
   generation: GenerationFacts | null;
   readonly reports: Map<string, CachedReport>;

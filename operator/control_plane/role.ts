@@ -7,7 +7,13 @@
  */
 import { BUCKET_SPECS, BUCKETS } from "../../contracts/buckets.ts";
 import { FleetError, isFleetError } from "../../contracts/core/errors.ts";
-import { claimStore, holderOfFleet, readActiveStore, type StoreId, storeName } from "../../fleet/access/open_store.ts";
+import {
+  claimStore,
+  readActiveStore,
+  readStoreOfFleet,
+  type StoreId,
+  storeName,
+} from "../../fleet/access/open_store.ts";
 import type { Bus, BusAdmin, RestoreHold } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { readSettings, type SettingsClaim } from "./shared_settings.ts";
@@ -29,7 +35,8 @@ export interface Role {
 export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim: SettingsClaim): Promise<Role> {
   const recorded = await readSettings(bus);
   const { settings = claim.own } = recorded;
-  const isOwnStore = recorded.settings === undefined || (await holderOfFleet(bus, store)).namespace === store.namespace;
+  const isOwnStore = recorded.settings === undefined ||
+    (await readStoreOfFleet(bus, store)).namespace === store.namespace;
   const prevails = isOwnStore && claim.prevails(recorded);
   const { fleetSize, replicas } = prevails ? claim.own : settings;
   const ensureBuckets = () => admin.ensureBuckets(BUCKET_SPECS, fleetSize, replicas);

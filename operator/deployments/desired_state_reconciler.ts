@@ -27,10 +27,10 @@ import type { PlacementSubject } from "../../contracts/resources/placement.ts";
 import {
   type DesiredPlan as Plan,
   firstGeneration,
-  type HeldDesired,
   losesGeneration,
   nextGeneration,
   planEntries,
+  type StoredDesiredState,
 } from "../../fleet/deployments/desired_plan.ts";
 import { entryContent } from "../../fleet/deployments/entries.ts";
 import type { Assignment } from "../../fleet/deployments/assignment.ts";
@@ -302,7 +302,11 @@ export class DesiredStateReconciler {
     if (wasStored(written)) this.#cache.putGeneration(id, { revision: written.revision, value: next });
   }
 
-  #isFirstGenerationDue({ device, id }: PlanBasis, cached: HeldDesired, withheld: DesiredPlan["withheld"]): boolean {
+  #isFirstGenerationDue(
+    { device, id }: PlanBasis,
+    cached: StoredDesiredState,
+    withheld: DesiredPlan["withheld"],
+  ): boolean {
     const { fleet, groups, log } = this.#context;
     const first = firstGeneration(cached, this.#cache.reports(id), this.#cache, withheld);
     if (first === "wait" && withheld.length === 0) {

@@ -12,7 +12,7 @@ import type { TaskSchedule } from "../../contracts/tasks/task_schedule.ts";
 import { DEVICE_PROBLEMS, type DeviceProblemCode } from "../../fleet/devices/health.ts";
 import { UNPATCHED_DAYS } from "../../fleet/devices/patching.ts";
 import type { Timeline } from "../../fleet/rollout/timeline.ts";
-import { isRolloutHoldUrgent, rolloutHoldOf } from "../../fleet/status/hold_findings.ts";
+import { isRolloutHoldUrgent, rolloutHoldOf } from "../../fleet/status/rollout_hold_findings.ts";
 import { resourceProblem, subjectOf } from "../../fleet/status/resource_health.ts";
 import { isSoaking } from "../../fleet/status/obstacle_findings.ts";
 import { RELEASE_FAILING_WINDOW_MS } from "../../fleet/status/rollout_findings.ts";

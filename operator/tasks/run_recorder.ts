@@ -8,10 +8,10 @@ import { BUCKETS, runKey } from "../../contracts/buckets.ts";
 import { isFleetError } from "../../contracts/core/errors.ts";
 import { type TaskHistoryRecord, taskHistoryRecord } from "../../contracts/tasks/task_run.ts";
 import {
-  deletedUnplanned,
-  deletedWhileRunning,
   historyRecord,
   isNewerRecord,
+  recordOfInterruptedRun,
+  recordOfUnplannedRun,
   withOutcomes,
 } from "../../fleet/tasks/run_record.ts";
 import { workloadOf } from "../../fleet/tasks/registry.ts";
@@ -71,9 +71,12 @@ export class RunHistory {
     if (ended !== null) return ended;
     const deletedAtMs = this.#context.time.nowMs();
     const counted = await this.#count(runId, deletedAtMs);
-    if (counted === null) return run === undefined ? null : deletedUnplanned(run, deletedAtMs);
+    if (counted === null) return run === undefined ? null : recordOfUnplannedRun(run, deletedAtMs);
     const { manifest, progress: { counts, tally } } = counted;
-    return withOutcomes(deletedWhileRunning(manifest, { deletedAtMs, ...counts, lastError: tally.lastError }), tally);
+    return withOutcomes(
+      recordOfInterruptedRun(manifest, { deletedAtMs, ...counts, lastError: tally.lastError }),
+      tally,
+    );
   }
 
   /** Counts the results that arrived before `endMs` and the deadline. @returns null if the run has no readable plan */
