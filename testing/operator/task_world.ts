@@ -45,6 +45,8 @@ export const SETTLE_S = 10;
 export const RUN_NAME = "upgrade";
 /** The least time between two status writes, in ms. At 0, a run that cannot be planned would wake itself forever. */
 const WRITE_INTERVAL_MS = 2;
+/** Far more reconciles than any test needs. Without a limit, a controller that loops would hang its test. */
+const RECONCILES_MAX = 2_000;
 
 interface Controller {
   readonly tasks: Tasks;
@@ -110,7 +112,14 @@ export class TaskWorld implements AsyncDisposable {
       settleMs: SETTLE_S * 1_000,
       statusWriteIntervalMs: WRITE_INTERVAL_MS,
       inform: (source, handlers) => running.push(new Informer(source, handlers, pacing).run(stopping.signal)),
-      queue: (_what, handle) => queues[0] = new WorkQueue({ ...pacing, concurrency: 1, handle, onError }),
+      queue: (_what, reconcile) => {
+        let reconciles = 0;
+        const handle = (runId: string) => {
+          assert(++reconciles <= RECONCILES_MAX, "the controller never comes to rest");
+          return reconcile(runId);
+        };
+        return queues[0] = new WorkQueue({ ...pacing, concurrency: 1, handle, onError });
+      },
       ...options,
     });
     const [queue] = queues;
