@@ -32,7 +32,7 @@ import type { ProgressReporter } from "../render/terminal.ts";
 /** Bytes read to detect an artifact's build type: an executable's header, or a script's first line. */
 export const ARTIFACT_HEAD_BYTES = 256;
 
-/** Bytes of the header that hold class, byte order and machine. */
+/** Bytes of the header that contain class, byte order and machine. */
 export const ELF_HEAD_BYTES = 20;
 
 /** What a device of one architecture would find. */

@@ -98,7 +98,7 @@ function referrerOf(subject: PushDocument, bytes: Uint8Array<ArrayBuffer>, confi
 /**
  * Adds a block index to the list under a referrers tag. Other entries, such as signatures, stay as they are.
  *
- * @throws if the tag holds something other than an OCI index
+ * @throws if the tag points to something other than an OCI index
  */
 export function withReferrer(stored: Uint8Array | null, manifest: PushDocument): PushDocument {
   const list: { manifests: OciDescriptor[] } = stored === null

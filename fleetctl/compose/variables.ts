@@ -8,7 +8,7 @@
 import { INVISIBLE, invisibleName } from "../../lib/config/written_text.ts";
 import type { Budget } from "./budget.ts";
 
-/** Maximum length of an expanded value, in characters. It stops exponential growth, and no manifest could hold more. */
+/** Maximum length of an expanded value, in characters. It stops exponential growth, and no manifest could fit more. */
 const EXPANDED_MAX_CHARS = 1_024 * 1_024;
 /** How deep defaults may be nested. */
 const NESTING_MAX = 32;

@@ -9,7 +9,7 @@ import { LOG_LINES_MAX, type LogAnswer, type LogLine, type LogRequest } from "..
 
 /**
  * Maximum amount of log text to read, in characters. Pages arrive newest first but are printed oldest first, so all of
- * them are held in memory.
+ * them are kept in memory.
  */
 const COLLECTED_MAX_CHARS = 256 * 1_024 * 1_024;
 /** How many characters each line and each page count towards `COLLECTED_MAX_CHARS`, on top of their text. */

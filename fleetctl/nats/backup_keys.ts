@@ -34,7 +34,7 @@ export interface Keys {
 }
 
 /**
- * Reads the named folder, or else the folder that holds the administrator's login, or else the installer's folder.
+ * Reads the named folder, or else the folder that has the administrator's login, or else the installer's folder.
  *
  * @returns undefined if no folder is named, and this user can read none that belongs to these servers
  */

@@ -1,5 +1,5 @@
 /**
- * `plan.json`: the choices from which `fleetctl nats init` derives a control plane's files. It holds no secret.
+ * `plan.json`: the choices from which `fleetctl nats init` derives a control plane's files. It contains no secret.
  *
  * @module
  */

@@ -107,7 +107,7 @@ async function removeLeftovers(core: BusCore): Promise<void> {
 /**
  * Checks that the backup fits, by reserving and filling the space that it needs beyond what the current buckets free.
  *
- * @returns the stream that holds the disk space, to be kept while the archives are tried
+ * @returns the stream that reserves the disk space, to be kept while the archives are tried
  */
 async function tryRoom(
   core: BusCore,

@@ -50,7 +50,7 @@ export const STEP_ROWS: readonly DecisionRow<LoginEvidence, LoginStep>[] = [
   // A stranger has no valid token, no valid receipt and no record.
   { when: (it) => isStranger(it) && it.purpose === "join", result: { action: "refuse", reason: "UnknownJoinToken" } },
   { when: (it) => isStranger(it), result: { action: "refuse", reason: "UnknownDevice" } },
-  // Every later row relies on this one: the client holds the key that it names.
+  // Every later row relies on this one: the client has the key that it names.
   { when: (it) => !it.isSigned, result: { action: "refuse", reason: "BadSignature" } },
   // The client has a receipt for an earlier admission that the registry has lost. The registry may have lost a
   // revocation too, so even a device that is not known to be revoked needs approval again.

@@ -51,7 +51,7 @@ export class LoginQueue<T extends QueuedLogin> {
     this.#work();
   }
 
-  /** Sets a request aside until `ready` resolves. It holds up no other request meanwhile. */
+  /** Sets a request aside until `ready` resolves. It delays no other request meanwhile. */
   addAfter(ready: Promise<void>, request: T): void {
     if (this.#deferredBytes + request.sizeBytes > CALLOUT_QUEUE_MAX_BYTES) return this.#options.onDrop();
     this.#deferredBytes += request.sizeBytes;

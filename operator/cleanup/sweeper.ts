@@ -1,5 +1,5 @@
 /**
- * Keeps the buckets from filling up: purges old delete markers and, in a crowded bucket, what a device holds beyond its
+ * Keeps the buckets from filling up: purges old delete markers and, in a crowded bucket, what a device has beyond its
  * budget. A purge names one revision of one key, so it spares later writes and any number of operators can sweep.
  *
  * @module

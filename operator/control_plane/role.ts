@@ -18,7 +18,7 @@ import type { Bus, BusAdmin, RestoreHold } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { readSettings, type SettingsClaim } from "./shared_settings.ts";
 
-/** How often an operator that a restore holds back checks whether it may resume, in ms. Someone is waiting for it. */
+/** How often an operator under a restore hold checks whether it may resume, in ms. Someone is waiting for it. */
 const RESTORE_HOLD_POLL_MS = 2_000;
 
 export interface Role {

@@ -116,7 +116,7 @@ export class DesiredStateReconciler {
     this.#warn(id, plan);
     const basis = this.#check.basisOf({ id, device, groups: subject?.groups ?? null }, plan);
     const writes = plan.puts.length + plan.deletes.length;
-    // Entries that find no space hold up neither the device's other entries nor its removals.
+    // Entries that find no space delay neither the device's other entries nor its removals.
     const unfit = new Map<KnownDeployment, BucketFullError>();
     try {
       if (!await this.#rolloutsMatchBucket(reliance)) throw LOST_RACE;

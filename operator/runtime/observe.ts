@@ -1,6 +1,6 @@
 /**
  * Observe mode: a read-only decorator of the store and the buckets. Reads pass through. Each write is printed as one JSON
- * line and then refused like a lost compare-and-set, so no cache ever holds something that was not stored.
+ * line and then refused like a lost compare-and-set, so no cache ever keeps something that was not stored.
  *
  * @module
  */

@@ -17,7 +17,7 @@ export const LOST_RACE_PAUSE_MS = 200;
  * queues.
  */
 export const RECONCILE_CONCURRENCY = 32;
-/** How long reconciliation may hold the event loop before yielding, in ms. */
+/** How long reconciliation may block the event loop before yielding, in ms. */
 export const RECONCILE_SLICE_MS = 10;
 /** Initial delay before a failed reconciliation is retried, in ms. */
 export const RECONCILE_RETRY_MIN_MS = 500;
