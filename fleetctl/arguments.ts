@@ -66,7 +66,7 @@ export function kindArgument(): Argument {
   return new Argument("<kind>", `${kindsText("plural")}; KIND/NAME also works`);
 }
 
-/** Adds `devices NAME --phase PHASE`, which lists the devices behind one of a resource's counts. */
+/** Adds `devices NAME --phase PHASE`, which lists a resource's devices that are in one phase, such as `failed`. */
 export function addDevicesCommand(parent: Command, kind: ResourceKind, phases: readonly string[]): Command {
   const { singular } = KINDS[kind];
   const phase = new Option("--phase <phase>", "which devices").choices(phases).default("targets")
@@ -104,7 +104,7 @@ export function parseSpanSeconds(text: string): number | null {
 }
 
 function parsePhase(value: string, phases: readonly string[]): string {
-  // A status spells the same counts in camelCase.
+  // A phase is also accepted in camelCase, because that is how a resource's status spells it.
   if (phases.includes(kebab(value))) return kebab(value);
   throw new InvalidArgumentError(`Expected one of ${phases.join(", ")}${suggestion(value, phases) || "."}`);
 }

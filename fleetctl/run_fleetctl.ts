@@ -183,7 +183,8 @@ function addConnectionOptions(root: Command): void {
     .option("-n, --namespace <name>", "use Kubernetes, in this namespace")
     .option("--config <file>", "read connection settings from this JSON file")
     .option("--timeout <seconds>", `how long to wait for the server (default: ${NATS_CONNECT_TIMEOUT_MS / 1_000})`)
-    // Parsed late, because `wait` and `--wait` give the option a meaning of their own.
+    // `--timeout` is parsed only once the command is known. With `wait` or `--wait` it limits the whole wait instead,
+    // and the command parses it.
     .hook("preAction", (_, command) => {
       const { timeout } = root.opts();
       if (timeout !== undefined && command.name() !== "wait" && !command.opts().wait) {

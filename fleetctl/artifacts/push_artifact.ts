@@ -26,15 +26,18 @@ import type { ProgressReporter } from "../render/terminal.ts";
 import { type PushDocument, type PushPlan, type PushReferrer, withReferrer } from "./push_plan.ts";
 import type { RegistryAccess } from "./registry_access.ts";
 
-/** Size of an upload chunk, in bytes: registries behind proxies reject larger ones, and a broken link loses one. */
+/**
+ * Size of an upload chunk, in bytes. A registry's proxy may reject larger requests, and a dropped connection wastes the
+ * chunk that was being sent.
+ */
 export const PUSH_PIECE_BYTES = 4 * 1_024 * 1_024;
 /** Largest chunk that a registry may require, in bytes: it is held in memory. */
 export const PUSH_PIECE_MAX_BYTES = 32 * 1_024 * 1_024;
 /** Maximum number of times a file's upload is started before the link counts as down. */
 export const PUSH_STARTS_MAX = 3;
-/** Upload timeout per chunk's worth of bytes, in ms: 20 KiB/s. */
+/** How long an upload request may take for every `PUSH_PIECE_BYTES` of its body, in ms. It suffices at 20 KiB/s. */
 export const PUSH_REQUEST_TIMEOUT_MS = 4 * 60_000;
-/** Time for a whole push, in ms: two programs at 50 KiB/s. */
+/** Timeout of a whole push, in ms: enough to upload two agent binaries at 50 KiB/s. */
 export const PUSH_TIMEOUT_MS = 60 * 60_000;
 /** Maximum delay before `fleetctl` retries a request to a registry or host, in ms: a person is waiting. */
 export const FLEETCTL_REPEAT_MAX_MS = 1_000;

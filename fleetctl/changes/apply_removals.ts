@@ -52,8 +52,8 @@ export async function reviewRemovals(
   const { deployments, removals = 0 } = impact;
   const losses = deployments.filter(({ lost }) => lost > 0);
   const isAsked = removals > 0 && willAsk(options, terminal);
-  // All devices are read when a deployment's targets are edited. Otherwise some groups may be unknown here, so only
-  // such deployments are checked for typos.
+  // Only deployments whose targets are edited are checked for misspelled groups. The check needs the groups of all
+  // devices, and for other changes only some devices may have been read.
   const retargeted = byName(retargetedBy(applied, before));
   const narrowed = losses.filter(({ deployment }) => retargeted.has(deployment));
   for (const text of typoWarnings(narrowed, after)) await note(terminal, text);
@@ -131,8 +131,8 @@ interface Edit {
 function whyDelayed({ deployment, devices, formerDevices, stored }: Edit, nowMs: number): string | undefined {
   if (!isAccepted(deployment.spec)) return undefined;
   if (!devices.some((device) => isPlacedOn(deployment, device))) {
-    // The operator may read groups from another source. Then only the status shows whether the deployment runs
-    // anywhere.
+    // The deployment's status is checked as well as the devices' specs. If the operator reads groups from somewhere
+    // other than those specs, only the status shows whether the deployment runs on any device.
     const isRunning = Boolean(stored.status?.targets || stored.status?.retained) ||
       formerDevices.some((device) => isPlacedOn(stored, device));
     return isRunning ? "it is left without targets" : undefined;
@@ -146,8 +146,8 @@ function whyDelayed({ deployment, devices, formerDevices, stored }: Edit, nowMs:
 }
 
 /**
- * Whether the operator is too old to delay this removal. Some earlier operators delay no removal. Others start a delay
- * only if an edit leaves no target.
+ * Whether the operator's version is too old to delay this removal of containers. Some older versions never delay a
+ * removal. Others delay it only if the edit leaves the deployment without any target.
  */
 async function isOperatorTooOld(
   { deployment, devices, stored }: Edit,
@@ -161,7 +161,7 @@ async function isOperatorTooOld(
 
 function waitText(stored: FleetDeployment, cause: string): string {
   const undo = shell`fleetctl deployment undo ${stored.metadata.name}`;
-  // Another edit does not move the deadline of a removal that waits already.
+  // If a removal is already pending, the message gives its deadline, because a further edit does not postpone it.
   const removeAt = pendingRemoval(stored)?.removeAt;
   const stay = removeAt === undefined ? "for an hour, in which" : `only until ${removeAt}, before which`;
   return `${cause}, so the removal is delayed: without --yes, its containers stay ${stay} '${undo}' keeps them`;

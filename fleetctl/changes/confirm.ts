@@ -87,8 +87,9 @@ function hasEffect({ newAttempts, workloadsChanged }: FleetImpact): boolean {
 }
 
 /**
- * Returns the rollout starts to show. If the change affects no agent or container, `returning` and `offline` are set to
- * 0: a retry sends a new revision to devices that already run the workload, but starts nothing there.
+ * Returns the prediction to show for each rollout. If the change affects no agent or container, the device counts
+ * `returning` and `offline` are set to 0: a retry is also sent to devices that already run the containers, but starts
+ * nothing there.
  */
 export function effectiveStarts(impact: FleetImpact): readonly RolloutStart[] {
   return hasEffect(impact) ? impact.rollouts : impact.rollouts.map((start) => ({ ...start, returning: 0, offline: 0 }));
@@ -159,7 +160,8 @@ export async function confirmTasks(
   const viable = tasks.filter((task) => earlyFailure(task) === undefined);
   const devices = new Set(viable.flatMap((task) => task.devices)).size;
   if (yes || (devices <= 1 && viable.length === tasks.length)) return;
-  // A task that looks bound to fail may still work, because the operator may take groups from another source.
+  // The user may start a task even if it is predicted to fail. The prediction takes groups from the Device resources,
+  // so it can be wrong if the operator reads them from elsewhere.
   const failure = tasks.every((task) => earlyFailure(task) === "NoTargets") ? "NoTargets" : "CanaryIncapable";
   const action = viable.every(({ reboot }) => reboot) ? "Reboot" : "Upgrade and reboot";
   const question = devices === 0

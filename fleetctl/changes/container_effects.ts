@@ -58,7 +58,8 @@ export function containerEffects(
 function runsWorkload({ generation = 0, spec, version }: RunningDeployment, wanted: FleetDeployment): boolean {
   if (spec !== undefined) return sameContainers(spec.podmanV0, wanted.spec.podmanV0);
   if (version !== undefined) return version === deploymentChange(wanted).content;
-  // An older agent reports only the generation.
+  // Older agent versions report no digest of their containers, only the deployment's generation. Every generation since
+  // the containers were last edited has the wanted containers.
   return generation >= workloadGenerationOf(wanted) && generation <= resourceIdentity(wanted.metadata).generation;
 }
 
@@ -70,7 +71,8 @@ function workloadEffect(
   if (runsWorkload(running, wanted)) return [];
   const { metadata: { name }, spec, status } = wanted;
   const images = imageChangeText(running.images ?? [], imagesOf(spec.podmanV0));
-  // No operator writes under a restore hold, so the status still describes the backup's workload.
+  // Operators write nothing between a restore and `fleetctl nats resume`, so the status still describes the backup's
+  // workload. If the wanted spec matches that status, its workload is the backup's too.
   const isFromBackup = restoredAt !== undefined && status?.rollout?.identity === deploymentChange(wanted).identity;
   if (isFromBackup && (running.generation ?? 0) > workloadGenerationOf(wanted)) {
     return [{ verb: "revert", object: `deployment/${name} to the backup's older version${images}` }];

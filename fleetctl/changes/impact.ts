@@ -166,7 +166,7 @@ function startsUpgrade({ was, will }: OutlookChange, courses: ReadonlyMap<string
   const course = courses.get(qualifiedName("AgentRelease", will.release ?? ""));
   const version = comingVersion(will);
   if (version === undefined || course?.isStopped) return false;
-  // A device that is still waiting for one version is affected too if it gets another instead.
+  // A device whose upgrade was already pending counts only if it now gets another version, or its rollout is unblocked.
   return version !== comingVersion(was) || course?.isRenewed === true;
 }
 

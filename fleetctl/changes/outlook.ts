@@ -38,7 +38,7 @@ export interface OutlookChange {
   readonly device: Device;
   /** Whether the change creates the Device resource, or edits its spec or labels. */
   readonly isEdited: boolean;
-  /** The outlook before the change. Undefined for a new device. */
+  /** What the operator would decide for the device before the change. Undefined for a new device. */
   readonly was: Outlook | undefined;
   readonly will: Outlook;
   /** The deployments that pass a changed label to their containers. They are among the `changed` ones too. */
@@ -100,7 +100,8 @@ function predictAttempt(
     deviceId: metadata.name,
     nowMs: 0,
     info: infoOf(status),
-    // Intents are not read: the operator would replace one that belongs to another release anyway.
+    // The device's pending upgrade request (its intent) is not read for the prediction. If that request is for another
+    // release, the operator would replace it anyway.
     intent: null,
     upgrade: status?.upgrade === undefined ? null : { ...status.upgrade, rolledBack, receivedAtMs: 0 },
     notRetried: status?.notRetried ?? status?.failedIdentities ?? [],
@@ -116,7 +117,8 @@ function infoOf(status: DeviceStatus | undefined): InfoFacts | null {
   if (agentVersion === undefined || arch === undefined) return null;
   if (form !== "compiled" && form !== "script" && form !== "source") return null;
   const updater = updaterVersion === undefined ? undefined : { version: updaterVersion, capabilities };
-  // The info is dated after the upgrade status, so that the reported version counts as the upgrade's outcome.
+  // The last upgrade's status has `receivedAtMs: 0`, so 1 makes this report the newer one. `decideAttempt` then treats
+  // `agentVersion` as the version that the device runs after that upgrade.
   return defined({ agentVersion, arch, form, updater, receivedAtMs: 1 });
 }
 
@@ -158,7 +160,7 @@ function compareDeployments(
   };
 }
 
-/** What would keep the device from acting on a change to this deployment. */
+/** Says why the device could not run this deployment, such as a missing label. Undefined if it could. */
 export function obstacle(
   { device, will }: Pick<OutlookChange, "device" | "will">,
   deployment: string,

@@ -112,7 +112,8 @@ export function renderPreview(
     const order = indentLines(startLines(start ? [start] : [], paint, resource));
     return `${resource} ${action} (dry run)\n${diff}${effects.get(resource) ?? ""}${order}`;
   });
-  // The remaining rollouts are those that the devices in the manifests would join.
+  // The rollouts left in `starts` have no document among the manifests. They are printed too, because devices in the
+  // manifests would join them.
   parts.push(...startLines([...starts.values()], paint).map((line) => `${line}\n`));
   const viable = tasks.filter((task) => earlyFailure(task) === undefined);
   const upgraded = new Set(viable.flatMap(({ devices, reboot }) => reboot ? [] : devices));
@@ -317,7 +318,7 @@ function isRebuilt(
 function reachedNobody({ status }: ReleaseWithStatus): boolean {
   if (status === undefined) return false;
   const { current, failed, ineligible, rollout, targets } = status;
-  // The other targets get no attempt until the canaries have passed.
+  // If every canary has failed, no device has the release: other targets upgrade only after the canaries have passed.
   const failedOnCanaries = rollout?.hold?.reason === "CanaryFailed" && failed >= rollout.canaries && current === 0;
   return failedOnCanaries || (targets > 0 && failed + ineligible === targets);
 }

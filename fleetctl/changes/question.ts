@@ -66,7 +66,7 @@ export async function confirmChange(
 }
 
 export interface Consequence {
-  /** Such as `Revoke token/3fa85f64`. */
+  /** What the user is asked to confirm, such as `Revoke token/3fa85f64`. */
   readonly action: string;
   /** Completes "This would …". */
   readonly effect: string;

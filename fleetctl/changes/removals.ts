@@ -51,7 +51,10 @@ export async function readPlacement(
   }
 }
 
-/** The unreadable deployments that the command's lists have skipped. Devices still run them. */
+/**
+ * Returns placeholders for the deployments that this command has skipped as unreadable. Devices still run those
+ * deployments, so predictions must include them.
+ */
 export async function readSkippedDeployments(context: CommandContext): Promise<FleetDeployment[]> {
   const prefix = qualifiedName("FleetDeployment", "");
   const skipped = [...context.malformed?.keys() ?? []].filter((key) => key.startsWith(prefix));
@@ -59,7 +62,11 @@ export async function readSkippedDeployments(context: CommandContext): Promise<F
   return [...found.values()].flatMap((one) => one !== null && isUnreadable(one) ? placeholderForUnreadable(one) : []);
 }
 
-/** Predicts which containers and volumes a change takes from devices. @param change See {@link changeResources} */
+/**
+ * Predicts which containers and volumes a change takes from devices.
+ *
+ * @param change See {@link changeResources}
+ */
 export async function predictLosses<K extends ResourceKind>(
   { kind, names }: NamedResources<K>,
   change: (resource: ResourceOf[K]) => ResourceOf[K] | null,

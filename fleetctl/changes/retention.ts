@@ -38,7 +38,10 @@ export function currentRemoval(deployment: FleetDeployment, devices: readonly De
   return { placement: recordedPlacement(deployment) };
 }
 
-/** Whether a deployment's status comes from an older operator, which records no placement and delays no removal. */
+/**
+ * Whether a deployment's status was written by an older operator version, which removes containers without a delay and
+ * does not set `status.placement`.
+ */
 export function hasEarlierOperator({ status }: FleetDeployment): boolean {
   return status !== undefined && status.placement === undefined && status.retained === undefined;
 }
@@ -49,7 +52,8 @@ export function hasNewerWorkload(deployment: FleetDeployment): boolean {
 }
 
 /**
- * Represents an unreadable deployment as a deployment whose spec is not accepted. Empty if it has never been placed.
+ * Builds a placeholder for an unreadable deployment, for use in predictions. Its spec is one that the operator would
+ * reject, so devices keep their containers. Returns no placeholder if the status records no earlier targets.
  */
 export function placeholderForUnreadable(
   { apiVersion, kind, metadata, status }: UnreadableResource<"FleetDeployment">,
@@ -70,8 +74,9 @@ export function placeholderForUnreadable(
 type Retained = (device: Device) => string[];
 
 /**
- * Returns the deployments that each device retains before a change, and after it. An edit that starts a delayed removal
- * counts as that removal. A delay that was already running is not an effect of the change.
+ * Returns the deployments that each device keeps running without being their target, before and after a change. If the
+ * change starts a delayed removal, the containers count as removed at once. A removal that was already pending is not
+ * an effect of the change.
  */
 export function retainedBeforeAndAfter(before: FleetState, after: FleetState, nowMs: number): [Retained, Retained] {
   const [formerDevices, devices] = [ofKind(before, "Device"), ofKind(after, "Device")];
@@ -85,7 +90,8 @@ export function retainedBeforeAndAfter(before: FleetState, after: FleetState, no
     const goesOn = earlier.reason === verdict.reason && isSamePlacement(stored.spec, deployment.spec);
     if (goesOn || verdict.reason === "notAccepted") will.set(name, verdict);
   }
-  // A device that is in the group but lacks the labels never had the deployment, so it cannot retain it.
+  // Every reason becomes `unconfirmed`, which matches devices by both group and labels. A device that is in the group
+  // but lacks the labels never ran the deployment, so it has no containers to keep.
   const had = new Map<string, RemovalVerdict>();
   for (const [name, { placement, reason }] of was) if (reason) had.set(name, { placement, reason: "unconfirmed" });
   return [retainedBy(had), retainedBy(will)];

@@ -62,11 +62,11 @@ export interface RolloutStart {
 /** The prediction of how one rollout continues after a change. */
 export interface RolloutForecast {
   readonly start: RolloutStart;
-  /** Whether the change affects this resource itself, and not only another release. */
+  /** Whether the preview shows this rollout. It does not if the change affects only another release. */
   readonly isShown: boolean;
   /**
-   * Whether the change lets devices start that were stopped, because the rollout was paused or held, is being
-   * retried, or has another window or skips it.
+   * Whether the change unblocks devices: it ends the rollout's pause or hold, retries the rollout, or edits or skips
+   * its change window.
    */
   readonly isRenewed: boolean;
   /** Whether a pause or a hold lets no device start. */
@@ -84,7 +84,7 @@ interface ForecastFacts {
   readonly nowMs: number;
 }
 
-/** Predicts each rollout that has a source, keyed by its resource's qualified name. */
+/** Predicts how each rollout in `sources` continues. The result is keyed by names such as `deployment/web`. */
 export function forecastRollouts(
   { after, before, changes, itemized, nowMs, sources }: ForecastFacts,
 ): Map<string, RolloutForecast> {
@@ -145,7 +145,8 @@ function startOf(
     const target = targets.get(id);
     if (gate === "open" && target?.prior === "unfit" && !members.has(id)) return "unfit";
     if (target?.isOnHold && !paused) return "onHold";
-    // A device that has no status from an operator yet, as after an import, may well be online.
+    // Not being marked online is not enough to count as offline. A device whose status the operator has not written
+    // yet, as after an import, may well be online.
     const isOffline = !target?.isOnline && (target?.silentSinceMs !== undefined || target?.prior === "ranWell");
     if ((gate === "open" || gate === "Queued") && isOffline) return "offline";
     if (gate !== "open") return gate === "Queued" ? "queued" : "waiting";
@@ -230,7 +231,8 @@ function* linesOf(start: RolloutStart, paint: Paint): Iterable<string> {
   if (queued > 0) yield `as maxInFlight allows: ${counted(queued, "device")}`;
   if (waiting > 0) yield `${whenTheRestStart(start)}: ${counted(waiting, "device")}`;
   if (onHold) yield paint(`on hold, so only when that ends: ${counted(onHold, "device")}`, "busy");
-  // The other lines say enough about the window, and about devices that keep nobody else waiting.
+  // Leaves out the causes that other lines of the preview already give: a closed change window, and devices that hold
+  // up no other device.
   const causes = waitingFor?.filter(({ reason }) =>
     waiting > 0 ? reason !== "Window" : reason === "CanariesOffInWindow"
   );

@@ -23,7 +23,7 @@ import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
 
 /** Estimated size of a stored deployment without its spec, in bytes: metadata, status and the server's headers. */
 const RESOURCE_BYTES = 2_048;
-/** How full the suggested `fleetSize` leaves a bucket, in percent: just below where operators call it crowded. */
+/** How full a bucket would be with the suggested `fleetSize`, in percent: just below the operator's warning level. */
 const SUGGESTED_PERCENT = 70;
 
 /** The fleet before and after the documents are applied. */
@@ -121,7 +121,7 @@ async function findDeploymentsToRefuse(
   { after, before }: Change,
   fleet: FleetAccess,
 ): Promise<string[]> {
-  // The needs of the other buckets are rough estimates.
+  // Only these two buckets can cause a refusal, because the space needed in the others is only roughly estimated.
   if (bucket !== BUCKETS.desiredState && bucket !== BUCKETS.resources) return [];
   const stored = byName(ofKind(before, "FleetDeployment"));
   const targetsOf = targetCounter(after);
@@ -130,8 +130,8 @@ async function findDeploymentsToRefuse(
     const former = stored.get(deployment.metadata.name);
     const [targets, formerTargets] = [targetsOf(deployment), former === undefined ? 0 : targetsOf(former)];
     if (bucket === BUCKETS.desiredState && targets === 0) continue;
-    // While a removal is pending, the devices still have their entries. An edit that restores their targets needs no
-    // more space, and must not be refused.
+    // While the removal of a deployment's containers is pending, its former targets still have their desired state in
+    // the bucket. An edit that targets them again needs no more space, and must not be refused.
     const isWider = bucket === BUCKETS.desiredState && targets > formerTargets && !former?.status?.retained;
     if (former !== undefined && !isWider && !isLarger(deployment.spec.podmanV0, former.spec.podmanV0)) continue;
     // Reverting an edit that removed the deployment from every device also counts as an undo.

@@ -61,10 +61,11 @@ export interface DeviceEffects {
 /** Predicts the effects on each device. Each returned device has the status that the operator is about to give it. */
 export function takeoverEffects(takeover: Takeover): DeviceEffects[] {
   const { after, before, catalog, deleted, deletedDevices, nowMs, reports, restoredAt, unconfirmed } = takeover;
-  // Holds are ignored, because they only delay an effect.
+  // Predicting for the time `Infinity` ignores devices' maintenance holds, which only delay an effect.
   const [outlookBefore, outlookAfter] = [outlookIn(before, Infinity), outlookIn(after, Infinity)];
   const [former, listed] = [byName(ofKind(before, "Device")), byName(ofKind(after, "Device"))];
-  // Only the reports tell which devices retain a deployment.
+  // Leaves out the deployments that still run on devices which they no longer target. The spec of such a deployment
+  // does not show where it runs; only the devices' reports do.
   const placing = ofKind(before, "FleetDeployment").filter(({ status }) => status?.retained === undefined);
   const formerUids = new Set(placing.map(({ metadata }) => resourceIdentity(metadata).uid));
   const refused = byName(ofKind(after, "FleetDeployment").filter(({ spec }) => !isAccepted(spec)));
@@ -109,7 +110,7 @@ function newDevice(name: string): Device {
 function mergeReport(device: Device, report: DeviceReport | undefined): Device {
   if (report === undefined) return device;
   const { upgrade, ...status } = device.status ?? UNREPORTED;
-  // The upgrade on record may have ended long ago, or been followed by others.
+  // The old status's upgrade is dropped unless it failed, because it may have ended or been superseded long ago.
   const hasFailed = upgrade?.phase === "failed";
   return { ...device, status: { ...status, ...(hasFailed && { upgrade }), ...report.status } };
 }

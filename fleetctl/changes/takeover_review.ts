@@ -68,7 +68,7 @@ export async function deletedNames(
 }
 
 interface TakeoverPreview {
-  /** Completes "This would …". */
+  /** A summary of all effects, worded to complete the sentence "This would …". */
   readonly total: string;
   /** Empty if there is nothing to confirm. */
   readonly lines: readonly string[];
@@ -145,7 +145,10 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
   };
 }
 
-/** Classifies the devices that have reported on no container since a restore, by what else they have sent. */
+/**
+ * Finds the devices that have sent no container report since a restore, and groups them: the agent has `restarted`, it
+ * sends only heartbeats (`unchanged`), or it is `silent`.
+ */
 async function withoutFreshReports(
   fleet: FleetAccess,
   reports: ReadonlyMap<string, DeviceReport>,
@@ -157,7 +160,8 @@ async function withoutFreshReports(
   const old = [...reports].filter(([, { deployments }]) => !deployments.some((one) => isFresh(one.receivedAtMs)));
   const { found: heard } = await fleet.heartbeatTimes(old.map(([id]) => id));
   for (const [id, { receivedAtMs }] of old) {
-    // An agent that has restarted writes its info, but reports on containers only once it has their entries again.
+    // A fresh report about the device itself means that its agent has restarted. Such an agent reports on containers
+    // only after it has received their desired state again.
     if (isFresh(receivedAtMs)) found.restarted.add(id);
     // An agent that reconnects rewrites only the reports that differ, so an unchanged device sends just heartbeats.
     else if (isFresh(heard.get(id)?.atMs)) found.unchanged.add(id);
@@ -193,7 +197,8 @@ async function startingRuns(fleet: FleetAccess, { after, before, restoredAt }: H
   };
   for (const run of openRuns(after, before, nowMs)) {
     const { found, plan, problem } = await fleet.task(run.metadata.uid);
-    // The run has no plan, because the backup is older than the plan. The operator will fail the run.
+    // Skips a running task whose list of targets (its plan) was written after the backup, and is therefore lost. The
+    // operator will mark that task as failed.
     if (plan === null && problem === undefined && run.status?.phase === "Running") continue;
     const planned = plan && [...plan.canaries, ...plan.others];
     // A device that has already reported on the task does not run the task again.

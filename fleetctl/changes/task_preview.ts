@@ -121,8 +121,8 @@ export function previewRun(spec: TaskRunSpec, devices: Iterable<Device>, nowMs =
 export function earlyFailure(preview: RunPreview): "NoTargets" | "CanaryIncapable" | undefined {
   const { incapableCanaries, targets, unknown } = preview;
   if (targets > 0 && incapableCanaries === 0) return undefined;
-  // The operator first leaves out the targets whose updater stays silent, and then checks for `NoTargets` before
-  // `CanaryIncapable`.
+  // The operator drops the `unknown` targets, which have not reported their capabilities. If no target is left, it
+  // fails the task with `NoTargets` before it checks the canaries.
   return targets === unknown ? "NoTargets" : "CanaryIncapable";
 }
 

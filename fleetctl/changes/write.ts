@@ -116,7 +116,8 @@ export function applyInput(
   const { generation: _generation, resourceVersion: _resourceVersion, ...unconditional } = input;
   let maybeWritten: ApplyResult | undefined;
   return retryOverwrite("apply", store, kind, name, async (stored) => {
-    // Our own unanswered write may be what made the document out of date.
+    // An earlier attempt whose reply was lost may have succeeded. If the resource now matches the document, that
+    // attempt's result is returned, because its own write would otherwise be reported as a conflict.
     if (maybeWritten && planApply(unconditional, stored).result.action === "unchanged") return maybeWritten;
     const { wanted, result } = planApply(input, stored);
     if (result.action === "unchanged") return result;

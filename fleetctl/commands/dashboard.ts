@@ -32,7 +32,8 @@ export function addDashboard(root: Command, runner: CommandRunner, fleetctl: Fle
   async function dashboardCommand({ port = 0 }, { fleet, terminal }: CommandContext, signal: AbortSignal) {
     const { settings, world } = runner;
     const key = crypto.randomUUID();
-    // The buttons must reach the fleet on the page, even if the configuration has changed since.
+    // The dashboard's buttons reuse the connection settings from startup, so that they act on the fleet that the page
+    // shows even if the configuration file changes later.
     const run = commandsOf(fleetctl, { ...world, ...settings && { resolveConnection: async () => settings } }, fleet);
     await using dashboard = new Dashboard({
       host: "127.0.0.1",

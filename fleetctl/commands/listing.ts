@@ -29,7 +29,7 @@ export function isSelected(resource: Pick<Device, "metadata"> | undefined, selec
 }
 
 /**
- * Reads the named resources, or all of the kind if there are no names. @param onSkipped Takes the unreadable ones
+ * Reads the named resources, or all of the kind if there are no names.
  *
  * @param onSkipped Called for each unreadable resource
  */
@@ -59,7 +59,11 @@ export async function findResources(
 
 type Named = readonly Pick<Device, "metadata">[];
 
-/** A {@link suggestion} from the stored names of the kind. @param known All resources of the kind, if they were read */
+/**
+ * Returns a "did you mean" hint if a stored resource of this kind has a similar name.
+ *
+ * @param known All resources of the kind, if the caller has already read them
+ */
 export async function similarName(
   kind: ResourceKind,
   name: string,

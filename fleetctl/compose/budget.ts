@@ -10,9 +10,9 @@ import { FleetError } from "../../contracts/core/errors.ts";
 export const FILE_MAX_BYTES = 1_024 * 1_024;
 /** Minimum cost of a Compose or env file, in bytes, since even an empty one takes time to open and parse. */
 const FILE_MIN_BYTES = 16 * 1_024;
-/** The budget of a whole project, in bytes: over a hundred times the largest workload. */
+/** Maximum size to which a Compose project may expand, in bytes: over a hundred times the largest deployment. */
 const PROJECT_MAX_BYTES = 16 * 1_024 * 1_024;
-/** The cost of each use of a key, an item or a file, in addition to its text, in bytes. */
+/** Bytes that each use of a key, a list item or a file adds to the project's expanded size, on top of its text. */
 const USE_BYTES = 32;
 
 export class Budget {
@@ -20,7 +20,7 @@ export class Budget {
   #spentBytes = 0;
 
   /**
-   * Creates the budget of one conversion.
+   * Starts counting the size to which one Compose project expands during its conversion.
    *
    * @param project The project's name, for the error message
    */
@@ -29,9 +29,9 @@ export class Budget {
   }
 
   /**
-   * Charges uses and bytes to the budget.
+   * Adds `sizeBytes` to the project's expanded size, plus a fixed overhead for each of the `uses`.
    *
-   * @throws {FleetError} `E_MANIFEST` once the project has expanded too far
+   * @throws {FleetError} `E_MANIFEST` once the size exceeds its limit
    */
   spend({ uses = 1, sizeBytes = 0 }: { readonly uses?: number; readonly sizeBytes?: number }): void {
     this.#spentBytes += uses * USE_BYTES + sizeBytes;
@@ -45,7 +45,7 @@ export class Budget {
     this.spend({ sizeBytes: Math.max(content.length, FILE_MIN_BYTES) });
   }
 
-  /** Charges one use of a text to the budget, and returns the text. */
+  /** Counts a text towards the project's size limit, and returns the text. */
   spendOnText<T extends string | undefined>(text: T): T {
     this.spend({ sizeBytes: text?.length ?? 0 });
     return text;

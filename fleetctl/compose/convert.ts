@@ -71,7 +71,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     const isUsed = containers.some(({ secrets }, index) =>
       secrets.some(({ env }) => key === env || key === `${services[index]?.key}.${env}`)
     );
-    // This is an error, because the password that the option was meant for would otherwise be printed in the manifest.
+    // A misspelled `--secret` is an error, because the password that it should hide would end up in the manifest.
     if (!isUsed) root.error(`--secret ${key} matches no variable; correct it, or list the variable under environment`);
   }
   checkNetworks(root.get("networks"), services);

@@ -18,7 +18,11 @@ export interface ComposeDocument {
   readonly resets: Resets | undefined;
 }
 
-/** @throws {FleetError} `E_USAGE` or `E_MANIFEST` if a file cannot be read at all */
+/**
+ * Reads and parses the YAML documents of the named Compose files.
+ *
+ * @throws {FleetError} `E_USAGE` or `E_MANIFEST` if a file cannot be read at all
+ */
 export async function readDocuments(
   names: readonly string[],
   project: Pick<ComposeFile, "budget" | "folder" | "variables">,
@@ -53,7 +57,8 @@ function check(name: string, { invisible, problem, value }: YamlDocument, findin
     const [place, message] = [`${name}:${pasted.line}`, `has a ${pasted.name}, which is not whitespace in YAML`];
     const isRecognized = ["services", "include"].some((key) => Object.hasOwn(value ?? {}, key));
     if (!isRecognized) throw conversionError(`${place}: ${message}`);
-    // The invisible character may be harmless, for example in a comment.
+    // The file still looks like a Compose file, so an invisible character gets only a note. It may be harmless, for
+    // example in a comment.
     findings.push({ kind: "note", place, path: [], message });
   }
   if (problem !== undefined) throw conversionError(`${name}:${problem.line}: ${problem.message}`);

@@ -100,7 +100,8 @@ function secretTarget(item: Field): string {
 
 function convertSecretMount(item: Field, declared: Field, groups: readonly string[]) {
   const source = (item.isMapping ? item.get("source") : item).text() ?? "";
-  // The value is never read here, wherever Compose would find it.
+  // The secret's declaration is marked as handled without following its `file` or `environment`, because the value must
+  // stay out of the manifest.
   const declaration = declared.get(source).markHandled();
   if (!declaration.isSet) item.error(`names ${JSON.stringify(source)}, which is not under the top-level secrets`);
   const name = declaration.get("name").text() ?? source;

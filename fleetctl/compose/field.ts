@@ -15,7 +15,7 @@ export interface ComposeFile {
   /** The folder against which the file's relative paths are resolved. */
   readonly folder: string;
   readonly variables: ReadonlyMap<string, string>;
-  /** The budget of the whole project. */
+  /** Limits the total size to which the project's files may expand. All files share it. */
   readonly budget: Budget;
   readonly lineOf: (path: string) => number;
 }
@@ -166,7 +166,7 @@ export class Field {
   }
 
   get variables() {
-    // An empty variable turns `${DATA}/db` into another path, which would go unnoticed.
+    // In `volumes`, an unset variable fails the conversion unless waived: `${DATA}/db` would silently become `/db`.
     const kind = this.path[2] === "volumes" ? "loss" : "note";
     return {
       budget: this.file.budget,

@@ -106,7 +106,7 @@ function contentOf(bytes: Buffer): Pick<ContainerFile, "content" | "base64" | "g
   return isText ? { content: bytes.toString() } : { base64: bytes.toString("base64") };
 }
 
-/** Yields files and empty subfolders by name, and follows no link. */
+/** Yields the files and empty subfolders under `path`, sorted by name. Symbolic links are not followed. */
 async function* walk(
   path: string,
   info: Deno.FileInfo,

@@ -121,7 +121,8 @@ export async function convertMounts(
   });
   parts.push({ devices: service.get("devices").items().flatMap(deviceOf) });
   const devices = lastByTarget(parts.flatMap(({ devices = [] }) => devices));
-  // If the service has no devices, the key is not read here, and so is reported as a loss.
+  // `device_cgroup_rules` is harmless to drop only if the service mounts devices. Otherwise it is left unread here, so
+  // that `reportUnread` reports it as unsupported.
   if (devices.length > 0 && service.get("device_cgroup_rules").isSet) {
     service.get("device_cgroup_rules").note("is not needed: root's grant opens the devices that the service mounts");
   }

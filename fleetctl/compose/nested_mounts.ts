@@ -29,7 +29,7 @@ export function reportOverlap(
   all: readonly LocalMount[],
   carried: "file" | "files" | "nothing",
 ): void {
-  // Every pair of mounts is compared, and each comparison counts as one byte of the budget.
+  // Comparing every pair of mounts takes quadratic time, so each comparison counts towards the project's size limit.
   mount.field.file.budget.spend({ sizeBytes: all.length });
   for (const writer of all.filter(({ field, readOnly }) => !readOnly && field !== mount.field)) {
     const isInside = isBelow(writer.source, mount.source) && !isMountedWithin(writer.source, mount, all);
@@ -39,7 +39,8 @@ export function reportOverlap(
     if (!isInside && !isAround && !isCopy) continue;
     const problem = `would not show what ${serviceOf(writer)} writes to ${writer.target}`;
     const message = mount.field.file.budget.spendOnText(`${problem}; mount the same folder in both, or add :ro there`);
-    // A folder that has no files of its own is mounted only to show the other mount's files.
+    // The service is assumed to need the other mount's files if they lie inside its folder, or if that folder is empty
+    // and so can have no other purpose.
     const isNeeded = isInside || carried === "nothing";
     if (isNeeded && serviceOf(writer) !== serviceOf(mount)) mount.field.loss(message);
     else mount.field.note(message);

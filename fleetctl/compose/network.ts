@@ -93,7 +93,8 @@ function portsOf(field: Field) {
   const ports = field.items().flatMap((item) => item.attempt(() => convertPortRange(item)) ?? []);
   const lowest = ports.reduce((lowest, { hostPort }) => Math.min(lowest, hostPort), Infinity);
   if (lowest < 1_024) {
-    // The option replaces the earlier limit, so a higher value could take a low port away from another stack.
+    // `--lowest-port` replaces a device's current setting, and raising it could break another deployment's port. The
+    // note therefore excepts devices that already allow a lower port.
     const command = shell`install.sh --lowest-port ${lowest}`;
     field.note(`root must allow low ports on each device, unless it already allows a lower one: ${command}`);
   }
@@ -132,7 +133,7 @@ function parseShortPort(item: Field): Record<string, string | undefined> {
 }
 
 function parseLongPort(item: Field): Record<string, string | undefined> {
-  // On one machine, both modes publish the port in the same way.
+  // `mode` and `name` are accepted and ignored. On a single machine, the modes `host` and `ingress` behave alike.
   for (const key of ["mode", "name"]) item.get(key);
   const [hostIp, protocol, published, target] = ["host_ip", "protocol", "published", "target"]
     .map((key) => item.get(key).text());

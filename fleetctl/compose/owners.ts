@@ -36,7 +36,10 @@ function ownerOf(user = "root"): Owner | undefined {
   return defined({ uid: Number(uid), gid: Number(gid) || undefined });
 }
 
-/** Gives the files that a mount carries from the project to the service's user. Each container has its own copies. */
+/**
+ * Makes the service's user the owner of the project files in a writable mount. Other services are unaffected, because
+ * each container has its own copies.
+ */
 export function assignFileOwners(files: ContainerFile[], mount: Mount, shown: string): ContainerFile[] {
   if (files.length === 0 || mount.readOnly) return files;
   const owner = fileOwner(mount, shown);

@@ -105,7 +105,7 @@ export function healthCheckOf(check: Field) {
     return check.markHandled().loss("the image's own check is not used; copy its command to test");
   }
   if (form !== "CMD" && form !== "CMD-SHELL") check.get("test").error("must begin with CMD, CMD-SHELL or NONE");
-  // Zero stands for the default.
+  // In Compose, 0 means "use the default", so a setting of 0 is left out of the manifest.
   return {
     command: form === "CMD" ? words : ["/bin/sh", "-c", ...words],
     intervalSeconds: readCapped(check.get("interval"), parseSeconds, HEALTH_INTERVAL_MAX_S) || undefined,

@@ -46,7 +46,7 @@ export function rolloutSettingsOf(root: Field, groups: readonly string[] | undef
 }
 
 /**
- * Reports a problem of the manifest at the key that caused it. @returns whether one of ours did
+ * Reports a validation error of the generated manifest at the Compose key that caused it.
  *
  * @returns whether the problem belongs to a key of the top-level `x-harmony-fleet`, and so was reported
  */

@@ -51,7 +51,11 @@ export class DeviceRequests {
     return new FleetError(`Cannot ${this.#what}: ${problem}`, { code, failureClass: "environment" });
   }
 
-  /** What the device says that it supports. @throws {FleetError} for a read-only login, and for an unknown device */
+  /**
+   * Reads what the device has reported about itself, including the features that it supports.
+   *
+   * @throws {FleetError} for a read-only login, and for an unknown device
+   */
   async info(): Promise<DeviceInfo> {
     const viewer = readOnlyUser(this.#core.options.auth);
     if (viewer !== undefined) throw new ReadOnlyError(this.#what, viewer);
@@ -71,7 +75,8 @@ export class DeviceRequests {
     if (!await this.#carriesAnswers()) {
       throw this.error(code, "an earlier release configured the NATS server; run 'install.sh --control-plane' again");
     }
-    // The server takes minutes to notice that a device has lost its power.
+    // The heartbeat is checked because NATS takes minutes to notice that a device has lost power. Until then, a request
+    // to that device would just time out.
     const heartbeats = new NatsBucket(this.#core, BUCKETS.deviceHeartbeat);
     const heartbeat = await getHeartbeat(heartbeats, deviceKey(this.#device)).catch(ignoreNoResponder);
     // After a restart of the server, even an online device may have no heartbeat on record.
@@ -92,7 +97,8 @@ export class DeviceRequests {
   async #carriesAnswers(): Promise<boolean> {
     const what = this.#what;
     if (await this.#core.request({ subject: ANSWERS_PROBE_SUBJECT, what }).catch(ignoreNoResponder)) return true;
-    // A development server has no accounts that an answer would have to cross.
+    // The probe got no reply, so the server does not forward answers between NATS accounts. That is fine on a
+    // development server, which has no separate accounts for the fleet and its devices.
     const user = await this.#core.apiCall(USER_INFO_SUBJECT, null, what).catch(ignoreNoResponder);
     return (user?.data as { account?: string } | undefined)?.account !== ACCOUNTS.fleet;
   }

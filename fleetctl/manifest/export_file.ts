@@ -98,7 +98,7 @@ const unreadableItem = object({
  */
 export function readExport(file: string, bytes: Uint8Array, onSkipped?: OnMalformed): MovedResource[] {
   const item = (value: unknown, path: string): MovedResource[] => {
-    // Checked first, because a failed decoding is slow and a fleet is large.
+    // `hasOwn` spares normal items a failing call of `accepts`, which would be slow for a large fleet.
     const isMarked = Object.hasOwn(Object(value), "unreadable") && accepts(unreadableItem, value);
     if (!isMarked || accepts(movedResource, value)) return [movedResource(value, path)];
     const { kind, metadata, unreadable } = unreadableItem(value, path);

@@ -94,7 +94,8 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
   for (const name of new Set([BUCKETS.logins, BUCKETS.resources, ...BUCKET_SPECS.map((spec) => spec.name)])) {
     const found = await readStreamFacts(core, streamName(name));
     if (found?.config.storage !== "file" || name === BUCKETS.deviceHeartbeat) {
-      // An earlier release restores these settings as they are, and its operator accepts heartbeats only in memory.
+      // The backup says `memory` so that an older Harmony Fleet can use it: that version restores the setting
+      // unchanged, and its operator rejects a heartbeat bucket on disk.
       if (found !== null) buckets.push({ name, ...found, config: { ...found.config, storage: "memory" } });
       await onBucket(name, found === null ? "does not exist" : "settings only: devices send new heartbeats");
       continue;
@@ -111,7 +112,8 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
           return file.write(chunk);
         }),
     );
-    // The list of deleted revisions can outgrow a request, and the archive has it too.
+    // The list of deleted revisions is left out, because it could make the restore request too large for NATS. The
+    // archive contains the list anyway.
     const { deleted: _deleted, ...state } = facts.state;
     buckets.push({ name, config: facts.config, state, sha256: hash.digest("hex") });
     await onBucket(name, entryCountText(state.messages));
@@ -204,7 +206,7 @@ export async function restore(
   if (rehearsal === null) {
     await warn("restoring without a rehearsal, because this login may not use streams named FLEET_RESTORE_TRIAL_…");
   }
-  // The checks are repeated, because an operator may have started during the rehearsal.
+  // These two checks run a second time, because an operator may have started during the trial restore above.
   const existing = await bucketsToDelete(core, options);
   await requireNobodyWatching(core);
   const { keys, revoked } = existing.has(BUCKETS.logins) ? await lockedOutIn(core, warn) : NOBODY;
@@ -231,8 +233,8 @@ export async function restore(
 }
 
 /**
- * What keeps devices out: the revocations, and the keys, of which some may have been replaced. A restore keeps these,
- * because undoing a revocation again is cheaper than letting a stolen device in.
+ * The records that lock devices out: revocations, and device keys, which may be marked as replaced. These lockouts
+ * survive a restore, because having to lift one again does less harm than readmitting a stolen device.
  */
 interface LockedOut {
   readonly revoked: readonly Stored<RevocationRecord>[];

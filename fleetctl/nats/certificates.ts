@@ -209,7 +209,7 @@ export async function anchorsOf(chain: string, authorities: string): Promise<str
   // The loop also visits what it adds.
   for (const certificate of path) {
     for (const other of others) if (await isSignedBy(certificate, other)) path.add(other);
-    // CAs are first filtered by the bytes of the issuer's name, because parsing all public CAs would take a second.
+    // Parsing all public CAs is slow, so only those whose raw bytes contain the issuer's name are parsed.
     const name = Buffer.from(certificate.issuerName.toArrayBuffer());
     const named = certificatesIn(authorities).filter((pem) =>
       Buffer.from(pem.split("-----")[2] ?? "", "base64").includes(name)

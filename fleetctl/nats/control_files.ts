@@ -147,7 +147,8 @@ export function writeServerConfigs(folder: Folder, plan: Plan): void {
   for (const index of plan.host.keys()) {
     const file = `${serverName(index)}/nats.conf`;
     const config = serverConfig(plan, secrets, index);
-    // With a limit below what its buckets have reserved, a server starts without some of them.
+    // Storage limits are never lowered. With a limit below the space that its buckets have reserved, a NATS server
+    // would start without some of the buckets.
     const before = settingIn(folder.read(file) ?? "", "jetstream");
     for (const limit of ["max_file_store", "max_memory_store"] as const) {
       config.jetstream[limit] = Math.max(config.jetstream[limit], Number(before?.[limit]) || 0);
@@ -176,7 +177,7 @@ async function writeCertificates(folder: Folder, plan: Plan, nowMs: number): Pro
   const site = { cert: folder.read(SITE_TLS.cert) ?? "", key: folder.read(SITE_TLS.key) ?? "" };
   const siteProblem = site.cert || site.key ? await certificateProblem(site, plan.host, nowMs) : null;
   if (siteProblem !== null) throw folder.unusableError(SITE_TLS.cert, siteProblem);
-  // Any server of a cluster may have taken over an earlier name.
+  // Every server's certificate includes all former host names, because such a name may now point to any of the servers.
   for (const [index, host] of plan.host.entries()) {
     const names = [host, ...plan.earlierHosts ?? []];
     const file = (base: string) => `${serverName(index)}/${base}`;
@@ -233,9 +234,9 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
 }
 
 /**
- * Builds the callout's `tokens` settings. Undefined if the plan has no issuer.
+ * Builds the settings with which fleet-callout verifies devices' OpenID tokens. Undefined if no issuer is configured.
  *
- * @param before The callout's settings so far, which a person may have edited
+ * @param before The current settings, which a person may have edited
  */
 function calloutTokens(plan: Plan, before: Partial<TokenSettings> | undefined): object | undefined {
   const tokens = tokenSettingsOf(plan);
@@ -244,7 +245,8 @@ function calloutTokens(plan: Plan, before: Partial<TokenSettings> | undefined): 
   return {
     jwksFile: `${plan.dataDir}/callout/jwks.json`,
     ...(isSameIssuer ? before : tokens),
-    // An OpenID issuer's claims come from options. Zitadel's claims have no options, so manual edits of them are kept.
+    // With `--oidc-issuer`, command-line options define the token claims, and so overwrite the saved settings. There
+    // are no such options for Zitadel, so manual edits of its claims are kept.
     ...(plan.oidcIssuer !== undefined && tokens),
   };
 }

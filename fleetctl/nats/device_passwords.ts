@@ -48,7 +48,7 @@ async function changeLogins(control: Folder, change: () => void): Promise<Plan> 
   savedSecrets(control, plan);
   change();
   writeServerConfigs(control, plan);
-  // Someone may have edited the plan.
+  // The configurations were just regenerated from `plan.json`, so a manual edit of that file could lock devices out.
   const [problem] = await findLockouts(before, readServedSettings(control));
   if (problem !== undefined) throw control.unusableError("", `${problem}; run 'fleetctl nats init' first`);
   return plan;

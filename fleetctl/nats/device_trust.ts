@@ -17,29 +17,30 @@ import { type MovingDevice, readMovingDevices } from "./moving_devices.ts";
 export interface FleetTrust {
   /** The CAs that each device trusts, keyed by device id. */
   readonly devices: ReadonlyMap<string, ServerTrust>;
-  /** The CAs of the present move, as PEM. */
+  /** The CAs that the latest `fleetctl nats move` tells devices to trust, as PEM. */
   readonly offered: readonly string[];
 }
 
-/** The trust of a fleet whose server has never had the buckets for a move. */
+/** The result to assume if the server lacks the buckets that `fleetctl nats move` needs, so no CA has been changed. */
 export const NO_MOVES: FleetTrust = { devices: new Map(), offered: [] };
 
-/** The trust of a device that has never moved. */
+/** What a device trusts until `fleetctl nats move` changes that: the CA file that it was installed with. */
 export const INSTALLED_TRUST: ServerTrust = { caFile: true, authorities: [] };
 
-/** What a device is sure to trust, also after it has followed the present move. */
+/** Returns the CAs that a device trusts now, and will still trust after applying the latest `fleetctl nats move`. */
 export function trustOf(device: MovingDevice, move: ServerMove | undefined): ServerTrust {
   const offered = move?.authorities?.map(authorityDigest) ?? [];
   const present = currentTrust(device, move?.generation, offered);
   if (!move?.withdraw || offered.length === 0) return present;
-  // The device may apply the withdrawal before the server restarts with another certificate, so only the offered CAs
-  // are certain.
+  // `nats move --withdraw` makes the device drop all CAs but the `offered` ones. It may do so before the server gets
+  // its new certificate, so no other CA can be relied on.
   return { caFile: false, authorities: present.authorities.filter((digest) => offered.includes(digest)) };
 }
 
 function currentTrust(device: MovingDevice, generation: number | undefined, offered: string[]): ServerTrust {
   if (typeof device === "string" || !device.serverMove) return INSTALLED_TRUST;
-  // An older agent reports only its last move, not its CAs. It may have dropped its CA file in an earlier move.
+  // Older agent versions report only which `nats move` they applied last, not which CAs they trust. Their original CA
+  // file is not relied on, because an earlier `nats move` may have withdrawn it.
   return device.serverTrust ?? { caFile: false, authorities: device.serverMove === generation ? offered : [] };
 }
 

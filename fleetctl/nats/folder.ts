@@ -14,7 +14,10 @@ import { osFileSystem } from "../../lib/durable/os_file_system.ts";
 import { replaceFile } from "../../lib/durable/replace_file.ts";
 import { inputError } from "../../lib/program.ts";
 
-/** New folders admit only their owner. The installer opens each to one service's group, which its files inherit. */
+/**
+ * Only the owner can access a new folder. The installer later grants access to the Unix group of the service that uses
+ * the folder, and new files in it inherit that group.
+ */
 const FOLDER_MODE = 0o700;
 const FILE_MODE = 0o640;
 

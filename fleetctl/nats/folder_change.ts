@@ -33,7 +33,7 @@ export interface ChangeContext {
 
 type Change<T> = (folder: Folder) => Promise<T>;
 
-/** Collects what {@link commitChange} would save. */
+/** A dry run of {@link commitChange}: returns the folder with its changes unsaved. */
 export async function previewChange<T>(path: string, change: Change<T>, { terminal }: ChangeContext) {
   const folder = unfinishedChange(path);
   const result = await change(folder);
@@ -93,7 +93,7 @@ function changeList(value: unknown): [name: string, text: string | null][] {
 async function savePending({ path }: Folder, text: string | null): Promise<void> {
   const pending = new Folder(path);
   pending.changes.set(PENDING_FILE, text);
-  // This file holds every secret of the change, and is not inside a private subfolder.
+  // Only the owner may read the file of pending changes: it contains secrets, and no private subfolder protects it.
   await pending.save(0o600);
 }
 

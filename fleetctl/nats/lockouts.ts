@@ -17,8 +17,9 @@ import { type FleetTrust, INSTALLED_TRUST, NO_MOVES } from "./device_trust.ts";
 const EVERY_ADDRESS = ["0.0.0.0", "::"];
 
 /**
- * Reads which CAs the devices trust. Called only if the server's certificate changes to another private CA. @throws
- * {FleetError} if it cannot tell
+ * Reads which CAs the devices trust. Called only if the server's certificate changes to another private CA.
+ *
+ * @throws {FleetError} if that cannot be determined
  */
 type ReadTrust = () => Promise<FleetTrust>;
 
@@ -90,7 +91,8 @@ async function trustLoss(before: ServedSettings, after: ServedSettings, readTrus
     return [`enrolled devices trust another CA than ${AUTHORITY.cert} (restore the folder ca)`];
   }
   if (before.chain === "") return [];
-  // Each server of a cluster has a generated certificate for its own host.
+  // All of `after.hosts` count as covered, even if this certificate lacks some of them, because each server of a
+  // cluster gets a certificate for its own host.
   const names = await coveredHosts(before.chain, [...before.hosts, ...before.earlierHosts]);
   const covered = [...after.hosts, ...await coveredHosts(after.chain, names)];
   const lost = names.filter((name) => !covered.includes(name));
@@ -149,7 +151,8 @@ async function findDistrustReason(
   const known = [...fleet.offered, ...certificatesIn(before.trusted + after.trusted)];
   const rejectionWith = ({ authorities, caFile }: ServerTrust) => {
     const adopted = known.filter((pem) => authorities.includes(authorityDigest(pem)));
-    // A device's CA file may be as old as the fleet, so it is only known to contain the generated CA.
+    // A device's CA file is assumed to contain only the CA that `nats init` generated, because the device may have been
+    // installed before any other CA was added.
     return rejectionOf(after, [...adopted, caFile ? before.authority : ""].join("\n"));
   };
   const refusal = (who: string, problem: string) => {
@@ -161,7 +164,7 @@ async function findDistrustReason(
     const problem = await rejectionWith({ ...INSTALLED_TRUST, authorities: fleet.offered.map(authorityDigest) });
     return problem === null ? null : refusal("", problem);
   }
-  // One handshake stands for all devices that trust the same CAs.
+  // Devices are grouped by the CAs that they trust, so that the certificate is tested only once for each group.
   const alike = Map.groupBy(fleet.devices, ([, trust]) => JSON.stringify(trust));
   const rejecting: string[][] = [];
   let firstProblem: string | null = null;

@@ -13,7 +13,10 @@ import type { Folder } from "./folder.ts";
 import { address, hasCallout, type Plan, plan as planDecoder, serverName, tokenSettingsOf } from "./plan.ts";
 import { settingIn } from "./server_config.ts";
 
-/** What devices rely on. Undefined or empty where the folder does not say. */
+/**
+ * The addresses, data, logins and certificates that devices rely on. A field is undefined or empty if the control
+ * plane's folder does not reveal it.
+ */
 export type ServedSettings = ReturnType<typeof readServedSettings>;
 
 interface Sources {
@@ -85,7 +88,8 @@ function loginsOf(sources: Sources) {
   const { config, folder, plan } = sources;
   const { admitsKeys, asksCallout } = calloutOf(sources);
   const tokens = issuerTokensOf(sources);
-  // A callout that admits no device keys can only be there for an issuer's tokens.
+  // fleet-callout checks logins by device key or by OpenID token. If it is in use but accepts no keys, devices must be
+  // using tokens, even if no issuer was found in the settings.
   const usesTokens = asksCallout && (tokens.hasIssuer || !admitsKeys);
   return {
     /**
@@ -103,7 +107,7 @@ function loginsOf(sources: Sources) {
   };
 }
 
-/** Whether the server asks a callout about logins, and whether that callout can read the registry of device keys. */
+/** Whether the NATS server has fleet-callout check logins, and whether fleet-callout can read the devices' keys. */
 function calloutOf({ config, plan }: Sources): { asksCallout: boolean; admitsKeys: boolean } {
   const authorization = settingIn(config, "authorization");
   if (authorization) {

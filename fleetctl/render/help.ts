@@ -36,7 +36,7 @@ function fitIndentedLine(line: string, width: number): string {
   const [, command, comment] = EXAMPLE_REGEXP.exec(line) ?? [];
   if (command !== undefined) return (comment === undefined ? "" : `  # ${comment}\n`) + fitCommand(command, width);
   const [, term, meaning = ""] = /^( +\S+ {2,})([^ #].*)/.exec(line) ?? [];
-  // Any other line may be YAML, which a line break would spoil.
+  // Only a line with a term and its description is wrapped. Other lines may be YAML, which wrapping would break.
   return term === undefined ? `${line}\n` : wrapAfterPrefix(term, meaning, width);
 }
 

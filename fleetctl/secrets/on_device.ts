@@ -15,7 +15,10 @@ import { type KnownSecret, type Recipient, SecretCatalog, secretText } from "../
 import { memberOf, namedBy } from "../../fleet/secrets/device_values.ts";
 
 interface SecretsOnDevice {
-  /** Such as `secret db-password of group edge`. A secret that was made on the device has no owner in its name. */
+  /**
+   * The secrets' names, such as `secret db-password of group edge`. A secret that was created locally on the device has
+   * no "of …" part.
+   */
   readonly names: readonly string[];
   /** Why the device may have more secrets than these. */
   readonly doubts: readonly string[];
@@ -65,8 +68,8 @@ async function readSecretsOnDevice(fleet: FleetAccess, id: string): Promise<Secr
 function namesOf({ deployments, device, id, onDevice, secrets }: Facts): string[] {
   const catalog = new SecretCatalog(secrets);
   const recipient = { id, groups: device?.spec.groups ?? [] };
-  // A device that is retired, or has left a group, has no entry any more. But it may have been offline since, and still
-  // have the secrets.
+  // Also finds deployments that are gone from the device's desired state, because it was retired or left a group. The
+  // device may have been offline since then, and still have their secrets.
   const inService = device && { ...device, spec: { groups: device.spec.groups } };
   const withoutEntry = deployments.filter((deployment) => {
     const found = onDevice.find(({ deploymentId }) => deploymentId === resourceIdentity(deployment.metadata).uid);
@@ -97,7 +100,7 @@ function namesIn(
   const { registries, secrets } = namedBy(podmanV0);
   return [
     ...secrets.map((name) => textOf("secret", name, memberOf(values?.secrets, name)) ?? `secret ${name}`),
-    // Most registries need no login, so only one that is set or delivered counts.
+    // Most registries need no login, so a registry is listed only if a login is set for it or was sent to the device.
     ...registries.flatMap((name) => textOf("login", name, memberOf(logins, name)) ?? []),
     ...Object.entries(logins).map(([name, version]) => textOf("login", name, version) ?? `login to ${name}`),
   ];
@@ -107,7 +110,8 @@ function doubtsOf({ device, onDevice }: Facts): string[] {
   const doubts = onDevice.flatMap(({ deploymentId, entry, status }) => {
     const name = entry?.document.name ?? reportedValue(status)?.name ?? deploymentId;
     const report = foundReport({ status });
-    // Until the current workload is ready, the previous containers may still run.
+    // The device's secrets are certain only once its current containers are ready. Until then the previous containers,
+    // which may use other secrets, may still run.
     const isKnown = entry !== undefined &&
       (report === undefined || (hasWorkload(entry, report) && report.phase === "ready"));
     return isKnown ? [] : [`it may still run an earlier version of deployment/${name}`];

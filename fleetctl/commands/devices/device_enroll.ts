@@ -93,7 +93,8 @@ async function enrollCommand(options: EnrollOptions, world: FleetctlWorld): Prom
   const trusted = control.read(CA_FILE);
   if (trusted === null) throw control.unusableError(CA_FILE, "it is missing");
   const out = new Folder(options.out ?? deviceId);
-  // Zitadel hands out a key only once, so find out first whether it can be saved.
+  // Saving the CA file first proves that the output folder is writable. Zitadel returns a device's key only once, so a
+  // key that cannot be saved is lost.
   out.write(CA_FILE, trusted);
   await out.save();
   const tokens = options.withPassword || readmit !== undefined ? undefined : tokenSettingsOf(plan);

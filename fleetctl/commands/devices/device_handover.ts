@@ -104,15 +104,16 @@ async function handOver(options: Options, context: Context): Promise<ExitCode> {
   const token = (await TOKENS.get(logins, successor.record.tokenId))?.record;
   const plan = planHandover(old, fresh, successor, token?.groups ?? []);
   const mayBeConnected = !needsApproval(successor.record);
-  // A device may reconnect with the receipt of its former id. The callout of an earlier release would treat it as a
-  // forgotten device.
+  // The renamed device may reconnect with a proof of enrollment (a receipt) that names its former id. Older versions of
+  // fleet-callout, which write no heartbeat, would mistake it for a device whose record the server has lost.
   if (mayBeConnected && await logins.get(CALLOUT_HEARTBEAT_KEY) === null) {
     throw conflictError("replace", "Device", old.id, "no callout of this release runs; start or upgrade fleet-callout");
   }
   if (!plan.isDone || passwordFolder !== undefined) await review(old.device, fresh, plan, options, context);
   if (options.dryRun) return EXIT.ok;
   if (passwordFolder !== undefined) {
-    // The servers check passwords themselves, and admit this one until they are restarted.
+    // The command stops after deleting the old device's password, because the NATS servers accept that password until
+    // they are restarted.
     const activation = await deletePassword(passwordFolder.path, old.id, context);
     await note(terminal, `${old.id}: its password is deleted, but still works. ${activation}`);
     await note(terminal, "repeat this command afterwards");
@@ -184,8 +185,8 @@ async function isHeard({ metadata: { name }, status }: Device, { fleet }: Contex
 }
 
 /**
- * Whether the result of a disconnection stops the handover. A server that does not answer does not stop it, because
- * then no handover could finish while one of a cluster's servers is down.
+ * Whether the replacement must stop because the device may not have been disconnected. An unresponsive NATS server does
+ * not stop it, or no device could be replaced while one server of a cluster is down.
  */
 function isStuck(eviction: Eviction | undefined): boolean {
   return eviction === undefined || eviction === "password";
@@ -218,7 +219,7 @@ async function removeFormerId(id: string, context: Context): Promise<Eviction | 
   const { bus, fleet, logins, terminal } = context;
   const eviction = await disconnect(id, context);
   if (isStuck(eviction)) return eviction;
-  // An operator creates the Device again for as long as the device's info exists.
+  // The device's own reports are deleted first. Otherwise the operator would recreate the Device resource from them.
   for (const bucket of [BUCKETS.deviceInfo, BUCKETS.deviceHeartbeat]) {
     await (await bus.bucket(bucket)).delete(deviceKey(id));
   }

@@ -172,7 +172,8 @@ export async function changeDevices(
     items: [...new Set(names)],
     run: async (name) => {
       const result = await changeFields(change.verb.toLowerCase(), fleet.store, "Device", name, change.fields);
-      // The change has been written, so it is printed even if the notes cannot be read.
+      // An error from `change.notes` is held back until `done` has printed the result, because the device has already
+      // been changed.
       const notes = Promise.resolve(result && change.notes?.(result.resource, fleet));
       await notes.catch(() => {});
       return { result, notes };

@@ -101,7 +101,8 @@ async function replaceCommand(
     }
     return EXIT.ok;
   }
-  // Secrets are copied before the groups. Otherwise the new device would start its containers with the groups' values.
+  // The new device gets the old device's own secrets before it joins the groups. Otherwise its containers would first
+  // start with the secret values that are set for the whole group.
   for (const secret of kept) await copySecretTo(secret, to, context);
   await retryOnConflict("configure", store, "Device", to, async (stored) => {
     const input = buildSuccessor(old, to, stored);

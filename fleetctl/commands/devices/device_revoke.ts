@@ -102,7 +102,8 @@ export function addRevoke(device: Command, runner: CommandRunner): void {
 function inContext(runner: CommandRunner, command: (context: Context) => Promise<ExitCode>): Promise<void> {
   const { signal, terminal } = runner.world;
   return runner.runOnServer(async (core, settings) => {
-    // A server sends a nonce only if it was configured by a release whose callout knows of revocations.
+    // Revocations are stored only if fleet-callout will enforce them. The sign of that is a nonce in the NATS server's
+    // greeting: only versions that support revocations configure the server to send one.
     const logins = core.gotNonce ? await openLoginsBucket(core) : null;
     const keys = Map.groupBy(logins === null ? [] : await KEYS.list(logins), ({ record }) => record.deviceId);
     const keysOf = (deviceId: string) => keys.get(deviceId) ?? [];
@@ -148,8 +149,8 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
   // Every revocation is saved first, so that it holds even if the store or the folder fails afterwards.
   const revocation = defined({ reason, revokedAt: new Date(fleet.nowMs()).toISOString() });
   if (logins !== null) { for (const name of names) await revokeDevice(logins, name, keysOf(name), revocation); }
-  // The secrets of all devices are listed first: retiring a device removes the entries that name its secrets, and a
-  // store error ends the command.
+  // Prints the secrets to rotate for all devices before retiring any. Retiring a device deletes its desired state,
+  // which names its secrets, and a failure to retire one device ends the command.
   for (const name of names) await printRotationAdvice(name, context);
   const endMs = systemClock.monotonicMs() + context.settings.timeoutMs;
   for (const name of names) {
@@ -167,8 +168,8 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
     );
     for (const step of steps) await note(terminal, `${name}: ${step}`);
     if (!isOut) exitCode = EXIT.unfinished;
-    // The device is retired only after it is locked out. A connected device would remove its containers, even if the
-    // revocation was a mistake.
+    // The device is retired only after it is locked out. If it were still connected, retiring it would make it remove
+    // its containers, which does harm if the wrong device was revoked.
     const isRecorded = logins !== null || password.state === "deleted";
     await retire(name, isRecorded ? revocation : { ...revocation, revokedAt: undefined }, fleet);
   }

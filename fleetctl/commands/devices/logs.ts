@@ -204,7 +204,8 @@ async function showLogs(
   let askAtMs = systemClock.monotonicMs() + FOLLOW_PAUSE_MS;
   while (follow) {
     await systemClock.sleep(askAtMs - systemClock.monotonicMs(), signal);
-    // After a timeout, the same request follows without a pause: on a slow link its answer may arrive at any moment.
+    // The pause counts from the start of a request, so a request that times out is repeated at once. On a slow link its
+    // late answer may arrive at any moment, and would be missed during a pause.
     askAtMs = systemClock.monotonicMs() + FOLLOW_PAUSE_MS;
     try {
       last = await read(defined({ tail: LOG_LINES_MAX, afterUs: last.cursorUs, afterHostCursor: last.hostCursor }), id);

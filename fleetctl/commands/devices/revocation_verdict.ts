@@ -10,7 +10,7 @@ import { shell } from "../../../lib/shell_command.ts";
 export type PasswordState =
   | { readonly state: "none" | "unknown" }
   | { readonly state: "deleted"; readonly activation: string }
-  /** The folder could not be changed. */
+  /** The password still exists, because the control plane's folder could not be changed. */
   | { readonly state: "kept"; readonly folder: string };
 
 interface RevocationFacts {

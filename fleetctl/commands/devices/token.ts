@@ -219,10 +219,10 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
   const { terminal } = world;
   if (out !== "-" && existsSync(out)) throw inputError(`--out: ${out} exists; delete it, or name another file`);
   const bucket = await openLoginsBucket(core);
-  // Only the control plane's folder knows the servers' other addresses.
+  // The control plane's folder is preferred because it lists every server address, not only those that fleetctl uses.
   const folder = ownFolder(options, core.options);
   const servers = options.deviceServer ?? (folder ? deviceUrls(readPlan(folder)) : core.options.servers);
-  // Only the certificates: the file may also hold a key, which must not reach devices.
+  // Only the certificates are copied from the CA file. It may also contain a private key, which must not reach devices.
   const ca = settings?.caFile &&
     certificatesIn(decodeWrittenText(await world.readInput(settings.caFile, JOIN_FILE_MAX_BYTES / 2))).join("");
   const nowMs = Date.now();
@@ -282,8 +282,8 @@ async function groupWarnings(core: BusCore, groups: readonly string[], runner: C
 }
 
 /**
- * Whether no auth callout is running. A callout is detected by its watch on the logins bucket, which in an earlier
- * release covered only the revocations. False if the login may not list the watches.
+ * Whether no fleet-callout, the service that checks devices' logins, is running. It is detected by its watch on the
+ * logins bucket; older versions watch only the revocations there. False if the user may not list the watches.
  */
 async function lacksCallout(core: BusCore): Promise<boolean> {
   const subject = `${API_PREFIX}.CONSUMER.LIST.${streamName(BUCKETS.logins)}`;

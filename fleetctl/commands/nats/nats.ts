@@ -162,7 +162,7 @@ interface CheckOptions {
 async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld): Promise<ExitCode> {
   const folder = new Folder(options.dir);
   const plan = readPlan(folder);
-  // The servers of a cluster differ only in settings that are not compared.
+  // Every server is compared with the first server's configuration, because the checked settings are the same for all.
   const want = serverConfig(plan, savedSecrets(folder, plan), 0);
   const encryptionKey = new EncryptionKey(folder.read(seedFile("encryption")) ?? "");
   const tls = { caFile: options.caFile ?? join(folder.path, CA_FILE) };
@@ -208,7 +208,8 @@ async function resumeCommand(
     const bus = new NatsBus(core);
     const history = await bus.bucket(BUCKETS.taskHistory);
     await recordResume(history);
-    // Schedules in Kubernetes were not restored, so their record of past ticks is still current.
+    // A restore makes schedules in NATS forget their latest runs, so it is recorded to keep them from repeating a run.
+    // Schedules in Kubernetes are not part of the backup, and forget nothing.
     const isEmbedded = (await readActiveStore(bus))?.namespace === undefined;
     if (isEmbedded) await recordRestore(history, restoredAt);
   } catch (error) {
@@ -225,7 +226,7 @@ async function preview(core: BusCore, restoredAt: string, runner: CommandRunner)
   using fleet = await runner.fleetOn(core);
   requireActiveStore(fleet, "read the resources");
   await warnOfGroupSource({ fleet, terminal });
-  // This skips unreadable resources, whose devices the operator leaves alone.
+  // `readFleet` skips unreadable resources. The preview needs none of them, as the operator does not act on them.
   const after = await readFleet(RESOURCE_KINDS, { fleet, terminal });
   const deleted = await deletedNames(fleet.store, "FleetDeployment", signal);
   const deletedDevices = await deletedNames(fleet.store, "Device", signal);

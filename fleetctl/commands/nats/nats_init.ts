@@ -154,7 +154,7 @@ async function initCommand(options: InitOptions, runner: CommandRunner): Promise
   const { world } = runner;
   const site = await readTlsFiles(options, world);
   const change = (folder: Folder) => initialize(folder, options, site, runner);
-  // Bad input must not leave a new folder behind.
+  // For a new folder, a dry run validates the input first. The real run would create the folder even for bad input.
   if (!options.dryRun && new Folder(options.dir).list("").length === 0) await previewChange(options.dir, change, world);
   if (willAsk(options, world.terminal)) {
     const { result: { lockedOut: details } } = await previewChange(options.dir, change, world);
@@ -239,7 +239,7 @@ async function askServers(folder: Folder, { hosts, port }: ServedSettings, runne
     passwordFile: join(folder.path, "operator/password"),
     caFile: join(folder.path, CA_FILE),
   };
-  // The options and variables that select a Kubernetes namespace still count.
+  // Only the login and the default servers are replaced, so the user's choice of a Kubernetes namespace still applies.
   const asOperator = runner.with({
     resolveConnection: (flags) =>
       runner.world.resolveConnection({ ...flags, ...login, servers: flags.servers.length > 0 ? flags.servers : urls }),
@@ -274,7 +274,8 @@ async function planOf(folder: Folder, options: InitOptions, served: ServedSettin
   if (merged.websocketPort === false) delete merged.websocketPort;
   if (options.websocketPort === false || merged.websocketUrl === false) delete merged.websocketUrl;
   const generated = folder.read(`${serverName(0)}/node-cert.pem`) ?? "";
-  // The certificate still has the earlier names if the plan was deleted, or rewritten by an earlier release.
+  // `earlierHosts` is lost if `plan.json` was deleted, or rewritten by an older fleetctl. The servers' former host
+  // names are then recovered from the generated certificate.
   const kept = before?.earlierHosts ?? await otherNames(generated, served.hosts);
   const earlierHosts = [...new Set([...kept, ...served.hasDevices ? served.hosts : []])]
     .filter((name) => !merged.host?.some((host) => host.toLowerCase() === name));
@@ -302,7 +303,8 @@ interface TlsFiles {
 /** Reads the files of the `--tls-*` options. Each is read only once, because it may be a pipe. */
 async function readTlsFiles({ tlsCert, tlsKey, tlsCa }: InitOptions, world: FleetctlWorld): Promise<TlsFiles> {
   const read = async (file: string) => decodeWrittenText(await world.readInput(file));
-  // Only the certificates: this file goes to every device, and the source may also hold a key.
+  // Only the certificates are copied from `--tls-ca`. The copy goes to every device, and the original may also contain
+  // a private key.
   const ca = tlsCa === undefined ? undefined : certificatesIn(await read(tlsCa)).join("");
   if (ca === "") throw inputError(`--tls-ca: ${tlsCa} contains no PEM certificate`);
   const authority = ca === undefined ? {} : { ca };

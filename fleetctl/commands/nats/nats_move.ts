@@ -124,8 +124,8 @@ async function moveCommand(core: BusCore, change: Change, options: MoveOptions, 
   const bucket = await openSettingsBucket(bus);
   const entry = await bucket.get(SERVER_MOVE_KEY);
   const before = reportedValue(decodeEntry(entry, serverMove, documentMaxBytes(bucket.name)));
-  // Addresses or CAs of the earlier move that this command does not replace are kept, for devices that have missed that
-  // move.
+  // The addresses and CAs from the previous `nats move` are kept unless this command replaces them, because some
+  // devices may not have received them yet.
   const carried = defined({ servers: before?.servers, authorities: before?.authorities });
   const store = async (next: Change) => {
     const bytes = new TextEncoder().encode(JSON.stringify(documentOf(next, before, fleet.nowMs())));

@@ -43,7 +43,8 @@ export function addVersion(root: Command, runner: CommandRunner): void {
       try {
         if (!client) await runner.runConnected(addOperatorVersion, versions);
       } finally {
-        // A bug report needs the client's version most when nothing connects.
+        // fleetctl's own version is printed even if the connection fails, because a bug report about that failure needs
+        // it.
         await runner.world.terminal.out(print(versions));
       }
     });

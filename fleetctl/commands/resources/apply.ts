@@ -189,10 +189,11 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
     notes.push(`warning: ${problem}`);
   });
   for (const text of notes.slice(0, FLEETCTL_PROBLEMS_MAX)) await note(terminal, text);
-  // Devices still run an unreadable deployment, so a change can take it off them.
+  // Unreadable deployments get placeholders, because devices still run their containers and a change may remove those.
   const standIns = [...unreadable.values()].filter(isDeployment).flatMap(placeholderForUnreadable);
   const before = [...readable, ...standIns];
-  // Any other unreadable resource counts as a new resource, but keeps its labels and the fields that commands have set.
+  // A document that replaces an unreadable resource inherits its labels, and fields such as `paused` that commands have
+  // set. Unless it has a placeholder above, the preview treats the resource as new.
   const mended = inputs.map((input) => {
     const stored = unreadable.get(qualifiedName(input.kind, input.name));
     return stored && planApply(input, stored);
@@ -256,7 +257,8 @@ async function checkRollouts({ inputs }: ApplyRequest, context: CommandContext):
   );
   if (!mayBeStopped) return new Map();
   const devices = await readFleet(["Device"], context, () => {}).catch((error) => {
-    // A pipeline's role may cover deployments alone. A release is checked against the devices, and needs them.
+    // A CI pipeline may be allowed to apply deployments but not to read devices, so the check is then skipped. It is
+    // never skipped for a release, which must be compared with the agents that devices run.
     if (isFleetError(error, "E_STORE_AUTH") && !staged.some(({ kind }) => kind === "AgentRelease")) return undefined;
     throw error;
   });
@@ -305,7 +307,7 @@ async function applyAll({ inputs, output }: ApplyRequest, context: CommandContex
     await runBatch({
       what: "applying",
       items: inWriteOrder(inputs),
-      // Nothing after a conflict is applied.
+      // A document also waits if the previous one may be refused, so that nothing is applied after a conflict.
       waits: (input, previous) => mustFollow(input, previous) || mayBeRefused(previous),
       run: (input) => applyInput(fleet.store, input, known(input)),
       done: (input, result) => {

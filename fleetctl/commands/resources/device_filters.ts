@@ -77,7 +77,7 @@ function nonEmpty(text: string): string {
 }
 
 function parsePackageOption(text: string, earlier: PackageQuery | undefined): PackageQuery {
-  // If the last query silently won, the answer would read as if it covered both.
+  // A second `--package` is refused. If it replaced the first, the user would think that the result covers both.
   if (earlier !== undefined) throw new InvalidArgumentError("Expected only one --package.");
   const query = parsePackageQuery(text);
   if (query === null) throw new InvalidArgumentError(`Expected ${PACKAGE_QUERY_FORM}.`);

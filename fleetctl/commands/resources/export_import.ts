@@ -158,7 +158,8 @@ async function importCommand(
 ): Promise<ExitCode> {
   const { fleet, fleet: { store }, terminal } = context;
   const isMove = fleet.activeStore?.namespace !== store.namespace;
-  // An unfinished run that an earlier move left in this store would continue, and reboot devices.
+  // When the fleet moves back to a store that it has used before, unfinished tasks there must be deleted. They would
+  // otherwise resume, and reboot devices.
   const runs = isMove ? await unfinishedRuns(store) : [];
   for (const [name, why] of skipped) await note(terminal, `warning: skipping unreadable ${name}: ${why}`);
   const wanted = new Set([...items.map(({ kind, name }) => qualifiedName(kind, name)), ...skipped.keys()]);
@@ -166,8 +167,8 @@ async function importCommand(
   const extra = [...[...stored, ...runs].map(({ kind, metadata: { name } }) => ({ kind, name })), ...unreadable]
     .map(({ kind, name }) => ({ kind, name, label: qualifiedName(kind, name) }))
     .filter(({ kind, label }) => !wanted.has(label) && (!keep || kind === "TaskRun"));
-  // These resources are either newer than the file, or left over from an earlier move and since deleted in the other
-  // store.
+  // The user must decide about stored resources that the file lacks. They may have been created after the export, or be
+  // stale copies from the last time that the fleet used this store.
   if (extra.length > 0 && !prune) {
     const names = extra.slice(0, FLEETCTL_PROBLEMS_MAX).map(({ label }) => label).join(", ");
     const problem = `the store has ${counted(extra.length, "resource")} that the file lacks (${names})`;
@@ -180,7 +181,7 @@ async function importCommand(
     const deleted = new Set([...await deletedNames(store, "FleetDeployment", signal), ...pruned]);
     const kept = keep ? stored.filter(({ kind, metadata }) => !wanted.has(qualifiedName(kind, metadata.name))) : [];
     const after = [...predictImport(items, stored, fleet.nowMs()), ...kept];
-    // If this store is unused, no operator has been working towards its resources, so they are not the state before.
+    // If the fleet does not use this store yet, devices do not run its resources, so `before` is empty.
     return await previewTakeover(fleet, { before: fleet.isStoreUnused ? [] : stored, after, deleted });
   });
   const isConfirmed = yes || terminal.canAsk;
@@ -189,8 +190,8 @@ async function importCommand(
 }
 
 /**
- * Records a deployment's targets as confirmed, so that editing them in the file starts no delayed removal. A removal
- * that was pending at the time of the export stays pending.
+ * Marks a deployment's groups and labels as already in force. If the user has narrowed them in the file, the operator
+ * then removes containers without its usual delay. A removal that was pending at the export stays pending.
  */
 function withTargetsInForce(item: MovedResource): MovedResource {
   if (item.kind !== "FleetDeployment") return item;
@@ -244,7 +245,7 @@ async function writeImport({ dryRun, extra, isMove, items }: ImportPlan, context
     throw error;
   }
   if (isMove) await terminal.out(`fleet ${would}moved to ${storeName(store)}; operators on other stores stand by\n`);
-  // An interrupt during the hand-over still decides the exit code.
+  // If the user pressed Ctrl-C while the fleet was switching to this store, the command still exits as interrupted.
   context.signal?.throwIfAborted();
 }
 

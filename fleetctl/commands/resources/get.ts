@@ -125,7 +125,7 @@ interface Listing {
   readonly readable: ResourceOf[ResourceKind][];
   /** The versions that `--package` has matched. */
   readonly packageVersions: PackageVersions | undefined;
-  /** What is left of the unreadable resources that match the selector. */
+  /** The resources that match the selector but can be only partly decoded. */
   readonly unreadable: readonly UnreadableResource<ResourceKind>[];
   /** Every unreadable document, whether or not it matches. */
   readonly skipped: readonly MalformedChange[];
@@ -179,7 +179,7 @@ async function printContainerList(
   query: GetQuery,
   context: CommandContext,
 ) {
-  // A person learns enough from the errors about the names, but a script still gets an empty list.
+  // If none of the named devices exists, the "not found" errors replace the table. Scripts still get an empty list.
   const isEveryNameMissing = missing.length > 0 && !isAnyFound;
   if (isEveryNameMissing && isTable(query)) return;
   await printContainers(ofKind(readable, "Device"), query, context);

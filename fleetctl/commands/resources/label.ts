@@ -122,8 +122,9 @@ function labelLines({ kind, metadata }: Resource, withName: boolean): string {
 }
 
 /**
- * Returns a resource with the label edits applied. Returns the same object if nothing changes. @throws {FleetError}
- * `E_CONFLICT`, or `E_USAGE` for too many labels
+ * Returns a resource with the label edits applied. Returns the same object if nothing changes.
+ *
+ * @throws {FleetError} `E_CONFLICT`, or `E_USAGE` for too many labels
  */
 function applyLabelEdits(resource: Resource, { edits, overwrite }: LabelOptions): Resource {
   const { kind, metadata } = resource;

@@ -61,8 +61,8 @@ interface WaitFlags extends SelectionOptions {
 interface WaitOptions extends NamedResources, WaitFlags {
   readonly timeoutS: number | undefined;
   /**
-   * For a change that raises no generation: says why the status does not reflect the change yet, or returns undefined
-   * once the status does.
+   * Says why the status does not reflect the awaited change yet, or returns undefined once it does. Needed for changes
+   * that leave `metadata.generation` as it is, such as a secret's new value.
    */
   readonly whyOutdated?: (resource: Resource) => string | undefined;
 }
@@ -220,8 +220,8 @@ class Waiter {
         await terminal.out(`${qualifiedName(kind, name)} condition met\n`);
         continue;
       }
-      // Failures are left out for a blocked goal, which the advice explains, and for an outdated status, whose failures
-      // belong to the previous change.
+      // Failed devices are not mentioned if the wait is blocked, because `printAdvice` explains that below. Nor are
+      // they if the status is outdated, because its failures belong to the previous change.
       const failures = unmet.state === "waiting" && outdated === undefined ? failuresOf(resource) : undefined;
       const awaited = unmet.state === "waiting" && outdated === undefined ? awaitedText(resource) : undefined;
       const why = [unmet.text, failures, awaited].filter(Boolean).join("; ");
@@ -260,7 +260,8 @@ function failuresOf(resource: Resource | undefined): string | undefined {
 async function hasRolledBack(resource: Resource | undefined, fleet: FleetAccess): Promise<boolean> {
   if (resource?.kind !== "FleetDeployment" || deploymentState(resource) !== "Degraded") return false;
   const { failed, pending } = resource.status ?? {};
-  // The status has only one device's error. Checking that first avoids reading all reports while devices are retrying.
+  // The deployment's status quotes the error of just one device. Unless that device has rolled back, the answer is no,
+  // which saves reading every device's report.
   if (pending !== 0 || !isRolledBack(lastFailureOf(resource.status))) return false;
   const { found } = await fleet.deployments({ deploymentId: resourceIdentity(resource.metadata).uid });
   const unready = targetsOfDeployment(resource, found, new Map()).filter(({ state }) => state !== "ready");

@@ -66,7 +66,7 @@ export async function watchCommand(
   const { fleet, terminal } = context;
   const { kind, output, asGet } = options;
   const unsubscribe = fleet.onConnection((connected) => {
-    // If the output is closed, the next change ends the watch.
+    // A failure to print is ignored. If the output is closed, printing the next change fails too, and ends the watch.
     note(terminal, connected ? "reconnected" : "connection lost; waiting to reconnect").catch(() => {});
   });
   const ended = new AbortController();
@@ -132,7 +132,7 @@ async function* watchChanges(
   }
 }
 
-/** Room for values that later rows are likely to have, so that they stay aligned. */
+/** Minimum column widths, by title. They leave room for longer values in later rows, so that the rows stay aligned. */
 const WIDTHS_MIN: Readonly<Record<string, number>> = { SEEN: 4, AGENT: 8, STATE: "rollback-failed".length };
 
 /** A table that grows by one row per change. */
@@ -190,7 +190,7 @@ class ChangeTable<K extends ResourceKind> {
       widenMeasure(now, this.#measures[index], WIDTHS_MIN[grid.columns[index]?.title ?? ""])
     );
     const places = placeColumns(this.#measures, layout.width);
-    // On a terminal, a longer value can push a column out, which the old header would still name.
+    // The header is printed again if the visible columns change, as when a longer value leaves no room for one of them.
     const hasOtherColumns = places.some((place, index) => typeof place !== typeof this.#places[index]);
     this.#places = places;
     const header = hasOtherColumns && headers ? renderHeader(grid, places, layout) : "";

@@ -33,7 +33,10 @@ import { applyCommand, readPreview } from "../resources/apply.ts";
 import { addPushOptions } from "./artifact.ts";
 import { similarName } from "../listing.ts";
 
-/** The default of `--soak`, in s. It catches failures that take minutes to show, which a manifest's default misses. */
+/**
+ * The default of `--soak`, the trial period of a new agent, in s. It is longer than a manifest's default, to catch
+ * failures that take minutes to show.
+ */
 const SOAK_DEFAULT_S = 600;
 
 const HELP = `

@@ -122,7 +122,7 @@ export async function changeRolloutCommand(
   const { verb, fields } = CHANGES[change];
   const edit = (resource: StagedResource) => withSpec(resource, fields(resource));
   let impact = await reviewChange(verb, { ...options, neverRemoves: true }, edit, context);
-  // The output of a retry is based on the prediction, so it is computed even if no preview was shown.
+  // `retry` prints which devices will try again, so it needs the predicted impact even if no preview was shown.
   if (change === "retry") impact ??= await predictChange(options, edit, context);
   const starts = impact === undefined ? [] : effectiveStarts(impact);
   let exitCode: ExitCode = EXIT.ok;
@@ -157,7 +157,8 @@ export function changeRollout(
   let first: StagedResource | undefined;
   return changeFields(change, store, kind, name, (stored) => {
     first ??= stored;
-    // If somebody else has just retried, this retry is done: raising the revision again would repeat a failure twice.
+    // A higher revision than at the first read means that a retry has just been written, perhaps by somebody else.
+    // Raising it again would make the failed devices try twice.
     const isDone = change === "retry"
       ? revisionOf(stored) > revisionOf(first)
       : (stored.spec.paused ?? false) === (change === "pause");
@@ -208,7 +209,7 @@ function retrySummary(resource: StagedResource, { hold }: RolloutStart): string 
   if (resource.status?.rollout?.hold !== undefined) {
     return "the hold ends, the canaries are chosen again, and the waves start over";
   }
-  // A device that has failed counts as waiting while a new secret is due.
+  // Waiting devices are included, because the status lists a failed device as waiting if it is due to get a new secret.
   const { failed, waiting } = targetCounts(resource);
   if (failed + waiting > 0) return "the waves start over, and each failed device tries again in its wave";
   return "it has not failed on any device, so there is nothing to retry";

@@ -255,7 +255,7 @@ function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): P
 
 /**
  * Returns a fingerprint of a deployment's status that changes once the operator has seen a secret's new value. A
- * group's new value restarts the rollout. A device's new value may only change the counts of the running rollout.
+ * group's secret restarts the rollout. One device's secret may change only the numbers of ready and waiting devices.
  */
 function statusFingerprint(status: FleetDeploymentStatus | undefined, { device }: SecretRef): string {
   return [status?.rollout?.startedAt, ...device === undefined ? [] : [status?.ready, status?.waiting]].join();

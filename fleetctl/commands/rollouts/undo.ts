@@ -137,7 +137,7 @@ async function undoCommand(
   else await noteRemovals(impact.removals ?? 0, terminal);
   const result = await changeFields("undo", fleet.store, kind, name, (stored) => {
     if (sameJson(withSpec(stored, fields).spec, stored.spec)) return null;
-    // Somebody may have applied a fix while the question was open.
+    // The undo must not overwrite a fix that somebody else applied while the user was being asked to confirm.
     if (placement !== undefined && !isSamePlacement(stored.spec, seen.spec)) {
       throw conflictError("undo", kind, name, "its targets have just been changed");
     }
@@ -156,13 +156,15 @@ interface Choice {
   readonly isGood: boolean;
 }
 
-/** The earlier groups and labels of a deployment, if an edit has changed them and is not in force yet. */
+/**
+ * Returns a deployment's previous groups and labels, if they were edited and devices have yet to lose its containers.
+ */
 async function placementToRestore(resource: StagedResource, context: CommandContext) {
   if (resource.kind !== "FleetDeployment") return undefined;
   const { metadata, spec, status: { observedGeneration, placement } = {} } = resource;
   if (placement === undefined || isSamePlacement(ruleOf(placement), spec)) return undefined;
   if (observedGeneration === metadata.generation) return placement;
-  // The operator has yet to see the edit.
+  // The operator has not seen the edit yet, so this predicts whether it will delay the removal of the containers.
   const devices = ofKind(await readFleet(["Device"], context), "Device");
   return predictRemoval(resource, devices, context.fleet.nowMs()).reason === undefined ? undefined : placement;
 }
@@ -182,7 +184,7 @@ async function lostTargets(resource: StagedResource, context: CommandContext): P
   if (status?.targets === 0 && status.observedGeneration === metadata.generation) return "targets no device";
   const { uid } = resourceIdentity(metadata);
   const { found } = await context.fleet.deploymentChanges(metadata.name);
-  // The edit that brought the workload may have changed the targets too, so the spec before that edit counts.
+  // The search starts one generation before the containers were last edited, as that edit may have dropped targets too.
   const since = workloadGenerationOf(resource) - 1;
   const earlier = found
     .filter((change) => change.uid === uid && change.generation >= since)
@@ -196,9 +198,9 @@ async function lostTargets(resource: StagedResource, context: CommandContext): P
 }
 
 interface Situation {
-  /** The generation that the user has named. */
+  /** The generation to roll back to, from `--to`. */
   readonly to: number | undefined;
-  /** The targets that the undo restores. */
+  /** The groups and labels that the undo restores, if any. */
   readonly placement: AppliedPlacement | undefined;
   readonly hasLostTargets: boolean;
 }
@@ -217,11 +219,12 @@ async function choose(
     return await chooseLastStable(resource, hasLostTargets, fleet);
   }
   if (!hasNewerWorkload(resource)) return undefined;
-  // A workload that came with the edit may have become stable on the targets that remain.
+  // Only stable versions from before the targets were edited qualify. The containers that came with that edit may have
+  // become stable on the remaining targets since, but must be undone too.
   const { stable } = await readRollbackTargets(resource, fleet);
   const newest = stable.find(({ generation }) => generation <= placement.generation);
   if (newest !== undefined) return { ...await withContent(newest, resource, fleet), isGood: true };
-  // No workload has become stable yet, so the devices keep the workload that they were last given.
+  // No version from before the edit is stable, so the undo returns to the last one that was rolled out before the edit.
   const { uid } = resourceIdentity(resource.metadata);
   const { found } = await fleet.deploymentRollouts(resource.metadata.name);
   const given = found.find((one) => one.uid === uid && one.generation <= placement.generation);
@@ -256,7 +259,7 @@ async function chooseLastStable(
     const advice = `choose one from ${historyCommand(resource)} with --to`;
     throw refusal(resource, `no stable ${contentNoun} is left to go back to; ${advice}`);
   }
-  // Whoever wants the lost targets back must not be told to delete the deployment.
+  // If the deployment has lost targets, the user may want them back, so this error does not suggest deleting it.
   if (hasLostTargets) throw refusal(resource, `no earlier ${contentNoun} is on record`);
   const deletion = kind === "AgentRelease"
     ? "hands its devices to the next release by priority"
@@ -308,7 +311,8 @@ async function withContent(
     ...changes.flatMap(({ previous, spec }) => [spec, previous]),
     ...stable.map(({ content }) => content),
     own,
-    // An earlier operator left the largest workloads out of the history.
+    // Older operator versions left very large specs out of the history, so the stored stable workloads are searched
+    // too.
     ...kind === "FleetDeployment" ? (await fleet.goodWorkloads(name, resourceIdentity(metadata).uid)).found : [],
   ].find(isWanted);
   if (content !== undefined) return { generation, content: contentOf(content) };

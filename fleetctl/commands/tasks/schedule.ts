@@ -120,7 +120,8 @@ function resumingFields(schedule: TaskSchedule): Partial<TaskScheduleSpec> | nul
 }
 
 /**
- * Requests an extra run of a schedule. The operator creates the run, because only it can rule out a simultaneous tick.
+ * Requests an extra run of a schedule. The operator creates the run, because only it can ensure that a scheduled run
+ * does not start at the same time.
  */
 async function runNowCommand(
   options: ChangeOptions & OutputOptions & { readonly name: string },
@@ -170,7 +171,8 @@ async function whyNotNow(schedule: TaskSchedule, fleet: FleetAccess): Promise<st
 
 /** Sets a schedule's `runRequestedAt`. Returns the name that the run will have. */
 async function requestRun({ metadata }: TaskSchedule, fleet: FleetAccess): Promise<string> {
-  // An API server's clock may be ahead of the broker's, and a request from before the creation is ignored.
+  // The operator ignores a request that is dated before the schedule's creation. The current time could be such a date,
+  // because the clock of Kubernetes may be ahead of the NATS server's.
   const dueAt = new Date(Math.max(fleet.nowMs(), Date.parse(metadata.creationTimestamp))).toISOString();
   const changedSincePreviewError = () =>
     conflictError("run", KIND, metadata.name, "it was changed or deleted after the preview");
