@@ -17,7 +17,7 @@ import { exposedBinds } from "../podman/volumes/exposed_binds.ts";
 import type { ContainerEngine } from "../podman/port.ts";
 import { Blockers } from "../reporting/heartbeat.ts";
 import { isCandidate, type UpdaterClient } from "../upgrade/updater_client.ts";
-import { NOTHING_HELD } from "../workloads/desired_state.ts";
+import { NO_DESIRED_STATE } from "../workloads/desired_state.ts";
 import type { FormerIds } from "../workloads/former_ids.ts";
 import { KeptWorkloadsFile } from "../workloads/kept_workloads.ts";
 import { MutationGate } from "../workloads/mutation_gate.ts";
@@ -90,7 +90,7 @@ async function runOffline(
     const gate = new MutationGate();
     gate.open();
     const unreported = { statuses: { show: () => {} }, blockers: new Blockers(), onProgress: () => {} };
-    await new WorkloadLoop({ ...options, ...unreported, gate, held: () => NOTHING_HELD }).run(signal);
+    await new WorkloadLoop({ ...options, ...unreported, gate, desiredState: () => NO_DESIRED_STATE }).run(signal);
   } catch (error) {
     // A bug in this loop must not stop the agent from connecting, because the fix can only arrive over the network.
     options.log.error("cannot manage the workloads without NATS", { error: errorText(error) });

@@ -39,7 +39,7 @@ import { SystemUpgrades } from "../upgrade/system_upgrades.ts";
 import { type UpdaterClient, UpdaterMonitor } from "../upgrade/updater_client.ts";
 import { readUptimeMs } from "../upgrade/uptime.ts";
 import { viewsWithoutEngine } from "../workloads/report/deployment_view.ts";
-import { NOTHING_HELD } from "../workloads/desired_state.ts";
+import { NO_DESIRED_STATE } from "../workloads/desired_state.ts";
 import { DesiredStateFollower } from "../workloads/desired/desired_state_follower.ts";
 import type { FormerIds } from "../workloads/former_ids.ts";
 import { MutationGate } from "../workloads/mutation_gate.ts";
@@ -132,7 +132,7 @@ export class Session {
   readonly #probe: SupportProbe;
   #support: WorkloadSupport | undefined;
   /** The desired state as it applies to this device. */
-  #plain = NOTHING_HELD;
+  #plain = NO_DESIRED_STATE;
   #binarySha256: string | undefined;
   #isForwardingFirst = false;
 
@@ -316,13 +316,14 @@ export class Session {
     const support = await this.#probe.read();
     if (JSON.stringify(support) === JSON.stringify(this.#support)) return;
     this.#support = support;
-    if (this.desired.held !== NOTHING_HELD) this.#onDesiredStateChange();
+    if (this.desired.current !== NO_DESIRED_STATE) this.#onDesiredStateChange();
   }
 
   #onDesiredStateChange(): void {
-    this.#plain = plainState(this.desired.held, this.#options.config.deviceId, this.#support);
-    if (this.workloads === null) this.statuses.show(viewsWithoutEngine(this.desired.held), this.desired.held.whole);
-    else this.workloads.wake();
+    this.#plain = plainState(this.desired.current, this.#options.config.deviceId, this.#support);
+    if (this.workloads === null) {
+      this.statuses.show(viewsWithoutEngine(this.desired.current), this.desired.current.whole);
+    } else this.workloads.wake();
   }
 
   #workloadLoop(): WorkloadLoop | null {
@@ -332,7 +333,7 @@ export class Session {
     return new WorkloadLoop({
       ...deviceOptions(config, ports, ports.engine, facts.bootId),
       gate: this.gate,
-      held: () => this.#plain,
+      desiredState: () => this.#plain,
       serverNowMs: () => this.#clockSkew.serverNowMs(),
       readDelivered: async (version) => {
         secrets ??= await bus.bucket(BUCKETS.deviceSecrets);

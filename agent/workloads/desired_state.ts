@@ -28,7 +28,7 @@ export interface SnapshotValue {
   readonly value: Uint8Array;
 }
 
-export interface HeldEntry extends DesiredEntry, Pick<DesiredDeployment, "logins" | "values"> {
+export interface DesiredStateEntry extends DesiredEntry, Pick<DesiredDeployment, "logins" | "values"> {
   readonly workload: DesiredWorkload;
 }
 
@@ -36,16 +36,16 @@ export interface DesiredSnapshot {
   /** The device's generation, or null when it is missing or unreadable. */
   readonly generation: { readonly generation: number; readonly entries: number } | null;
   /** Entries by the last token of their key. */
-  readonly entries: ReadonlyMap<string, HeldEntry>;
+  readonly entries: ReadonlyMap<string, DesiredStateEntry>;
   /** Errors of unreadable entries, whose workloads are left alone. */
   readonly unreadable: ReadonlyMap<string, string>;
 }
 
 /** The desired state that the agent acts on. */
-export interface HeldState {
+export interface DesiredState {
   /** Highest generation of any complete snapshot so far; initially 0. */
   readonly generation: number;
-  readonly entries: ReadonlyMap<string, HeldEntry>;
+  readonly entries: ReadonlyMap<string, DesiredStateEntry>;
   /** Errors of the newest snapshot's unreadable entries, by the last token of their key. */
   readonly unreadable: ReadonlyMap<string, string>;
   /** Whether the newest snapshot proves that nothing else is desired; only then may anything be removed. */
@@ -53,7 +53,7 @@ export interface HeldState {
 }
 
 export interface DesiredChange {
-  readonly held: HeldState;
+  readonly desiredState: DesiredState;
   /** The entries that are new. This list and the next ones name each entry by the last token of its key. */
   readonly added: readonly string[];
   readonly changed: readonly string[];
@@ -64,7 +64,12 @@ export interface DesiredChange {
   readonly incomplete?: string;
 }
 
-export const NOTHING_HELD: HeldState = { generation: 0, entries: new Map(), unreadable: new Map(), whole: false };
+export const NO_DESIRED_STATE: DesiredState = {
+  generation: 0,
+  entries: new Map(),
+  unreadable: new Map(),
+  whole: false,
+};
 
 /**
  * Decodes the values of a snapshot. An entry that cannot be decoded is listed as unreadable.
@@ -74,7 +79,7 @@ export const NOTHING_HELD: HeldState = { generation: 0, entries: new Map(), unre
 export function readSnapshot(deviceId: string, values: readonly SnapshotValue[]): DesiredSnapshot {
   const prefix = desiredStateFilter(deviceId).slice(0, -1);
   const own = generationKey(deviceId);
-  const entries = new Map<string, HeldEntry>();
+  const entries = new Map<string, DesiredStateEntry>();
   const unreadable = new Map<string, string>();
   for (const { key, value } of values) {
     if (key === own) continue;
@@ -111,7 +116,7 @@ function generationIn(value: SnapshotValue | undefined): DesiredSnapshot["genera
  */
 const delivered = object({ values: optional(deviceValues), logins: optional(registryLogins) });
 
-function entryAt(token: string, value: Uint8Array): HeldEntry {
+function entryAt(token: string, value: Uint8Array): DesiredStateEntry {
   const document = parseJson(value, { maxBytes: DESIRED_STATE_MAX_BYTES });
   const entry = desiredEntry(document, "");
   if (entry.deploymentId === token) {
@@ -124,38 +129,43 @@ function entryAt(token: string, value: Uint8Array): HeldEntry {
   });
 }
 
-function incompleteness(held: HeldState, { generation, entries, unreadable }: DesiredSnapshot): string | undefined {
+function incompleteness(
+  desiredState: DesiredState,
+  { generation, entries, unreadable }: DesiredSnapshot,
+): string | undefined {
   if (generation === null) return "the device's generation is missing or unreadable";
   const found = entries.size + unreadable.size;
   if (generation.entries !== found) {
     return `the generation counts ${generation.entries} entries, but there are ${found}`;
   }
   // A bucket restored from an old backup must not undo what was deployed since.
-  if (generation.generation >= held.generation) return undefined;
-  return `the generation is ${generation.generation}, but was already ${held.generation}`;
+  if (generation.generation >= desiredState.generation) return undefined;
+  return `the generation is ${generation.generation}, but was already ${desiredState.generation}`;
 }
 
-export function applySnapshot(held: HeldState, snapshot: DesiredSnapshot): DesiredChange {
-  const incomplete = incompleteness(held, snapshot);
+export function applySnapshot(desiredState: DesiredState, snapshot: DesiredSnapshot): DesiredChange {
+  const incomplete = incompleteness(desiredState, snapshot);
   const entries = new Map(snapshot.entries);
   const removed: string[] = [];
   const kept: string[] = [];
-  for (const [token, entry] of held.entries) {
+  for (const [token, entry] of desiredState.entries) {
     if (entries.has(token)) continue;
     const stays = incomplete !== undefined || snapshot.unreadable.has(token);
     if (stays) entries.set(token, entry);
     (stays ? kept : removed).push(token);
   }
-  const known = [...snapshot.entries].filter(([token]) => held.entries.has(token));
+  const known = [...snapshot.entries].filter(([token]) => desiredState.entries.has(token));
   return {
-    held: {
+    desiredState: {
       entries,
       unreadable: snapshot.unreadable,
       whole: incomplete === undefined,
-      generation: incomplete === undefined ? snapshot.generation?.generation ?? held.generation : held.generation,
+      generation: incomplete === undefined
+        ? snapshot.generation?.generation ?? desiredState.generation
+        : desiredState.generation,
     },
-    added: [...snapshot.entries.keys()].filter((token) => !held.entries.has(token)),
-    changed: known.filter(([token, entry]) => held.entries.get(token)?.generation !== entry.generation)
+    added: [...snapshot.entries.keys()].filter((token) => !desiredState.entries.has(token)),
+    changed: known.filter(([token, entry]) => desiredState.entries.get(token)?.generation !== entry.generation)
       .map(([token]) => token),
     removed,
     kept,

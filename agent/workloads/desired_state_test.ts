@@ -3,7 +3,13 @@ import { FleetError } from "../../contracts/core/errors.ts";
 import { DESIRED_ENTRIES_MAX } from "../../contracts/core/limits.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { DEVICE_ID, STARTED_AT, uuidOf } from "../../testing/samples/agent_samples.ts";
-import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot, type SnapshotValue } from "./desired_state.ts";
+import {
+  applySnapshot,
+  type DesiredState,
+  NO_DESIRED_STATE,
+  readSnapshot,
+  type SnapshotValue,
+} from "./desired_state.ts";
 
 function entry(deploymentId: string, generation = 1): SnapshotValue {
   return { key: `${DEVICE_ID}.${deploymentId}`, value: bytesOf({ schema: 1, deploymentId, name: "web", generation }) };
@@ -14,10 +20,11 @@ function generation(number: number, entries: number): SnapshotValue {
   return { key: `${DEVICE_ID}._generation`, value };
 }
 
-const apply = (held: HeldState, ...values: SnapshotValue[]) => applySnapshot(held, readSnapshot(DEVICE_ID, values));
+const apply = (desiredState: DesiredState, ...values: SnapshotValue[]) =>
+  applySnapshot(desiredState, readSnapshot(DEVICE_ID, values));
 const A = uuidOf(1);
 const B = uuidOf(2);
-const BOTH = apply(NOTHING_HELD, entry(A), entry(B), generation(5, 2)).held;
+const BOTH = apply(NO_DESIRED_STATE, entry(A), entry(B), generation(5, 2)).desiredState;
 
 Deno.test("applySnapshot() adds, changes and removes workloads to match a complete snapshot", () => {
   const change = apply(BOTH, entry(A, 2), entry(uuidOf(3)), generation(6, 2));
@@ -25,8 +32,8 @@ Deno.test("applySnapshot() adds, changes and removes workloads to match a comple
   assertEquals(change.changed, [A]);
   assertEquals(change.removed, [B]);
   assertEquals(change.incomplete, undefined);
-  assertEquals([...change.held.entries.keys()], [A, uuidOf(3)]);
-  assertEquals(change.held.generation, 6);
+  assertEquals([...change.desiredState.entries.keys()], [A, uuidOf(3)]);
+  assertEquals(change.desiredState.generation, 6);
 });
 
 Deno.test("applySnapshot() removes everything when the generation says that nothing is desired", () => {
@@ -36,14 +43,14 @@ Deno.test("applySnapshot() removes everything when the generation says that noth
 Deno.test("applySnapshot() removes nothing without a generation, as in an emptied or recreated bucket", () => {
   const change = apply(BOTH);
   assertEquals([change.removed, change.kept], [[], [A, B]]);
-  assertEquals(change.held, { ...BOTH, whole: false });
+  assertEquals(change.desiredState, { ...BOTH, whole: false });
   assertEquals(change.incomplete, "the device's generation is missing or unreadable");
 });
 
 Deno.test("applySnapshot() still adds and changes without the generation", () => {
   const change = apply(BOTH, entry(A, 2), entry(uuidOf(3)));
   assertEquals([change.added, change.changed, change.removed, change.kept], [[uuidOf(3)], [A], [], [B]]);
-  assertEquals(change.held.entries.size, 3);
+  assertEquals(change.desiredState.entries.size, 3);
 });
 
 Deno.test("applySnapshot() removes nothing when the generation's entry count differs", () => {
@@ -51,7 +58,7 @@ Deno.test("applySnapshot() removes nothing when the generation's entry count dif
     const change = apply(BOTH, entry(A), generation(6, count));
     assertEquals([change.removed, change.kept], [[], [B]]);
     // What proved nothing must not raise the bar for the next complete one.
-    assertEquals(change.held.generation, 5);
+    assertEquals(change.desiredState.generation, 5);
   }
 });
 

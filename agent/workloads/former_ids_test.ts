@@ -6,7 +6,7 @@ import type { WorkloadWorld } from "../../testing/agent/workload_world.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { MemoryFileSystem } from "../../testing/fakes/memory_file_system.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { NOTHING_HELD } from "./desired_state.ts";
+import { NO_DESIRED_STATE } from "./desired_state.ts";
 import { FormerIds } from "./former_ids.ts";
 
 const PLAIN = [app("api", "1"), app("db", "2")];
@@ -17,7 +17,7 @@ async function startAs(world: WorkloadWorld, deviceId: string, fileSystem: Memor
   await world.end();
   world.deviceId = deviceId;
   world.formerIds = await FormerIds.open({ deviceId, isOnlyAgent, fileSystem, path: "/ids.json", log: silentLogger });
-  world.held = NOTHING_HELD;
+  world.desiredState = NO_DESIRED_STATE;
   world.begin();
   await world.clock.advance(1_000);
 }

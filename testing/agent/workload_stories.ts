@@ -5,7 +5,7 @@
  */
 import { assert, assertEquals } from "@std/assert";
 import { LABELS } from "../../agent/workloads/container_labels.ts";
-import { type HeldEntry, NOTHING_HELD } from "../../agent/workloads/desired_state.ts";
+import { type DesiredStateEntry, NO_DESIRED_STATE } from "../../agent/workloads/desired_state.ts";
 import { keptWorkloads } from "../../agent/workloads/kept_workloads.ts";
 import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 import { containerOf, entryOf } from "../samples/workload_samples.ts";
@@ -34,8 +34,12 @@ export const runs = ({ engine }: WorkloadWorld) =>
   engine.all.filter(({ phase }) => phase === "running")
     .map(({ imageId, labels }) => `${labels[LABELS.container]} ${tagOf(imageId)}`).sort();
 
-export function desire(world: WorkloadWorld, containers: WorkloadContainer[], more: Partial<HeldEntry> = {}): void {
-  const generation = ([...world.held.entries.values()][0]?.generation ?? 0) + 1;
+export function desire(
+  world: WorkloadWorld,
+  containers: WorkloadContainer[],
+  more: Partial<DesiredStateEntry> = {},
+): void {
+  const generation = ([...world.desiredState.entries.values()][0]?.generation ?? 0) + 1;
   world.desire([{ ...entryOf(1, containers, generation), ...more }]);
 }
 
@@ -93,7 +97,7 @@ export function reboot(world: WorkloadWorld): void {
   world.forsake();
   world.engine.powerCut();
   world.engine.boot();
-  world.held = NOTHING_HELD;
+  world.desiredState = NO_DESIRED_STATE;
 }
 
 export const volume = (readOnly: boolean) => ({

@@ -7,7 +7,7 @@ import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../
 import type { ExposedBinds } from "../../agent/podman/volumes/exposed_binds.ts";
 import { Blockers } from "../../agent/reporting/heartbeat.ts";
 import type { DeploymentView } from "../../agent/workloads/report/deployment_view.ts";
-import { type HeldEntry, type HeldState, NOTHING_HELD } from "../../agent/workloads/desired_state.ts";
+import { type DesiredState, type DesiredStateEntry, NO_DESIRED_STATE } from "../../agent/workloads/desired_state.ts";
 import type { FormerIds } from "../../agent/workloads/former_ids.ts";
 import { type KeptWorkloads, NOTHING_KEPT } from "../../agent/workloads/kept_workloads.ts";
 import { MutationGate } from "../../agent/workloads/mutation_gate.ts";
@@ -18,7 +18,7 @@ import { silentLogger } from "../../lib/log.ts";
 import { FakeClock } from "../fakes/fake_clock.ts";
 import { FakeEngine } from "../fakes/fake_engine.ts";
 import { DEVICE_ID } from "../samples/agent_samples.ts";
-import { heldOf, IMAGE } from "../samples/workload_samples.ts";
+import { desiredStateOf, IMAGE } from "../samples/workload_samples.ts";
 
 /** The loop of one agent process. */
 class WorkloadLife {
@@ -40,7 +40,7 @@ class WorkloadLife {
       engine: world.engine,
       exposedBinds: world.exposedBinds,
       gate: this.gate,
-      held: () => world.held,
+      desiredState: () => world.desiredState,
       readDelivered: (version) => Promise.resolve(world.delivered.get(version) ?? null),
       statuses: { show: (views) => this.#show(views) },
       blockers: this.blockers,
@@ -98,7 +98,7 @@ export class WorkloadWorld {
   deviceId = DEVICE_ID;
   bootId = "first-boot";
   formerIds: FormerIds | undefined;
-  held: HeldState = NOTHING_HELD;
+  desiredState: DesiredState = NO_DESIRED_STATE;
   /** State that survives an agent restart. */
   kept: KeptWorkloads = NOTHING_KEPT;
   /** The device's documents in `device-secrets`, by version. */
@@ -151,8 +151,8 @@ export class WorkloadWorld {
   }
 
   /** Desires entries, as a whole snapshot does. */
-  desire(entries: readonly HeldEntry[], changes: Partial<HeldState> = {}): void {
-    this.held = plainState(heldOf(entries, changes), this.deviceId);
+  desire(entries: readonly DesiredStateEntry[], changes: Partial<DesiredState> = {}): void {
+    this.desiredState = plainState(desiredStateOf(entries, changes), this.deviceId);
     this.#life?.loop.wake();
   }
 

@@ -5,7 +5,7 @@
  */
 import type { EngineContainer } from "../../agent/podman/port.ts";
 import { containerSpec, type Ownership, podmanName, specDigests } from "../../agent/workloads/container_labels.ts";
-import { type HeldEntry, type HeldState, readWorkload } from "../../agent/workloads/desired_state.ts";
+import { type DesiredState, type DesiredStateEntry, readWorkload } from "../../agent/workloads/desired_state.ts";
 import type { DeploymentRecord } from "../../agent/workloads/kept_workloads.ts";
 import { workloadOf } from "../../agent/workloads/plan/deployment_record.ts";
 import type { WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
@@ -30,14 +30,17 @@ export function entryDocument(
 }
 
 /** The same as the agent holds it. */
-export function entryOf(...parts: Parameters<typeof entryDocument>): HeldEntry {
+export function entryOf(...parts: Parameters<typeof entryDocument>): DesiredStateEntry {
   const document = entryDocument(...parts);
-  const { deploymentId, generation, name, schema } = document as unknown as HeldEntry;
+  const { deploymentId, generation, name, schema } = document as unknown as DesiredStateEntry;
   return { deploymentId, generation, name, schema, workload: readWorkload(document) };
 }
 
 /** A whole desired state. */
-export function heldOf(entries: readonly HeldEntry[], changes: Partial<HeldState> = {}): HeldState {
+export function desiredStateOf(
+  entries: readonly DesiredStateEntry[],
+  changes: Partial<DesiredState> = {},
+): DesiredState {
   return {
     generation: 1,
     entries: new Map(entries.map((entry) => [entry.deploymentId, entry])),
@@ -48,14 +51,14 @@ export function heldOf(entries: readonly HeldEntry[], changes: Partial<HeldState
 }
 
 /** The records of a device on which an entry is in service. */
-export function recordsOf(entry: HeldEntry): Map<string, DeploymentRecord> {
+export function recordsOf(entry: DesiredStateEntry): Map<string, DeploymentRecord> {
   const { deploymentId, name } = entry;
   const current = workloadOf(entry);
   return new Map([[deploymentId, { deploymentId, name, ...current && { current } }]]);
 }
 
 /** The ownership of an entry's container. */
-export function ownerOf(entry: HeldEntry, container: WorkloadContainer): Ownership {
+export function ownerOf(entry: DesiredStateEntry, container: WorkloadContainer): Ownership {
   const { deploymentId, generation, name: deployment } = entry;
   return {
     deviceId: DEVICE_ID,
@@ -69,7 +72,7 @@ export function ownerOf(entry: HeldEntry, container: WorkloadContainer): Ownersh
 
 /** A running container that was made from an entry. */
 export function madeFrom(
-  entry: HeldEntry,
+  entry: DesiredStateEntry,
   container: WorkloadContainer,
   changes: Partial<EngineContainer> = {},
 ): EngineContainer {

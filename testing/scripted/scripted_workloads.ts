@@ -7,9 +7,9 @@
 import { identityOf } from "../../agent/workloads/report/deployment_view.ts";
 import {
   applySnapshot,
-  type HeldEntry,
-  type HeldState,
-  NOTHING_HELD,
+  type DesiredState,
+  type DesiredStateEntry,
+  NO_DESIRED_STATE,
   readSnapshot,
 } from "../../agent/workloads/desired_state.ts";
 import { BUCKETS, deploymentStatusKey, desiredStateFilter } from "../../contracts/buckets.ts";
@@ -34,7 +34,7 @@ export class ScriptedWorkloads {
   readonly history: string[] = [];
   readonly #bus: Bus;
   readonly #script: WorkloadScript;
-  #held: HeldState = NOTHING_HELD;
+  #desiredState: DesiredState = NO_DESIRED_STATE;
 
   constructor(bus: Bus, id: string, script: WorkloadScript = {}) {
     this.#bus = bus;
@@ -44,12 +44,12 @@ export class ScriptedWorkloads {
 
   /** What runs, as `name generation`, in order of name. */
   get running(): string[] {
-    return [...this.#held.entries.values()].map(({ name, generation }) => `${name} ${generation}`).sort();
+    return [...this.#desiredState.entries.values()].map(({ name, generation }) => `${name} ${generation}`).sort();
   }
 
   /** What runs, as `name image`, in order of name. */
   get images(): string[] {
-    return [...this.#held.entries.values()].map(({ name, workload }) =>
+    return [...this.#desiredState.entries.values()].map(({ name, workload }) =>
       `${name} ${workload.kind === "containers" ? workload.containers[0]?.image : workload.reason}`
     ).sort();
   }
@@ -67,17 +67,18 @@ export class ScriptedWorkloads {
   /** Takes one snapshot, as an agent does for every change. */
   async take(): Promise<void> {
     const snapshot = await snapshotMap(await this.#bus.bucket(BUCKETS.desiredState), desiredStateFilter(this.id));
-    const before = this.#held;
+    const before = this.#desiredState;
     const change = applySnapshot(before, readSnapshot(this.id, [...snapshot.values()]));
-    this.#held = change.held;
-    const nameOf = (token: string) => (change.held.entries.get(token) ?? before.entries.get(token))?.name ?? token;
+    this.#desiredState = change.desiredState;
+    const nameOf = (token: string) =>
+      (change.desiredState.entries.get(token) ?? before.entries.get(token))?.name ?? token;
     for (const [mark, tokens] of [["+", change.added], ["~", change.changed], ["-", change.removed]] as const) {
       this.history.push(...tokens.map((token) => mark + nameOf(token)));
     }
     for (const token of change.removed) {
       await (await this.#bus.bucket(BUCKETS.deploymentStatus)).delete(deploymentStatusKey(this.id, token));
     }
-    for (const [token, entry] of change.held.entries) {
+    for (const [token, entry] of change.desiredState.entries) {
       const earlier = before.entries.get(token);
       const isSame = earlier !== undefined && canonicalJson(identityOf(earlier)) === canonicalJson(identityOf(entry));
       if (!isSame) await this.#report(token, entry);
@@ -101,7 +102,7 @@ export class ScriptedWorkloads {
     await bucket.put(deploymentStatusKey(this.id, uid), new TextEncoder().encode(JSON.stringify(status)));
   }
 
-  async #report(uid: string, entry: HeldEntry) {
+  async #report(uid: string, entry: DesiredStateEntry) {
     const { name, generation } = entry;
     const outcome = this.#script.outcome?.(name, generation) ?? "ready";
     if (outcome === "silent") return;

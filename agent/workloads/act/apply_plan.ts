@@ -6,7 +6,7 @@
  */
 import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
-import type { HeldState } from "../desired_state.ts";
+import type { DesiredState } from "../desired_state.ts";
 import type { FormerIds } from "../former_ids.ts";
 import type { MutationGate } from "../mutation_gate.ts";
 import type { PodmanOutage } from "../observe/podman_outage.ts";
@@ -23,7 +23,7 @@ interface PlanOptions extends ApplyOptions, Pick<ChangeOptions, "provenMs" | "re
   readonly deviceId: string;
   readonly formerIds?: FormerIds | undefined;
   readonly gate: MutationGate;
-  readonly held: () => HeldState;
+  readonly desiredState: () => DesiredState;
   readonly outage: Pick<PodmanOutage, "isOngoing">;
   readonly restarts: Pick<RestartCounts, "isBackingOff">;
   readonly upkeepAttempts: SlotAttempts;
@@ -53,8 +53,8 @@ export async function applyPlan(plan: PassPlan, options: PlanOptions): Promise<P
  * Whether the rest of a plan must be dropped. Checked before each slot and change, since the previous one may have
  * taken minutes.
  */
-function isStale({ desired }: PassPlan, { gate, held, outage, signal }: PlanOptions): boolean {
-  return !gate.isOpen || signal.aborted || held() !== desired || outage.isOngoing;
+function isStale({ desired }: PassPlan, { gate, desiredState, outage, signal }: PlanOptions): boolean {
+  return !gate.isOpen || signal.aborted || desiredState() !== desired || outage.isOngoing;
 }
 
 interface UpkeepOutcome {
@@ -104,12 +104,12 @@ async function fetchAll(deploymentId: string, { upkeep }: PassPlan, options: Pla
 }
 
 function remember(slot: SlotPlan, applied: Applied, options: PlanOptions): void {
-  const { changes, clock, held, log, upkeepAttempts } = options;
+  const { changes, clock, desiredState, log, upkeepAttempts } = options;
   const { container, deployment, deploymentId } = slot.owner;
   const nowMs = clock.monotonicMs();
   if (applied.kind === "done") {
     upkeepAttempts.recordSuccess(slot, nowMs);
-    if (isRemoved(held(), deploymentId)) changes.attempts.retryStarts(nowMs);
+    if (isRemoved(desiredState(), deploymentId)) changes.attempts.retryStarts(nowMs);
     const steps = slot.steps.map(({ kind }) => kind).join(" ");
     log.state(`slot ${slot.key}`, "container changed", { deployment, container, steps });
   }

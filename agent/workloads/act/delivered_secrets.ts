@@ -15,7 +15,7 @@ import { engineError } from "../../podman/engine_error.ts";
 import type { EngineContainer, SecretStore } from "../../podman/port.ts";
 import { ownershipOf } from "../container_labels.ts";
 import { deliveredVersion } from "../desired/plain_workload.ts";
-import type { HeldState } from "../desired_state.ts";
+import type { DesiredState } from "../desired_state.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
 import { belongsTo, workloadOf } from "../plan/deployment_record.ts";
 
@@ -28,7 +28,7 @@ interface DeliveredSecretsOptions {
   readonly engine: { readonly secretStore: SecretStore };
   /** Fetches a delivered secret or login. Absent without NATS. */
   readonly readDelivered?: ReadDelivered;
-  readonly held: () => HeldState;
+  readonly desiredState: () => DesiredState;
   readonly log: Logger;
   readonly onProgress: () => void;
 }
@@ -42,7 +42,7 @@ export class DeliveredSecrets {
   #stored: Set<string> | undefined;
   /** The fetched registry logins, keyed by version. */
   readonly #logins = new Map<string, RegistryLogin>();
-  #seen: HeldState["entries"] = new Map();
+  #seen: DesiredState["entries"] = new Map();
 
   constructor(options: DeliveredSecretsOptions) {
     this.#options = options;
@@ -53,7 +53,7 @@ export class DeliveredSecrets {
    *
    * @returns the IDs of the deployments with new values or a new revision, and whether any login is new
    */
-  takeChanges({ entries }: HeldState): { readonly renewed: string[]; readonly hasNewLogin: boolean } {
+  takeChanges({ entries }: DesiredState): { readonly renewed: string[]; readonly hasNewLogin: boolean } {
     const before = this.#seen;
     this.#seen = entries;
     const findChanged = (member: "logins" | "revision" | "values") =>
@@ -101,8 +101,8 @@ export class DeliveredSecrets {
    * login.
    */
   async loginFor(image: string): Promise<RegistryLogin | undefined> {
-    const { held, log } = this.#options;
-    const named = [...held().entries.values()].flatMap(({ logins = {} }) => Object.entries(logins));
+    const { desiredState, log } = this.#options;
+    const named = [...desiredState().entries.values()].flatMap(({ logins = {} }) => Object.entries(logins));
     for (const version of this.#logins.keys()) {
       if (!named.some(([, one]) => one === version)) this.#logins.delete(version);
     }
@@ -136,10 +136,10 @@ export class DeliveredSecrets {
    * Removes the delivered secrets that no desired, running or retained workload names. A failed removal is retried in
    * the next call.
    */
-  async prune(held: HeldState, records: Iterable<DeploymentRecord>, containers: readonly EngineContainer[]) {
+  async prune(desiredState: DesiredState, records: Iterable<DeploymentRecord>, containers: readonly EngineContainer[]) {
     const { deviceId, engine, log } = this.#options;
-    if (!held.whole || this.#stored?.size === 0) return;
-    const needed = neededSecrets(deviceId, held, [...records], containers);
+    if (!desiredState.whole || this.#stored?.size === 0) return;
+    const needed = neededSecrets(deviceId, desiredState, [...records], containers);
     if (needed === undefined) return;
     try {
       const stored = this.#stored ?? await this.#list();
@@ -168,13 +168,13 @@ export class DeliveredSecrets {
  */
 function neededSecrets(
   deviceId: string,
-  held: HeldState,
+  desiredState: DesiredState,
   records: readonly DeploymentRecord[],
   containers: readonly EngineContainer[],
 ): Set<string> | undefined {
   const workloads: Workload[] = [
     ...records.flatMap(({ current, previous, switching }) => [current, previous, switching?.next]),
-    ...held.entries.values().map(workloadOf),
+    ...desiredState.entries.values().map(workloadOf),
   ].filter((workload) => workload !== undefined);
   const owners = containers.flatMap((container) => ownershipOf(deviceId, container) ?? []);
   if (!owners.every((owner) => workloads.some((workload) => belongsTo(workload, { owner })))) return undefined;

@@ -62,7 +62,7 @@ story("a value that is missing or cannot be a variable stops nothing", async (wo
 });
 
 story("a new deployment creates no container before it has every secret, and leaves none behind", async (world) => {
-  const entries = [...world.held.entries.values()];
+  const entries = [...world.desiredState.entries.values()];
   world.desire([...entries, { ...entryOf(2, USING), values: { secrets: { password: "a1" } } }]);
   await world.until("the failure", () => world.life.view("web-2")?.reason === "SecretMissing");
   assertEquals(world.running(), ["web-1.api", "web-1.db"]);

@@ -8,7 +8,7 @@ import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import type { Ownership } from "../container_labels.ts";
-import type { HeldState } from "../desired_state.ts";
+import type { DesiredState } from "../desired_state.ts";
 import { type DeploymentRecord, type KeptWorkloads, recordsToKeep, restoredRecords } from "../kept_workloads.ts";
 import type { RestartCounts } from "../observe/restart_counts.ts";
 import { abandonSwitch, beginRestart, beginSwitch, commitSwitch } from "../plan/deployment_record.ts";
@@ -101,7 +101,7 @@ export class DeploymentChanges {
   }
 
   /** Whether a change has missed its window. The answer changes with time, so it is not part of the plan. */
-  isTooLate(change: ChangePlan, { entries }: HeldState): boolean {
+  isTooLate(change: ChangePlan, { entries }: DesiredState): boolean {
     const { clock, serverNowMs } = this.#options;
     const { deploymentId } = change;
     const nowMs = serverNowMs?.() ?? clock.nowMs();

@@ -145,7 +145,7 @@ storyTest("a drain leaves a trial that may be migrating data to the next agent",
 
 storyTest("a trial that goes on after a power cut is not undone when NATS comes back", async (world) => {
   const pass = await beginSlowly(world, [app("api", "5", 0, SLOW)]);
-  const { held } = world;
+  const { desiredState } = world;
   // The agent dies in its next call.
   world.engine.before = () => new Promise(() => {});
   await world.clock.advance(10_000);
@@ -154,7 +154,7 @@ storyTest("a trial that goes on after a power cut is not undone when NATS comes 
   world.begin();
   await world.clock.advance(10_000);
   await world.end();
-  world.held = held;
+  world.desiredState = desiredState;
   world.begin();
   await pass();
 });
@@ -237,7 +237,7 @@ for (const [change, begin] of Object.entries(CHANGES)) {
       for (let nth = 1; isHit; nth++) {
         await withOld(async (world) => {
           const [state, expected] = await begin(world);
-          const { held } = world;
+          const { desiredState } = world;
           let steps = 0;
           isHit = false;
           world.engine.after = (_, what) => {
@@ -252,7 +252,7 @@ for (const [change, begin] of Object.entries(CHANGES)) {
           assertOneWorkload(world, `step ${nth}`);
           assertEquals(runs(world).length, 4, `step ${nth}`);
           await world.end();
-          world.held = held;
+          world.desiredState = desiredState;
           world.begin();
           await until(world, state);
           assertEquals([runs(world), world.engine.all.length], [expected, 4], `step ${nth}`);

@@ -22,8 +22,8 @@ import {
   applySnapshot,
   type DesiredChange,
   type DesiredSnapshot,
-  type HeldState,
-  NOTHING_HELD,
+  type DesiredState,
+  NO_DESIRED_STATE,
   readSnapshot,
 } from "../desired_state.ts";
 import { EntryCache, type EntryFolder } from "./entry_cache.ts";
@@ -53,7 +53,7 @@ function stampOf({ revision, receivedAtMs }: BusEntry): string {
 
 export class DesiredStateFollower {
   readonly #options: DesiredStateOptions;
-  #held: HeldState = NOTHING_HELD;
+  #current: DesiredState = NO_DESIRED_STATE;
   #dirty = false;
   #isTaking = false;
   /** The last snapshot: its highest revision, and the stamp of each key. */
@@ -75,8 +75,8 @@ export class DesiredStateFollower {
     this.#keys = bucket.withoutValues?.((key, announced) => this.#cache.read(key, announced)) ?? bucket;
   }
 
-  get held(): HeldState {
-    return this.#held;
+  get current(): DesiredState {
+    return this.#current;
   }
 
   /** Lists the keys again, after the server has lost data. */
@@ -96,8 +96,8 @@ export class DesiredStateFollower {
     const values = await this.#readEntries();
     try {
       const snapshot = readSnapshot(deviceId, values);
-      const change = applySnapshot(this.#held, snapshot);
-      this.#held = change.held;
+      const change = applySnapshot(this.#current, snapshot);
+      this.#current = change.desiredState;
       this.#report(snapshot, change);
       this.#options.onChange?.();
       return change;
@@ -233,7 +233,10 @@ export class DesiredStateFollower {
     }
   }
 
-  #report({ unreadable }: DesiredSnapshot, { added, changed, held, incomplete, kept, removed }: DesiredChange): void {
+  #report(
+    { unreadable }: DesiredSnapshot,
+    { added, changed, desiredState, incomplete, kept, removed }: DesiredChange,
+  ): void {
     const { blockers, log } = this.#options;
     const [[token, error] = []] = unreadable;
     const problems = [
@@ -241,8 +244,8 @@ export class DesiredStateFollower {
       ...(token === undefined ? [] : [`${unreadable.size} entries are unreadable, including ${token}: ${error}`]),
     ];
     blockers.set("desired-state", problems.length === 0 ? null : problems.join("; "));
-    const counts = { entries: held.entries.size, unreadable: unreadable.size };
-    log.state("desired-state", "desired state loaded", { ...counts, generation: held.generation, incomplete });
+    const counts = { entries: desiredState.entries.size, unreadable: unreadable.size };
+    log.state("desired-state", "desired state loaded", { ...counts, generation: desiredState.generation, incomplete });
     if (added.length + changed.length + removed.length + kept.length === 0) return;
     const numbers = { added: added.length, changed: changed.length, removed: removed.length, kept: kept.length };
     log.state("desired-change", "desired state changed", { ...counts, ...numbers, incomplete });

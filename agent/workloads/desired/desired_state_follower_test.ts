@@ -73,14 +73,14 @@ class Fixture {
   }
 }
 
-async function following(test: (fixture: Fixture, held: () => string) => Promise<void>): Promise<void> {
+async function following(test: (fixture: Fixture, entryDigits: () => string) => Promise<void>): Promise<void> {
   const fixture = new Fixture();
   await fixture.prepare();
   const follower = await fixture.follower();
   const running = follower.run(fixture.ending.signal);
-  const held = () => [...follower.held.entries.keys()].map(([first]) => first).sort().join("");
+  const entryDigits = () => [...follower.current.entries.keys()].map(([first]) => first).sort().join("");
   try {
-    await test(fixture, held);
+    await test(fixture, entryDigits);
   } finally {
     fixture.ending.abort();
     await running;
@@ -94,23 +94,23 @@ Deno.test("DesiredStateFollower takes a complete snapshot or fails", async () =>
   const follower = await fixture.follower();
   fixture.bus.breakNextSnapshot = true;
   const error = await assertRejects(() => follower.take(), FleetError);
-  assertEquals([error.code, follower.held.entries.size], ["E_BUS_SNAPSHOT_INCOMPLETE", 0]);
+  assertEquals([error.code, follower.current.entries.size], ["E_BUS_SNAPSHOT_INCOMPLETE", 0]);
   assertEquals((await follower.take())?.added.length, 2);
 });
 
 Deno.test("DesiredStateFollower follows additions and removals", () =>
-  following(async (fixture, held) => {
+  following(async (fixture, entryDigits) => {
     await fixture.desire(1, 2);
     await fixture.clock.advance(1_000);
-    assertEquals(held(), "12");
+    assertEquals(entryDigits(), "12");
     await fixture.remove(1);
     await fixture.desire(2);
     await fixture.clock.advance(1_000);
-    assertEquals([held(), fixture.blockers.text()], ["2", undefined]);
+    assertEquals([entryDigits(), fixture.blockers.text()], ["2", undefined]);
   }));
 
 Deno.test("DesiredStateFollower downloads each write once, also across an outage", () =>
-  following(async (fixture, held) => {
+  following(async (fixture, entryDigits) => {
     await fixture.desire(1, 2);
     await fixture.clock.advance(1_000);
     fixture.bus.disconnect();
@@ -120,49 +120,49 @@ Deno.test("DesiredStateFollower downloads each write once, also across an outage
     await fixture.desire(1);
     await fixture.clock.advance(60_000);
     const countOf = (key: string) => fixture.downloads.filter((each) => each === `${DEVICE_ID}.${key}`).length;
-    assertEquals([held(), countOf(uuidOf(1)), countOf("_generation")], ["1", 2, 2]);
+    assertEquals([entryDigits(), countOf(uuidOf(1)), countOf("_generation")], ["1", 2, 2]);
   }));
 
 Deno.test("DesiredStateFollower removes nothing when the bucket is recreated, says so, and recovers", () =>
-  following(async (fixture, held) => {
+  following(async (fixture, entryDigits) => {
     await fixture.desire(1, 2);
     await fixture.clock.advance(1_000);
     fixture.broker.deleteBucket(BUCKETS.desiredState);
     await fixture.clock.advance(60_000);
-    assertEquals(held(), "12");
+    assertEquals(entryDigits(), "12");
     await fixture.prepare();
     await fixture.clock.advance(60_000);
-    assertEquals(held(), "12");
+    assertEquals(entryDigits(), "12");
     assertEquals(fixture.blockers.text()?.startsWith("desired-state: removing nothing because"), true);
     await fixture.desire(2, 3);
     await fixture.clock.advance(60_000);
-    assertEquals([held(), fixture.blockers.text()], ["23", undefined]);
+    assertEquals([entryDigits(), fixture.blockers.text()], ["23", undefined]);
   }));
 
 Deno.test("DesiredStateFollower keeps its state through an outage and catches up afterwards", () =>
-  following(async (fixture, held) => {
+  following(async (fixture, entryDigits) => {
     await fixture.desire(1);
     await fixture.clock.advance(1_000);
     fixture.bus.disconnect();
     await fixture.clock.advance(600_000);
-    assertEquals(held(), "1");
+    assertEquals(entryDigits(), "1");
     fixture.bus.reconnect();
     await fixture.desire(1, 2);
     await fixture.clock.advance(60_000);
-    assertEquals(held(), "12");
+    assertEquals(entryDigits(), "12");
   }));
 
 Deno.test("DesiredStateFollower reports entries that cannot be read", () =>
-  following(async (fixture, held) => {
+  following(async (fixture, entryDigits) => {
     const bucket = await fixture.bus.bucket(BUCKETS.desiredState);
     await bucket.put(`${DEVICE_ID}.${uuidOf(1)}`, bytesOf("broken"));
     await fixture.clock.advance(1_000);
-    assertEquals(held(), "");
+    assertEquals(entryDigits(), "");
     assertEquals(fixture.blockers.text()?.startsWith("desired-state: 1 entries are unreadable, including 1"), true);
   }));
 
 Deno.test("DesiredStateFollower retries an incomplete snapshot without waiting for a change", () =>
-  following(async (fixture, held) => {
+  following(async (fixture, entryDigits) => {
     await fixture.desire(1);
     await fixture.clock.advance(1_000);
     fixture.bus.breakNextSnapshot = true;
@@ -170,11 +170,11 @@ Deno.test("DesiredStateFollower retries an incomplete snapshot without waiting f
     const entry = { schema: 1, deploymentId: uuidOf(2), name: "web", generation: 1 };
     await bucket.put(`${DEVICE_ID}.${uuidOf(2)}`, bytesOf(entry));
     await fixture.clock.advance(60_000);
-    assertEquals([fixture.bus.breakNextSnapshot, held()], [false, "12"]);
+    assertEquals([fixture.bus.breakNextSnapshot, entryDigits()], [false, "12"]);
   }));
 
 Deno.test("DesiredStateFollower keeps its state when a device's entry limit is exceeded", () =>
-  following(async (fixture, held) => {
+  following(async (fixture, entryDigits) => {
     await fixture.desire(1);
     await fixture.clock.advance(1_000);
     const bucket = await fixture.bus.bucket(BUCKETS.desiredState);
@@ -182,7 +182,7 @@ Deno.test("DesiredStateFollower keeps its state when a device's entry limit is e
       await bucket.put(`${DEVICE_ID}.x${index}`, bytesOf(index));
     }
     await fixture.clock.advance(60_000);
-    assertEquals(held(), "1");
+    assertEquals(entryDigits(), "1");
     assertEquals(fixture.blockers.text()?.includes(`at most ${DESIRED_ENTRIES_MAX}`), true, fixture.blockers.text());
   }));
 
@@ -201,17 +201,17 @@ Deno.test("DesiredStateFollower takes no snapshot when a listing repeats the las
 });
 
 Deno.test("DesiredStateFollower repeats a snapshot from a lagging replica, but not forever", () =>
-  following(async (fixture, held) => {
+  following(async (fixture, entryDigits) => {
     fixture.isLagging = true;
     await fixture.desire(1);
     await fixture.clock.advance(100);
     fixture.isLagging = false;
     await fixture.clock.advance(60_000);
-    assertEquals(held(), "1");
+    assertEquals(entryDigits(), "1");
     fixture.isLagging = true;
     await fixture.desire(1, 2);
     await fixture.clock.advance(600_000);
     const { snapshots } = fixture;
     await fixture.clock.advance(600_000);
-    assertEquals([fixture.snapshots, held()], [snapshots, "1"]);
+    assertEquals([fixture.snapshots, entryDigits()], [snapshots, "1"]);
   }));

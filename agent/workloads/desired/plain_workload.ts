@@ -17,7 +17,7 @@ import { bounded } from "../../../contracts/core/formats.ts";
 import { missingLabel, whyUnfit } from "../../../contracts/deployments/device_fitness.ts";
 import { entrySchemaOf } from "../../../contracts/deployments/entry_schema.ts";
 import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
-import type { HeldEntry, HeldState } from "../desired_state.ts";
+import type { DesiredState, DesiredStateEntry } from "../desired_state.ts";
 
 /** How much of a secret's own name fits: Podman 4 allows 64 characters. The version alone makes a name unique. */
 const NAME_KEPT_CHARS = 32;
@@ -30,18 +30,18 @@ const DELIVERED = /(\.fleet-[0-9a-f]{6}-)([0-9a-f]+)$/;
  *
  * @param support What the device supports; undefined while that is unknown
  */
-export function plainState(held: HeldState, deviceId: string, support?: WorkloadSupport): HeldState {
-  const entries = [...held.entries].map(([token, entry]) =>
+export function plainState(desiredState: DesiredState, deviceId: string, support?: WorkloadSupport): DesiredState {
+  const entries = [...desiredState.entries].map(([token, entry]) =>
     [token, { ...entry, workload: plainWorkload(entry, deviceId, support) }] as const
   );
-  return { ...held, entries: new Map(entries) };
+  return { ...desiredState, entries: new Map(entries) };
 }
 
 function plainWorkload(
-  { values = {}, workload }: HeldEntry,
+  { values = {}, workload }: DesiredStateEntry,
   deviceId: string,
   support: WorkloadSupport | undefined,
-): HeldEntry["workload"] {
+): DesiredStateEntry["workload"] {
   if (workload.kind !== "containers") return workload;
   const podmanV0 = { containers: [...workload.containers] };
   // Earlier agents did not check ports, and root may have allowed Podman's helpers to use low ports. So a workload that

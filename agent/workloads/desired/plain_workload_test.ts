@@ -2,13 +2,13 @@ import { assertEquals } from "@std/assert";
 import { type WorkloadContainer, workloadContainer } from "../../../contracts/containers/podman_workload.ts";
 import type { DeviceValues } from "../../../contracts/containers/secrets.ts";
 import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
-import { containerOf, entryOf, heldOf } from "../../../testing/samples/workload_samples.ts";
+import { containerOf, desiredStateOf, entryOf } from "../../../testing/samples/workload_samples.ts";
 import { deliveredVersion, plainState } from "./plain_workload.ts";
 
 /** The plain container, or the reason why there is none. */
 function plain(changes: Partial<WorkloadContainer>, values: DeviceValues = {}, support?: WorkloadSupport) {
-  const held = heldOf([{ ...entryOf(1, [containerOf("app", changes)]), values }]);
-  const [{ workload } = entryOf(1, [])] = plainState(held, "pump-7", support).entries.values();
+  const desiredState = desiredStateOf([{ ...entryOf(1, [containerOf("app", changes)]), values }]);
+  const [{ workload } = entryOf(1, [])] = plainState(desiredState, "pump-7", support).entries.values();
   return workload.kind === "containers" ? workload.containers[0] : workload.reason;
 }
 

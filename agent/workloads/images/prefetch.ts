@@ -9,7 +9,7 @@ import { bounded } from "../../../contracts/core/formats.ts";
 import type { DeploymentStatus } from "../../../contracts/deployments/fleet_deployment.ts";
 import { type Clock, doubledMs } from "../../../lib/deadline.ts";
 import type { ContainerEngine } from "../../podman/port.ts";
-import type { HeldEntry, HeldState } from "../desired_state.ts";
+import type { DesiredState, DesiredStateEntry } from "../desired_state.ts";
 import type { ImagePuller } from "./image_puller.ts";
 
 /** The first pause after a failed download, in ms. It doubles each time. */
@@ -51,7 +51,7 @@ export class Prefetch {
   }
 
   /** Tracks the images of each entry's next workload, and forgets all other images. */
-  follow({ entries }: HeldState): void {
+  follow({ entries }: DesiredState): void {
     const before = this.#downloads;
     this.#downloads = new Map();
     for (const entry of entries.values()) {
@@ -93,7 +93,7 @@ export class Prefetch {
    * The state of an entry's prefetch, for its status. A failure stays in the report during the retries, so that each
    * retry does not publish a new status.
    */
-  reportOn(entry: HeldEntry | undefined): DeploymentStatus["download"] {
+  reportOn(entry: DesiredStateEntry | undefined): DeploymentStatus["download"] {
     if (entry?.next === undefined) return undefined;
     const { images, version } = entry.next;
     const open = images.map(({ image }) => this.#downloads.get(keyOf(entry, image))).filter((one) => !one?.isDone);
@@ -103,6 +103,6 @@ export class Prefetch {
   }
 }
 
-function keyOf({ deploymentId, next }: HeldEntry, image: string): string {
+function keyOf({ deploymentId, next }: DesiredStateEntry, image: string): string {
   return `${deploymentId} ${next?.version} ${image}`;
 }

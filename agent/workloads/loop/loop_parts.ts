@@ -14,7 +14,7 @@ import { Cleanup } from "../act/cleanup.ts";
 import { DeliveredSecrets, type ReadDelivered } from "../act/delivered_secrets.ts";
 import { DeploymentChanges } from "../act/deployment_changes.ts";
 import { SlotAttempts, type SlotAttemptsOptions } from "../act/slot_attempts.ts";
-import type { HeldState } from "../desired_state.ts";
+import type { DesiredState } from "../desired_state.ts";
 import type { FormerIds } from "../former_ids.ts";
 import { FetchedImages } from "../images/fetched_images.ts";
 import { ImagePuller } from "../images/image_puller.ts";
@@ -42,7 +42,7 @@ export interface WorkloadLoopOptions {
   readonly engine: ContainerEngine;
   readonly exposedBinds: ExposedBinds;
   readonly gate: MutationGate;
-  readonly held: () => HeldState;
+  readonly desiredState: () => DesiredState;
   readonly readDelivered?: ReadDelivered;
   /** The server's time, by which change windows end. Defaults to the device's time. */
   readonly serverNowMs?: () => number;

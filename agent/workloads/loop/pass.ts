@@ -35,7 +35,7 @@ export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<Ne
   const outcome = await act(plan, parts, signal);
   if (outcome === "changed") return "at-once";
   // A new desired state needs a new plan now. A closed gate or an outage would only stop that plan too.
-  if (outcome === "stale") return parts.held() === plan.desired ? "when-due" : "at-once";
+  if (outcome === "stale") return parts.desiredState() === plan.desired ? "when-due" : "at-once";
 
   // The report comes before the cleanup, which can be slow and changes no status.
   report(plan, parts);
@@ -45,7 +45,7 @@ export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<Ne
 
 /** Gathers everything that the plan is made from. @returns null if the containers cannot be listed */
 async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed | null> {
-  const { changes, held, save, secrets, upkeepAttempts } = parts;
+  const { changes, desiredState, save, secrets, upkeepAttempts } = parts;
   // The trials are copied before the listing. A trial that ends meanwhile may leave half of its work in that listing,
   // so the plan must still keep away from its containers.
   const trials = new Map(changes.trials);
@@ -54,7 +54,7 @@ async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed 
   // The listing may have found new volumes. They go to the disk before the plan may remove their container.
   const isSaved = await save();
   // The desired state is read after the last wait, so that the plan starts from the newest one.
-  const desired = held();
+  const desired = desiredState();
   // A new secret, login or revision may fix a failure. Such failures are cleared before planning, which depends on
   // them.
   const news = secrets.takeChanges(desired);
@@ -156,7 +156,7 @@ async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
  * saved since that listing.
  */
 function upkeepDuringChange(listed: readonly EngineContainer[], parts: LoopParts): readonly SlotPlan[] {
-  const { changes, deviceId, held, interrupted } = parts;
+  const { changes, deviceId, desiredState, interrupted } = parts;
   const damage = withoutRepairs(damageFacts(parts));
-  return planContainers(deviceId, held(), interrupted.markInterrupted(listed), changes.records, damage).slots;
+  return planContainers(deviceId, desiredState(), interrupted.markInterrupted(listed), changes.records, damage).slots;
 }

@@ -14,7 +14,7 @@ import type { Clock } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { AnonymousVolume, ContainerEngine } from "../../podman/port.ts";
 import type { Ownership } from "../container_labels.ts";
-import type { HeldState } from "../desired_state.ts";
+import type { DesiredState } from "../desired_state.ts";
 import { KEPT_VOLUMES_MAX, type KeptVolume, keptVolume } from "../kept_workloads.ts";
 import { slotKey } from "../plan/plan_slots.ts";
 
@@ -94,7 +94,7 @@ export class AnonymousVolumes {
    *
    * @param entries All of the device's deployments
    */
-  follow(entries: HeldState["entries"]): void {
+  follow(entries: DesiredState["entries"]): void {
     const endsMs = this.#clock.monotonicMs() + VOLUMES_WAIT_HOURS * HOUR_MS;
     this.#volumes = this.#volumes.map((volume) => {
       const isWanted = entries.values().some(({ deploymentId, name }) => isOfDeployment(volume, deploymentId, name));

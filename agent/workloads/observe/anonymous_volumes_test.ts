@@ -6,7 +6,7 @@ import { app, publish, until } from "../../../testing/agent/workload_stories.ts"
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
 import { entryOf } from "../../../testing/samples/workload_samples.ts";
 import { engineError } from "../../podman/engine_error.ts";
-import { NOTHING_HELD } from "../desired_state.ts";
+import { NO_DESIRED_STATE } from "../desired_state.ts";
 import { keptWorkloads } from "../kept_workloads.ts";
 
 const HOUR_MS = 60 * 60_000;
@@ -76,7 +76,7 @@ afterLeaving("the wait for a deployment is 30 days long, whatever the clock says
 });
 
 afterLeaving("no volume is deleted while the device does not know its deployments", async (world, volume) => {
-  world.held = NOTHING_HELD;
+  world.desiredState = NO_DESIRED_STATE;
   await restartWith(world, 0);
   await world.clock.advance(HOUR_MS);
   world.desire([entryOf(1, DB)]);

@@ -11,7 +11,7 @@ const TWO = "registry.example/app:2";
 const app = (changes: Partial<WorkloadContainer> = {}) => containerOf("app", { image: ONE, ...changes });
 
 function desire(world: WorkloadWorld, ...containers: WorkloadContainer[]): void {
-  const generation = ([...world.held.entries.values()][0]?.generation ?? 0) + 1;
+  const generation = ([...world.desiredState.entries.values()][0]?.generation ?? 0) + 1;
   world.desire([entryOf(1, containers, generation)]);
 }
 

@@ -11,7 +11,7 @@ import {
   view,
 } from "../../../testing/agent/workload_stories.ts";
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
-import { NOTHING_HELD } from "../desired_state.ts";
+import { NO_DESIRED_STATE } from "../desired_state.ts";
 
 const SERVER_AND_JOB = [
   app("server", "1", undefined, { restartPolicy: "on-failure" }),
@@ -120,7 +120,7 @@ function duringMigration(name: string, story: (world: WorkloadWorld) => Promise<
 
 async function assertMigratesAgain(world: WorkloadWorld): Promise<void> {
   world.bootId = "second-boot";
-  world.held = NOTHING_HELD;
+  world.desiredState = NO_DESIRED_STATE;
   world.begin();
   await world.clock.advance(60_000);
   assertEquals(runs(world), ["migrate 1"]);
@@ -164,7 +164,7 @@ Deno.test("an awaited job runs again after a shutdown that came before the agent
     world.engine.after = () => {};
     exitNow(world, "migrate", 137);
     world.bootId = "second-boot";
-    world.held = NOTHING_HELD;
+    world.desiredState = NO_DESIRED_STATE;
     world.begin();
     await world.until("the job's second run", () => runs(world).includes("migrate 1"), 60_000);
   }));

@@ -14,7 +14,7 @@ import { bounded } from "../../../contracts/core/formats.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { isRehearsal, matchesSpec, type Ownership, podmanName, specDigests } from "../container_labels.ts";
 import { hasFormerSecret } from "../desired/plain_workload.ts";
-import type { HeldEntry } from "../desired_state.ts";
+import type { DesiredStateEntry } from "../desired_state.ts";
 import { type DeploymentRecord, STOPPED_MAX, type Workload } from "../kept_workloads.ts";
 import { withMemoryNote } from "../out_of_memory.ts";
 
@@ -33,7 +33,9 @@ export interface Owned {
 }
 
 /** The workload of a desired entry. Undefined if the entry is unusable. */
-export function workloadOf({ generation, revision = 1, rollBack, schema, workload }: HeldEntry): Workload | undefined {
+export function workloadOf(
+  { generation, revision = 1, rollBack, schema, workload }: DesiredStateEntry,
+): Workload | undefined {
   if (workload.kind !== "containers") return undefined;
   const containers = [...workload.containers];
   const migration = rollBack === false && { awaitsMigration: true };

@@ -48,13 +48,13 @@ storyTest("a workload that keeps crashing is taken back without a registry, once
 
 storyTest("a workload is taken back after a reboot without any network", async (world) => {
   await deploy(world, NEW);
-  const { held } = world;
+  const { desiredState } = world;
   reboot(world);
   world.engine.registry.clear();
   world.begin();
   await crash(world, "4");
   assertEquals([runs(world), world.life.views], [OLD_RUNS, []]);
-  world.desire([...held.entries.values()]);
+  world.desire([...desiredState.entries.values()]);
   await until(world, "RolledBack");
 });
 

@@ -13,7 +13,7 @@ import { DEVICE_CONTAINERS_MAX } from "../../../contracts/core/limits.ts";
 import type { DeploymentReason } from "../../../contracts/deployments/fleet_deployment.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { ownershipOf } from "../container_labels.ts";
-import type { HeldState } from "../desired_state.ts";
+import type { DesiredState } from "../desired_state.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
 import {
   reconcileRecord,
@@ -80,22 +80,22 @@ export const NO_DAMAGE: DamageFacts = {
  */
 export function planContainers(
   deviceId: string,
-  held: HeldState,
+  desiredState: DesiredState,
   containers: readonly EngineContainer[],
   records: ReadonlyMap<string, DeploymentRecord> = new Map(),
   facts: DamageFacts = NO_DAMAGE,
 ): ContainerPlan {
   const own = Map.groupBy(ownContainers(deviceId, containers, facts), ({ owner }) => owner.deploymentId);
-  const leftAlone = unusableDeployments(held);
+  const leftAlone = unusableDeployments(desiredState);
   const deployments = new Map<string, DeploymentPlan>();
   const slots: SlotPlan[] = [];
-  for (const deploymentId of new Set([...held.entries.keys(), ...records.keys(), ...own.keys()])) {
+  for (const deploymentId of new Set([...desiredState.entries.keys(), ...records.keys(), ...own.keys()])) {
     const found = own.get(deploymentId) ?? [];
-    if (isRemoved(held, deploymentId)) {
+    if (isRemoved(desiredState, deploymentId)) {
       slots.push(...leavingSlots(found));
       continue;
     }
-    const entry = leftAlone.has(deploymentId) ? undefined : held.entries.get(deploymentId);
+    const entry = leftAlone.has(deploymentId) ? undefined : desiredState.entries.get(deploymentId);
     const kept = records.get(deploymentId) ?? (entry && { deploymentId, name: entry.name });
     if (kept === undefined) continue;
     const planned = planDeployment(deviceId, kept, entry && workloadOf(entry), found, facts);
@@ -136,7 +136,7 @@ function asUnstarted(job: Own): Own {
 }
 
 /** Whether a deployment was removed from the device. Only a complete snapshot without the deployment proves that. */
-export function isRemoved({ entries, unreadable, whole }: HeldState, deploymentId: string): boolean {
+export function isRemoved({ entries, unreadable, whole }: DesiredState, deploymentId: string): boolean {
   return whole && !entries.has(deploymentId) && !unreadable.has(deploymentId);
 }
 
@@ -157,11 +157,11 @@ function ownContainers(deviceId: string, containers: readonly EngineContainer[],
   });
 }
 
-function unusableDeployments(held: HeldState): Map<string, Problem> {
+function unusableDeployments(desiredState: DesiredState): Map<string, Problem> {
   const found = new Map<string, Problem>();
-  for (const [token, error] of held.unreadable) found.set(token, { reason: "EntryUnreadable", error });
+  for (const [token, error] of desiredState.unreadable) found.set(token, { reason: "EntryUnreadable", error });
   let containers = 0;
-  for (const [token, { workload }] of [...held.entries].sort(([a], [b]) => a < b ? -1 : 1)) {
+  for (const [token, { workload }] of [...desiredState.entries].sort(([a], [b]) => a < b ? -1 : 1)) {
     if (found.has(token)) continue;
     if (workload.kind === "unusable") {
       found.set(token, { reason: workload.reason, error: workload.error });

@@ -8,7 +8,7 @@ import { assert, assertEquals } from "@std/assert";
 import { WorkloadWorld } from "../../../testing/agent/workload_world.ts";
 import type { FakeEngine } from "../../../testing/fakes/fake_engine.ts";
 import { DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
-import { containerOf, entryOf, heldOf, madeFrom } from "../../../testing/samples/workload_samples.ts";
+import { containerOf, desiredStateOf, entryOf, madeFrom } from "../../../testing/samples/workload_samples.ts";
 import { freshSeed, seededRandom } from "../../../testing/seeded_random.ts";
 import { engineError } from "../../podman/engine_error.ts";
 import type { EngineContainer } from "../../podman/port.ts";
@@ -20,7 +20,7 @@ import {
   specDigests,
   successorName,
 } from "../container_labels.ts";
-import type { HeldEntry, HeldState } from "../desired_state.ts";
+import type { DesiredState, DesiredStateEntry } from "../desired_state.ts";
 import { planContainers } from "./plan_containers.ts";
 import { hasSucceeded } from "./plan_slots.ts";
 
@@ -28,7 +28,7 @@ type Random = (bound: number) => number;
 const NAMES = ["app", "side", "next"];
 const POLICIES = ["no", "on-failure", "always", "unless-stopped"] as const;
 
-function randomEntry(random: Random, digit: number): HeldEntry {
+function randomEntry(random: Random, digit: number): DesiredStateEntry {
   const count = 1 + random(NAMES.length);
   const containers = NAMES.slice(0, count).map((name) => {
     const restartPolicy = POLICIES[random(POLICIES.length)] ?? "always";
@@ -37,9 +37,9 @@ function randomEntry(random: Random, digit: number): HeldEntry {
   return entryOf(digit, containers, 1 + random(3));
 }
 
-function randomHeld(random: Random): HeldState {
+function randomDesiredState(random: Random): DesiredState {
   const entries = Array.from({ length: random(4) }, (_, index) => randomEntry(random, index + 1));
-  return heldOf(entries.filter(() => random(4) > 0), { whole: random(4) > 0 });
+  return desiredStateOf(entries.filter(() => random(4) > 0), { whole: random(4) > 0 });
 }
 
 /** Containers as any history may have left them: right, stale, half replaced, foreign, ended, never started. */
@@ -76,8 +76,8 @@ function isTaken(engine: FakeEngine, owner: Pick<Ownership, "container" | "deplo
 }
 
 /** The settled containers of deployments that need no change. */
-function rightAtFirst(held: HeldState, engine: FakeEngine): EngineContainer[] {
-  const { deployments, slots } = planContainers(DEVICE_ID, held, engine.all);
+function rightAtFirst(desiredState: DesiredState, engine: FakeEngine): EngineContainer[] {
+  const { deployments, slots } = planContainers(DEVICE_ID, desiredState, engine.all);
   return slots.flatMap(({ owner, state, steps }) =>
     state.kind === "present" && steps.length === 0 && !deployments.get(owner.deploymentId)?.change
       ? [state.container]
@@ -85,8 +85,8 @@ function rightAtFirst(held: HeldState, engine: FakeEngine): EngineContainer[] {
   );
 }
 
-function assertConverged(held: HeldState, engine: FakeEngine, what: string): void {
-  for (const entry of held.entries.values()) {
+function assertConverged(desiredState: DesiredState, engine: FakeEngine, what: string): void {
+  for (const entry of desiredState.entries.values()) {
     if (entry.workload.kind !== "containers") continue;
     if (entry.workload.containers.some(({ name }) => isTaken(engine, { deployment: entry.name, container: name }))) {
       continue;
@@ -107,8 +107,8 @@ function assertConverged(held: HeldState, engine: FakeEngine, what: string): voi
       );
     }
   }
-  if (!held.whole) return;
-  const ids = new Set(held.entries.keys());
+  if (!desiredState.whole) return;
+  const ids = new Set(desiredState.entries.keys());
   const orphans = engine.all.filter(({ labels }) => {
     const id = labels["fleet.nationtech.io/deployment-id"];
     return id !== undefined && !ids.has(id);
@@ -127,9 +127,9 @@ Deno.test("planned steps converge from any state, interrupted anywhere, and touc
       randomContainers(random, engine);
       const before = foreign(engine);
       // Two targets in a row: the second starts from whatever the first left.
-      for (const held of [randomHeld(random), randomHeld(random)]) {
-        const right = rightAtFirst(held, engine);
-        world.held = held;
+      for (const desiredState of [randomDesiredState(random), randomDesiredState(random)]) {
+        const right = rightAtFirst(desiredState, engine);
+        world.desiredState = desiredState;
         // Each agent but the last loses Podman at some call.
         for (const calls of [random(20), random(20), Infinity]) {
           const cut = engine.calls.length + calls;
@@ -140,7 +140,7 @@ Deno.test("planned steps converge from any state, interrupted anywhere, and touc
           await clock.advance(calls === Infinity ? 20_000 : 1_000);
           await clock.advanceUntil(world.end(), 10_000);
         }
-        assertConverged(held, engine, what);
+        assertConverged(desiredState, engine, what);
         for (const container of right) assertEquals(engine.all.find(({ id }) => id === container.id), container, what);
       }
       assertEquals(foreign(engine), before, what);
@@ -149,6 +149,6 @@ Deno.test("planned steps converge from any state, interrupted anywhere, and touc
 });
 
 Deno.test("the format of a slot key is fixed", () => {
-  const { slots } = planContainers(DEVICE_ID, heldOf([entryOf(1, [containerOf("app")])]), []);
+  const { slots } = planContainers(DEVICE_ID, desiredStateOf([entryOf(1, [containerOf("app")])]), []);
   assertEquals(slots.map(({ key }) => key), [`${uuidOf(1)}/app`]);
 });

@@ -4,15 +4,15 @@ import { DEPLOYMENT_CONTAINERS_MAX, DEVICE_CONTAINERS_MAX } from "../../../contr
 import { DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
 import {
   containerOf,
+  desiredStateOf,
   entryOf,
-  heldOf,
   madeFrom,
   ownerOf,
   recordsOf,
 } from "../../../testing/samples/workload_samples.ts";
 import type { EngineContainer } from "../../podman/port.ts";
 import { labelsOf } from "../container_labels.ts";
-import type { HeldEntry, HeldState } from "../desired_state.ts";
+import type { DesiredState, DesiredStateEntry } from "../desired_state.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import { workloadOf } from "./deployment_record.ts";
 import { type ContainerPlan, NO_DAMAGE, planContainers } from "./plan_containers.ts";
@@ -51,25 +51,30 @@ function lines({ deployments, slots }: ContainerPlan): string[] {
 }
 
 /** The plan of an agent without records. */
-function steps(held: HeldState, ...containers: EngineContainer[]): string[] {
-  return lines(planContainers(DEVICE_ID, held, containers));
+function steps(desiredState: DesiredState, ...containers: EngineContainer[]): string[] {
+  return lines(planContainers(DEVICE_ID, desiredState, containers));
 }
 
 /** The plan of an agent that has recorded an entry as in service. */
 function stepsAfter(
-  entry: HeldEntry,
+  entry: DesiredStateEntry,
   more: Partial<DeploymentRecord>,
-  held: HeldState,
+  desiredState: DesiredState,
   ...containers: EngineContainer[]
 ) {
   const record = defined({ deploymentId: entry.deploymentId, name: entry.name, current: workloadOf(entry), ...more });
-  return lines(planContainers(DEVICE_ID, held, containers, new Map([[entry.deploymentId, record]])));
+  return lines(planContainers(DEVICE_ID, desiredState, containers, new Map([[entry.deploymentId, record]])));
 }
 
 /** The same, if a power failure has damaged the entry's only container or its image. */
-function stepsIfDamaged(entry: HeldEntry, held: HeldState, container: EngineContainer, damage: Inspection["damage"]) {
+function stepsIfDamaged(
+  entry: DesiredStateEntry,
+  desiredState: DesiredState,
+  container: EngineContainer,
+  damage: Inspection["damage"],
+) {
   const facts = { ...NO_DAMAGE, inspectionOf: () => ({ volumes: [], damage }) };
-  return lines(planContainers(DEVICE_ID, held, [container], recordsOf(entry), facts));
+  return lines(planContainers(DEVICE_ID, desiredState, [container], recordsOf(entry), facts));
 }
 
 const APP_2 = containerOf("app", { image: "localhost/app:2" });
@@ -77,31 +82,34 @@ const WEB_2 = entryOf(1, [APP_2], 2);
 const NEXT = madeFrom(WEB_2, APP_2, { id: "next", name: "web-1.app_next" });
 
 Deno.test("planContainers() pulls, creates and starts a missing container", () => {
-  assertEquals(steps(heldOf([WEB])), ["pull missing", "create web-1.app", "start new"]);
+  assertEquals(steps(desiredStateOf([WEB])), ["pull missing", "create web-1.app", "start new"]);
   const always = entryOf(1, [containerOf("app", { pullPolicy: "always" })]);
-  assertEquals(steps(heldOf([always]))[0], "pull always");
+  assertEquals(steps(desiredStateOf([always]))[0], "pull always");
 });
 
 Deno.test("planContainers() leaves an up-to-date container alone, whatever the generation", () => {
-  assertEquals(steps(heldOf([WEB]), RUNNING), []);
-  assertEquals(steps(heldOf([entryOf(1, [APP], 2)]), RUNNING), []);
-  assertEquals(steps(heldOf([entryOf(1, [{ ...APP, pullPolicy: "always" }], 2)]), RUNNING), []);
+  assertEquals(steps(desiredStateOf([WEB]), RUNNING), []);
+  assertEquals(steps(desiredStateOf([entryOf(1, [APP], 2)]), RUNNING), []);
+  assertEquals(steps(desiredStateOf([entryOf(1, [{ ...APP, pullPolicy: "always" }], 2)]), RUNNING), []);
   // Defaults that are written out are the same container.
   const defaults = { env: {}, ports: [], volumes: [], stopTimeoutSeconds: 10 };
   const spelt = containerOf("app", { ...defaults, restartPolicy: "always" });
-  assertEquals(steps(heldOf([entryOf(1, [spelt], 2)]), RUNNING), []);
+  assertEquals(steps(desiredStateOf([entryOf(1, [spelt], 2)]), RUNNING), []);
 });
 
 Deno.test("planContainers() removes an old container early only if a boot would start it and it can be recreated", () => {
-  assertEquals(stepsAfter(WEB, {}, heldOf([WEB_2]), RUNNING), ["change +app -web-1.app early"]);
-  assertEquals(steps(heldOf([WEB_2]), RUNNING), ["change +app -web-1.app spared"]);
+  assertEquals(stepsAfter(WEB, {}, desiredStateOf([WEB_2]), RUNNING), ["change +app -web-1.app early"]);
+  assertEquals(steps(desiredStateOf([WEB_2]), RUNNING), ["change +app -web-1.app spared"]);
   const manual = containerOf("app", { restartPolicy: "unless-stopped" });
   const entry = entryOf(1, [manual]);
-  assertEquals(stepsAfter(entry, {}, heldOf([WEB_2]), madeFrom(entry, manual)), ["change +app -web-1.app last"]);
+  assertEquals(stepsAfter(entry, {}, desiredStateOf([WEB_2]), madeFrom(entry, manual)), [
+    "change +app -web-1.app last",
+  ]);
 });
 
 Deno.test("planContainers() keeps a damaged old container through the trial, as it could not be created again", () => {
-  const changeIf = (damage: Inspection["damage"]) => stepsIfDamaged(WEB, heldOf([WEB_2]), RUNNING, damage).at(-1);
+  const changeIf = (damage: Inspection["damage"]) =>
+    stepsIfDamaged(WEB, desiredStateOf([WEB_2]), RUNNING, damage).at(-1);
   assertEquals(changeIf("image"), "change +app -web-1.app spared");
   assertEquals(changeIf("container"), "change +app -web-1.app spared");
   assertEquals(changeIf(null), "change +app -web-1.app early");
@@ -109,24 +117,27 @@ Deno.test("planContainers() keeps a damaged old container through the trial, as 
 
 Deno.test("planContainers() asks the registry before a repair, unless the pull policy forbids that", () => {
   const removal = [`stop ${RUNNING.id}`, `remove ${RUNNING.id}`];
-  assertEquals(stepsIfDamaged(WEB, heldOf([WEB]), RUNNING, "image"), ["pull probe", ...removal]);
+  assertEquals(stepsIfDamaged(WEB, desiredStateOf([WEB]), RUNNING, "image"), ["pull probe", ...removal]);
   const local = entryOf(1, [containerOf("app", { pullPolicy: "never" })]);
-  assertEquals(stepsIfDamaged(local, heldOf([local]), RUNNING, "image"), ["pull never", ...removal]);
+  assertEquals(stepsIfDamaged(local, desiredStateOf([local]), RUNNING, "image"), ["pull never", ...removal]);
 });
 
 Deno.test("planContainers() keeps the old workload in service until its change", () => {
-  assertEquals(steps(heldOf([WEB_2]), { ...RUNNING, phase: "exited" })[0], `start ${RUNNING.id}`);
+  assertEquals(steps(desiredStateOf([WEB_2]), { ...RUNNING, phase: "exited" })[0], `start ${RUNNING.id}`);
   const side = containerOf("side");
   const two = entryOf(1, [APP, side]);
-  assertEquals(stepsAfter(two, {}, heldOf([WEB_2]), RUNNING, madeFrom(two, side, { id: "side", phase: "exited" })), [
-    "start side",
-    "change +app -web-1.app early -web-1.side early",
-  ]);
+  assertEquals(
+    stepsAfter(two, {}, desiredStateOf([WEB_2]), RUNNING, madeFrom(two, side, { id: "side", phase: "exited" })),
+    [
+      "start side",
+      "change +app -web-1.app early -web-1.side early",
+    ],
+  );
 });
 
 Deno.test("planContainers() plans no trial when the old container is a completed job or has never run", () => {
   const job = containerOf("app", { restartPolicy: "on-failure" });
-  const changed = heldOf([entryOf(1, [{ ...job, image: "localhost/app:2" }], 2)]);
+  const changed = desiredStateOf([entryOf(1, [{ ...job, image: "localhost/app:2" }], 2)]);
   const ended = madeFrom(WEB, job, { phase: "exited", exitedAtS: 200 });
   const never = madeFrom(WEB, job, { phase: "created", startedAtS: 0 });
   for (const old of [ended, never]) assertEquals(steps(changed, old), ["change untried +app -web-1.app spared"]);
@@ -134,44 +145,50 @@ Deno.test("planContainers() plans no trial when the old container is a completed
 
 Deno.test("planContainers() resumes an interrupted switch, unless its workload is no longer desired", () => {
   const switching = defined({ next: workloadOf(WEB_2), stopped: [] as string[] });
-  for (const held of [heldOf([WEB_2]), heldOf([], { whole: false })]) {
-    assertEquals(stepsAfter(WEB, { switching }, held), ["change +app"]);
-    assertEquals(stepsAfter(WEB, { switching }, held, NEXT), ["change +app started"]);
-    assertEquals(stepsAfter(WEB, { switching }, held, { ...NEXT, phase: "exited" }), [
+  for (const desiredState of [desiredStateOf([WEB_2]), desiredStateOf([], { whole: false })]) {
+    assertEquals(stepsAfter(WEB, { switching }, desiredState), ["change +app"]);
+    assertEquals(stepsAfter(WEB, { switching }, desiredState, NEXT), ["change +app started"]);
+    assertEquals(stepsAfter(WEB, { switching }, desiredState, { ...NEXT, phase: "exited" }), [
       "change +app -web-1.app_next first",
     ]);
   }
-  assertEquals(stepsAfter(WEB, { switching }, heldOf([WEB]), NEXT), ["stop next", "remove next"]);
-  assertEquals(stepsAfter(WEB, { switching }, heldOf([WEB])), ["pull missing", "create web-1.app", "start new"]);
+  assertEquals(stepsAfter(WEB, { switching }, desiredStateOf([WEB]), NEXT), ["stop next", "remove next"]);
+  assertEquals(stepsAfter(WEB, { switching }, desiredStateOf([WEB])), [
+    "pull missing",
+    "create web-1.app",
+    "start new",
+  ]);
 });
 
 Deno.test("planContainers() clears up a replacement that an older agent has left", () => {
-  const held = heldOf([WEB_2]);
-  assertEquals(steps(held, { ...RUNNING, phase: "exited" }, NEXT), ["stop next", "remove next"]);
-  assertEquals(steps(held, { ...NEXT, phase: "created" }), ["start next", "rename next web-1.app"]);
-  assertEquals(steps(held, NEXT), ["rename next web-1.app"]);
-  assertEquals(steps(heldOf([entryOf(1, [{ ...APP, image: "localhost/app:3" }], 3)]), NEXT), ["rename next web-1.app"]);
+  const desiredState = desiredStateOf([WEB_2]);
+  assertEquals(steps(desiredState, { ...RUNNING, phase: "exited" }, NEXT), ["stop next", "remove next"]);
+  assertEquals(steps(desiredState, { ...NEXT, phase: "created" }), ["start next", "rename next web-1.app"]);
+  assertEquals(steps(desiredState, NEXT), ["rename next web-1.app"]);
+  assertEquals(steps(desiredStateOf([entryOf(1, [{ ...APP, image: "localhost/app:3" }], 3)]), NEXT), [
+    "rename next web-1.app",
+  ]);
 });
 
 Deno.test("planContainers() believes the containers when an older agent has changed them since the record", () => {
   const side = containerOf("side");
   const two = entryOf(1, [APP, side], 2);
-  assertEquals(stepsAfter(WEB, {}, heldOf([WEB_2]), madeFrom(WEB_2, APP_2)), []);
-  assertEquals(stepsAfter(WEB, {}, heldOf([two]), RUNNING, madeFrom(two, side)), []);
-  assertEquals(stepsAfter(two, {}, heldOf([WEB]), RUNNING), []);
+  assertEquals(stepsAfter(WEB, {}, desiredStateOf([WEB_2]), madeFrom(WEB_2, APP_2)), []);
+  assertEquals(stepsAfter(WEB, {}, desiredStateOf([two]), RUNNING, madeFrom(two, side)), []);
+  assertEquals(stepsAfter(two, {}, desiredStateOf([WEB]), RUNNING), []);
   // It took over while a switch was being undone.
   const renamed = entryOf(1, [side], 2);
-  assertEquals(stepsAfter(WEB, { switching: { stopped: [] } }, heldOf([renamed]), madeFrom(renamed, side)), []);
+  assertEquals(stepsAfter(WEB, { switching: { stopped: [] } }, desiredStateOf([renamed]), madeFrom(renamed, side)), []);
   // It finished a switch, which only has to be recorded.
   const switching = defined({ next: workloadOf(renamed), stopped: [] as string[] });
-  assertEquals(stepsAfter(WEB, { switching }, heldOf([renamed]), madeFrom(renamed, side)), ["change"]);
+  assertEquals(stepsAfter(WEB, { switching }, desiredStateOf([renamed]), madeFrom(renamed, side)), ["change"]);
 });
 
 Deno.test("planContainers() first removes the containers that no deployment names", () => {
   const two = entryOf(1, [APP, containerOf("side")]);
   const side = madeFrom(two, containerOf("side"));
   const gone = madeFrom(entryOf(2, [APP]), APP, { id: "gone" });
-  assertEquals(steps(heldOf([WEB, entryOf(3, [APP])]), RUNNING, side, gone), [
+  assertEquals(steps(desiredStateOf([WEB, entryOf(3, [APP])]), RUNNING, side, gone), [
     "stop gone",
     "remove gone",
     "pull missing",
@@ -183,12 +200,12 @@ Deno.test("planContainers() first removes the containers that no deployment name
 
 Deno.test("planContainers() removes no deployment on an inconclusive snapshot", () => {
   const gone = madeFrom(entryOf(2, [APP]), APP);
-  assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, gone), []);
-  assertEquals(steps(heldOf([], { whole: false }), RUNNING, gone), []);
+  assertEquals(steps(desiredStateOf([WEB], { whole: false }), RUNNING, gone), []);
+  assertEquals(steps(desiredStateOf([], { whole: false }), RUNNING, gone), []);
   // What a deployment says of itself is known anyway.
   const two = entryOf(1, [APP, containerOf("side")]);
   const side = madeFrom(two, containerOf("side"));
-  assertEquals(steps(heldOf([WEB], { whole: false }), RUNNING, side), ["change -web-1.side spared"]);
+  assertEquals(steps(desiredStateOf([WEB], { whole: false }), RUNNING, side), ["change -web-1.side spared"]);
 });
 
 Deno.test("planContainers() ignores foreign containers", () => {
@@ -203,23 +220,23 @@ Deno.test("planContainers() ignores foreign containers", () => {
     { ...RUNNING, id: "f5", labels: { ...labels, "fleet.nationtech.io/deployment-id": "x" } },
     { ...RUNNING, id: "f6", labels: { ...labels, "fleet.nationtech.io/container": "../app" } },
   ];
-  assertEquals(steps(heldOf([]), ...foreign), []);
-  assertEquals(steps(heldOf([WEB]), ...foreign), ["pull missing", "create web-1.app", "start new"]);
+  assertEquals(steps(desiredStateOf([]), ...foreign), []);
+  assertEquals(steps(desiredStateOf([WEB]), ...foreign), ["pull missing", "create web-1.app", "start new"]);
 });
 
 Deno.test("planContainers() leaves an unusable deployment and its containers alone", () => {
   const unknown = { ...WEB, workload: { kind: "unusable", reason: "UnknownWorkload", error: "x" } } as const;
   for (
-    const held of [
-      heldOf([unknown]),
-      heldOf([], { unreadable: new Map([[uuidOf(1), "broken"]]) }),
-      heldOf([WEB], {
+    const desiredState of [
+      desiredStateOf([unknown]),
+      desiredStateOf([], { unreadable: new Map([[uuidOf(1), "broken"]]) }),
+      desiredStateOf([WEB], {
         unreadable: new Map([[uuidOf(1), "broken"]]),
       }),
     ]
   ) {
     const other = madeFrom(WEB, containerOf("side"));
-    const plan = planContainers(DEVICE_ID, held, [RUNNING, other]);
+    const plan = planContainers(DEVICE_ID, desiredState, [RUNNING, other]);
     assertEquals(plan.slots, []);
     assertEquals([...plan.leftAlone.keys()], [uuidOf(1)]);
   }
@@ -234,7 +251,7 @@ Deno.test("planContainers() starts a stopped container according to its restart 
   ) => {
     const app = containerOf("app", restartPolicy === undefined ? {} : { restartPolicy });
     const entry = entryOf(1, [app]);
-    return steps(heldOf([entry]), madeFrom(entry, app, change)).length > 0;
+    return steps(desiredStateOf([entry]), madeFrom(entry, app, change)).length > 0;
   };
   for (const policy of [undefined, "always", "unless-stopped"] as const) {
     for (const change of [ended(0, 200), ended(1, 200), ended(0, 0)]) assert(starts(policy, change), policy);
@@ -252,9 +269,9 @@ Deno.test("planContainers() starts a stopped container according to its restart 
 });
 
 Deno.test("planContainers() waits for a container that is busy or paused", () => {
-  const changed = heldOf([entryOf(1, [containerOf("app", { image: "localhost/app:2" })], 2)]);
+  const changed = desiredStateOf([entryOf(1, [containerOf("app", { image: "localhost/app:2" })], 2)]);
   assertEquals(steps(changed, { ...RUNNING, phase: "other", state: "paused" }), []);
-  assertEquals(steps(heldOf([]), { ...RUNNING, phase: "other", state: "removing" }), []);
+  assertEquals(steps(desiredStateOf([]), { ...RUNNING, phase: "other", state: "removing" }), []);
 });
 
 Deno.test("planContainers() handles digests of other versions", () => {
@@ -262,11 +279,11 @@ Deno.test("planContainers() handles digests of other versions", () => {
   const with_ = (specs: Record<string, string>, generation = 1) =>
     madeFrom(WEB, APP, { labels: labelsOf({ ...owner, specs, generation }) });
   // A newer agent wrote another version beside ours: after a rollback ours decides.
-  assertEquals(steps(heldOf([WEB]), with_({ ...owner.specs, v2: "x" })), []);
-  assertEquals(steps(heldOf([WEB]), with_({ v1: "0".repeat(64), v2: "x" })).length, 1);
+  assertEquals(steps(desiredStateOf([WEB]), with_({ ...owner.specs, v2: "x" })), []);
+  assertEquals(steps(desiredStateOf([WEB]), with_({ v1: "0".repeat(64), v2: "x" })).length, 1);
   // One that wrote none of ours: the generation is all that is known.
-  assertEquals(steps(heldOf([WEB]), with_({ v9: "x" })), []);
-  assertEquals(steps(heldOf([entryOf(1, [APP], 2)]), with_({ v9: "x" })).length, 1);
+  assertEquals(steps(desiredStateOf([WEB]), with_({ v9: "x" })), []);
+  assertEquals(steps(desiredStateOf([entryOf(1, [APP], 2)]), with_({ v9: "x" })).length, 1);
 });
 
 for (const extra of [-1, 0, 1]) {
@@ -278,7 +295,7 @@ for (const extra of [-1, 0, 1]) {
       (_, index) => entryOf(index, index === 0 ? full.slice(0, DEPLOYMENT_CONTAINERS_MAX + Math.min(extra, 0)) : full),
     );
     if (extra > 0) entries.push(entryOf(15, [APP]));
-    const { leftAlone, slots } = planContainers(DEVICE_ID, heldOf(entries), []);
+    const { leftAlone, slots } = planContainers(DEVICE_ID, desiredStateOf(entries), []);
     assertEquals(slots.length, DEVICE_CONTAINERS_MAX + Math.min(extra, 0));
     assertEquals(
       [...leftAlone].map(([id, { reason }]) => `${id} ${reason}`),

@@ -8,7 +8,7 @@
  */
 import type { ContainerHealth, EngineContainer } from "../../podman/port.ts";
 import { successorName } from "../container_labels.ts";
-import type { HeldState } from "../desired_state.ts";
+import type { DesiredState } from "../desired_state.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import { awaitsContainer, type ChangePlan, pullKeyOf } from "./plan_change.ts";
 import { type ContainerPlan, isRemoved, planContainers, type Problem } from "./plan_containers.ts";
@@ -23,7 +23,7 @@ export interface Trial {
 
 /** What a pass has observed. */
 export interface Observed {
-  readonly desired: HeldState;
+  readonly desired: DesiredState;
   /** Every container that may be the agent's. */
   readonly containers: readonly EngineContainer[];
   /** By deployment ID: the trials that ran when the listing began. The listing may be stale for their containers. */
@@ -129,7 +129,7 @@ function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPl
  * Whether a trial must be cancelled. A newer change cancels a trial, unless the planned record keeps its switch, as it
  * does for a migration.
  */
-function isUnwanted(onTrial: ChangePlan, desired: HeldState, plan: ContainerPlan): boolean {
+function isUnwanted(onTrial: ChangePlan, desired: DesiredState, plan: ContainerPlan): boolean {
   if (isRemoved(desired, onTrial.deploymentId)) return true;
   const { record, revision } = plan.deployments.get(onTrial.deploymentId) ?? {};
   const isSuperseded = revision !== undefined && revision !== onTrial.revision;

@@ -1,7 +1,13 @@
 import { assert, assertEquals } from "@std/assert";
 import { DEVICE_ID, uuidOf } from "../../../testing/samples/agent_samples.ts";
-import { containerOf, entryOf, heldOf, madeFrom, recordsOf } from "../../../testing/samples/workload_samples.ts";
-import type { HeldEntry, HeldState } from "../desired_state.ts";
+import {
+  containerOf,
+  desiredStateOf,
+  entryOf,
+  madeFrom,
+  recordsOf,
+} from "../../../testing/samples/workload_samples.ts";
+import type { DesiredState, DesiredStateEntry } from "../desired_state.ts";
 import { beginSwitch } from "./deployment_record.ts";
 import { NO_DAMAGE } from "./plan_containers.ts";
 import { type Observed, type PassPlan, planPass } from "./plan_pass.ts";
@@ -13,15 +19,15 @@ const NEXT_APP = containerOf("app", { image: "localhost/app:2" });
 const NEXT_WEB = entryOf(1, [NEXT_APP, DB], 2);
 
 /** The plan of a device on which `WEB` is in service. */
-function planFor(desired: HeldState, changes: Partial<Observed> = {}): PassPlan {
+function planFor(desired: DesiredState, changes: Partial<Observed> = {}): PassPlan {
   const containers = [madeFrom(WEB, APP), madeFrom(WEB, DB)];
   const observed = { desired, containers, trials: new Map(), records: recordsOf(WEB), damage: NO_DAMAGE };
   return planPass(DEVICE_ID, { ...observed, isSaved: true, ...changes });
 }
 
 /** The same device once it has begun the trial of another entry. */
-function planDuringTrial(onTrial: HeldEntry, desired: HeldState): PassPlan {
-  const [change] = planFor(heldOf([onTrial])).changes;
+function planDuringTrial(onTrial: DesiredStateEntry, desired: DesiredState): PassPlan {
+  const [change] = planFor(desiredStateOf([onTrial])).changes;
   const record = recordsOf(WEB).get(WEB.deploymentId);
   assert(change !== undefined && record !== undefined);
   return planFor(desired, {
@@ -34,15 +40,15 @@ function planDuringTrial(onTrial: HeldEntry, desired: HeldState): PassPlan {
 const namesOf = (slots: PassPlan["slots"]) => slots.map(({ owner }) => owner.container);
 
 Deno.test("planPass() allows pruning when every desired workload is known and none is on trial", () => {
-  const { isAllKnown, mayPrune } = planFor(heldOf([WEB]));
+  const { isAllKnown, mayPrune } = planFor(desiredStateOf([WEB]));
   assertEquals({ isAllKnown, mayPrune }, { isAllKnown: true, mayPrune: true });
 });
 
 const UNUSABLE = { kind: "unusable", reason: "UnknownWorkload", error: "is from a later operator" } as const;
-const PARTLY_KNOWN: [string, HeldState][] = [
-  ["the snapshot is incomplete", heldOf([WEB], { whole: false })],
-  ["an entry is unreadable", heldOf([WEB], { unreadable: new Map([[uuidOf(2), "is not JSON"]]) })],
-  ["a workload is unusable", heldOf([WEB, { ...entryOf(2, [APP]), workload: UNUSABLE }])],
+const PARTLY_KNOWN: [string, DesiredState][] = [
+  ["the snapshot is incomplete", desiredStateOf([WEB], { whole: false })],
+  ["an entry is unreadable", desiredStateOf([WEB], { unreadable: new Map([[uuidOf(2), "is not JSON"]]) })],
+  ["a workload is unusable", desiredStateOf([WEB, { ...entryOf(2, [APP]), workload: UNUSABLE }])],
 ];
 for (const [condition, desired] of PARTLY_KNOWN) {
   Deno.test(`planPass() allows no pruning while ${condition}`, () => {
@@ -52,7 +58,7 @@ for (const [condition, desired] of PARTLY_KNOWN) {
 }
 
 Deno.test("planPass() leaves a trial its containers and images, and does not begin its change again", () => {
-  const plan = planDuringTrial(NEXT_WEB, heldOf([NEXT_WEB]));
+  const plan = planDuringTrial(NEXT_WEB, desiredStateOf([NEXT_WEB]));
   assertEquals(namesOf(plan.upkeep), ["db"]);
   assertEquals([plan.changes.length, plan.pendingChanges, plan.cancelledTrials], [1, [], []]);
   assertEquals(plan.wantedImages.get(NEXT_APP.image), 2);
@@ -60,24 +66,24 @@ Deno.test("planPass() leaves a trial its containers and images, and does not beg
 });
 
 Deno.test("planPass() cancels the trial of a removed deployment, and removes nothing before it has ended", () => {
-  const plan = planDuringTrial(NEXT_WEB, heldOf([]));
+  const plan = planDuringTrial(NEXT_WEB, desiredStateOf([]));
   assertEquals([plan.cancelledTrials, plan.upkeep], [[WEB.deploymentId], []]);
 });
 
 Deno.test("planPass() cancels a trial for a newer change, unless that trial must not be rolled back", () => {
-  const newer = heldOf([entryOf(1, [containerOf("app", { image: "localhost/app:3" }), DB], 3)]);
+  const newer = desiredStateOf([entryOf(1, [containerOf("app", { image: "localhost/app:3" }), DB], 3)]);
   assertEquals(planDuringTrial(NEXT_WEB, newer).cancelledTrials, [WEB.deploymentId]);
   assertEquals(planDuringTrial({ ...NEXT_WEB, rollBack: false }, newer).cancelledTrials, []);
 });
 
 Deno.test("planPass() lets a trial go on while its entry is unknown", () => {
-  assertEquals(planDuringTrial(NEXT_WEB, heldOf([], { whole: false })).cancelledTrials, []);
+  assertEquals(planDuringTrial(NEXT_WEB, desiredStateOf([], { whole: false })).cancelledTrials, []);
 });
 
 Deno.test("planPass() repairs a damaged container only once its volumes are saved", () => {
   const damage = { ...NO_DAMAGE, inspectionOf: () => ({ volumes: [], damage: "image" as const }) };
   const stepsIf = (isSaved: boolean) =>
-    planFor(heldOf([WEB]), { damage, isSaved }).upkeep[0]?.steps.map(({ kind }) => kind);
+    planFor(desiredStateOf([WEB]), { damage, isSaved }).upkeep[0]?.steps.map(({ kind }) => kind);
   assertEquals(stepsIf(true), ["pull", "stop", "remove"]);
   assertEquals(stepsIf(false), []);
 });
@@ -86,7 +92,7 @@ Deno.test("planPass() expects news only until a container's first health check h
   const checked = containerOf("app", { healthCheck: { command: ["true"] } });
   const entry = entryOf(1, [checked]);
   const isSettling = (health: "starting" | "healthy" | "unhealthy") =>
-    planFor(heldOf([entry]), { containers: [madeFrom(entry, checked, { health })], records: recordsOf(entry) })
+    planFor(desiredStateOf([entry]), { containers: [madeFrom(entry, checked, { health })], records: recordsOf(entry) })
       .isSettling;
   assertEquals([isSettling("starting"), isSettling("healthy"), isSettling("unhealthy")], [true, false, false]);
 });

@@ -5,7 +5,7 @@
  * @module
  */
 import { EXPIRED_START_BY } from "../../../contracts/deployments/fleet_deployment.ts";
-import type { HeldEntry } from "../desired_state.ts";
+import type { DesiredStateEntry } from "../desired_state.ts";
 import type { DeploymentRecord } from "../kept_workloads.ts";
 import type { ChangePlan } from "./plan_change.ts";
 
@@ -16,7 +16,7 @@ import type { ChangePlan } from "./plan_change.ts";
  */
 export function hasMissedWindow(
   change: ChangePlan,
-  entry: HeldEntry | undefined,
+  entry: DesiredStateEntry | undefined,
   record: DeploymentRecord | undefined,
   serverNowMs: number,
 ): boolean {

@@ -125,9 +125,9 @@ stackTest("after a boot the agent starts the containers in order, without NATS",
 });
 
 stackTest("containers that wait after a boot are pending, and a fix does not wait for them", async (world) => {
-  const { held } = world;
+  const { desiredState } = world;
   reboot(world);
-  world.held = held;
+  world.desiredState = desiredState;
   world.begin();
   await until(world, "progressing");
   assertEquals(view(world)?.containers.map(({ reason, state }) => reason ?? state), [

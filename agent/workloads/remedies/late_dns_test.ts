@@ -10,10 +10,10 @@ for (const hasNats of [true, false]) {
   storyTest(
     `containers that started without a name server restart once when there is one, ${condition}`,
     async (world) => {
-      const { engine, held } = world;
+      const { engine, desiredState } = world;
       engine.networking.deviceNameServers = [];
       reboot(world);
-      if (hasNats) world.held = held;
+      if (hasNats) world.desiredState = desiredState;
       world.begin();
       await world.clock.advance(3 * WORKLOAD_RESYNC_MS);
       const before = world.changes().length;

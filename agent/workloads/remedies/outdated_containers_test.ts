@@ -81,11 +81,11 @@ const DB = [app("db", "1", 5432, { devices })];
 
 /** Boots with a Podman that fails to start the database with this message. */
 function bootWith(world: WorkloadWorld, version: string, message: string): void {
-  const { engine, held } = world;
+  const { engine, desiredState } = world;
   engine.installedVersion = version;
   engine.broken.set("web-1.db", message);
   reboot(world);
-  world.held = held;
+  world.desiredState = desiredState;
   world.begin();
 }
 

@@ -1,6 +1,6 @@
 /**
  * Restarts containers on request or as a remedy, without counting the restart as a crash. An administrator's request
- * waits for the workload loop's next pass, so that no other change is under way. The request is held only in memory,
+ * waits for the workload loop's next pass, so that no other change is under way. The request is kept only in memory,
  * and only until its deadline.
  *
  * @module

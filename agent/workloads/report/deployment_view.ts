@@ -18,7 +18,7 @@ import type {
 } from "../../../contracts/deployments/fleet_deployment.ts";
 import type { EngineContainer, PullProgress } from "../../podman/port.ts";
 import { matchesSpec, specDigests } from "../container_labels.ts";
-import type { HeldEntry, HeldState } from "../desired_state.ts";
+import type { DesiredState, DesiredStateEntry } from "../desired_state.ts";
 import { withMemoryNote } from "../out_of_memory.ts";
 import type { ContainerPlan, Problem } from "../plan/plan_containers.ts";
 import { hasSucceeded, shouldStart, type SlotPlan, wasInterrupted } from "../plan/plan_slots.ts";
@@ -61,10 +61,10 @@ interface SlotView extends Pick<Problem, "serving"> {
 }
 
 /** One view per deployment, in the order of the desired state; those being removed come last. */
-export function deploymentViews(held: HeldState, plan: ContainerPlan, facts: SlotFacts): DeploymentView[] {
+export function deploymentViews(desiredState: DesiredState, plan: ContainerPlan, facts: SlotFacts): DeploymentView[] {
   const slots = Map.groupBy(plan.slots, ({ owner }) => owner.deploymentId);
   const views: DeploymentView[] = [];
-  for (const [deploymentId, entry] of held.entries) {
+  for (const [deploymentId, entry] of desiredState.entries) {
     const alone = plan.leftAlone.get(deploymentId);
     const identity = identityOf(entry);
     views.push(
@@ -75,11 +75,11 @@ export function deploymentViews(held: HeldState, plan: ContainerPlan, facts: Slo
   }
   for (const [deploymentId, alone] of plan.leftAlone) {
     // A key that is not a deployment ID cannot have a status.
-    if (held.entries.has(deploymentId) || !accepts(uuid, deploymentId)) continue;
+    if (desiredState.entries.has(deploymentId) || !accepts(uuid, deploymentId)) continue;
     views.push({ deploymentId, phase: "failed", ...alone, containers: [] });
   }
   for (const [deploymentId, removed] of slots) {
-    if (held.entries.has(deploymentId)) continue;
+    if (desiredState.entries.has(deploymentId)) continue;
     views.push({ deploymentId, ...removalView(removed, facts) });
   }
   return views;
@@ -100,13 +100,16 @@ export function withHealth(view: DeploymentView, serving: readonly SlotPlan[], f
 /**
  * The fields that tie a status to its entry. An earlier operator writes no `version`, and goes by the generation alone.
  */
-export function identityOf({ deploymentId, generation, name, revision, values, version }: HeldEntry) {
+export function identityOf({ deploymentId, generation, name, revision, values, version }: DesiredStateEntry) {
   const named = version === undefined ? {} : { version, revision };
   return defined({ deploymentId, name, generation, ...named, values: valuesDigest(values) });
 }
 
 /** The images that a view reports as failing to arrive, now or ahead of a change window. */
-export function missingImages({ containers, download }: DeploymentView, entry: HeldEntry | undefined): string[] {
+export function missingImages(
+  { containers, download }: DeploymentView,
+  entry: DesiredStateEntry | undefined,
+): string[] {
   const failed = containers.filter(({ reason }) => reason === "ImageUnavailable");
   const ahead = download?.state === "failed" ? entry?.next?.images ?? [] : [];
   return [...failed.flatMap(({ image, nextImage }) => nextImage ?? image ?? []), ...ahead.map(({ image }) => image)];
@@ -236,8 +239,8 @@ function pausedOrBusy(state: string): SlotView {
 }
 
 /** The views of a device with Podman disabled: every desired deployment fails with `PodmanDisabled`. */
-export function viewsWithoutEngine(held: HeldState): DeploymentView[] {
-  return [...held.entries.values()].map((entry) => ({
+export function viewsWithoutEngine(desiredState: DesiredState): DeploymentView[] {
+  return [...desiredState.entries.values()].map((entry) => ({
     ...identityOf(entry),
     phase: "failed",
     reason: "PodmanDisabled",

@@ -55,7 +55,7 @@ Deno.test("an agent on a slow link", (t) =>
       await Promise.all([writer.writeEntry(entry), writer.writeGeneration(2)]);
     };
     const untilHeld = (generation: number) =>
-      waitUntil(`generation ${generation}`, () => life.session()?.desired.held.generation === generation, WAIT_MS);
+      waitUntil(`generation ${generation}`, () => life.session()?.desired.current.generation === generation, WAIT_MS);
     /** How many entries arrive while `work` runs. All other traffic together is far smaller than one. */
     const entriesDownloadedBy = async (work: () => Promise<unknown>) => {
       const before = link.receivedBytes;
@@ -92,7 +92,7 @@ Deno.test("an agent on a slow link", (t) =>
         await untilHeld(4);
       };
       assertEquals(await entriesDownloadedBy(change), 2);
-      assertEquals([...life.session()?.desired.held.entries.values() ?? []].map(({ generation }) => generation), [
+      assertEquals([...life.session()?.desired.current.entries.values() ?? []].map(({ generation }) => generation), [
         2,
         2,
       ]);

@@ -209,7 +209,7 @@ Deno.test("an agent takes a complete snapshot before READY, however often it mus
       },
     });
     const session = await fixture.ready(life);
-    assertEquals([broken < 0, session.desired.held.entries.size], [true, 1]);
+    assertEquals([broken < 0, session.desired.current.entries.size], [true, 1]);
     await life.stop();
   }));
 

@@ -115,7 +115,7 @@ async function runAgentWithCut(route: Route, cutBehind: number): Promise<boolean
       const { bus, desired } = await device.ready(life);
       for (const generation of [2, 3]) {
         await change(generation);
-        await waitUntil(`a change after cut ${cutBehind}`, () => desired.held.generation === generation, 30_000);
+        await waitUntil(`a change after cut ${cutBehind}`, () => desired.current.generation === generation, 30_000);
         if (generation === 2) relay.hangUp();
       }
       hasCut = await settle(bus, relay);

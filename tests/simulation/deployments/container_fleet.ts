@@ -5,7 +5,12 @@
  * @module
  */
 import { assert } from "@std/assert";
-import { applySnapshot, type HeldState, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
+import {
+  applySnapshot,
+  type DesiredState,
+  NO_DESIRED_STATE,
+  readSnapshot,
+} from "../../../agent/workloads/desired_state.ts";
 import { type BucketName, BUCKETS, deploymentStatusKey, desiredEntryKey } from "../../../contracts/buckets.ts";
 import { decodeBytes, type Decoder, object, optional } from "../../../contracts/core/codec.ts";
 import { whyUnfit } from "../../../contracts/deployments/device_fitness.ts";
@@ -41,7 +46,7 @@ export function image(name: string): Pick<FleetDeploymentSpec, "podmanV0"> {
 }
 
 interface Host {
-  held: HeldState;
+  desiredState: DesiredState;
   /** What it has run, in order; `-` for a removal. */
   readonly ran: string[];
   startedAtMs: number;
@@ -148,10 +153,11 @@ export class ContainerFleet extends SimulatedFleet {
 
   #tick(id: string, snapshot: ReturnType<typeof readSnapshot>): void {
     const nowMs = this.clock.nowMs();
-    const host: Host = this.#hosts.get(id) ?? { held: NOTHING_HELD, ran: [], startedAtMs: 0, secrets: new Map() };
+    const host: Host = this.#hosts.get(id) ??
+      { desiredState: NO_DESIRED_STATE, ran: [], startedAtMs: 0, secrets: new Map() };
     this.#hosts.set(id, host);
-    host.held = applySnapshot(host.held, snapshot).held;
-    const entry = [...host.held.entries.values()].at(-1);
+    host.desiredState = applySnapshot(host.desiredState, snapshot).desiredState;
+    const entry = [...host.desiredState.entries.values()].at(-1);
     const workload = entry?.workload.kind === "containers" ? entry.workload : undefined;
     const stored = entry && this.#read(BUCKETS.desiredState, desiredEntryKey(id, entry.deploymentId), valuesOnly);
     if (stored !== undefined) host.values = stored.values;

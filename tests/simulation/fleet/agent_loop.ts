@@ -7,7 +7,12 @@
 import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../../agent/config.ts";
 import { Blockers } from "../../../agent/reporting/heartbeat.ts";
 import type { DeploymentView } from "../../../agent/workloads/report/deployment_view.ts";
-import { applySnapshot, type HeldEntry, NOTHING_HELD, readSnapshot } from "../../../agent/workloads/desired_state.ts";
+import {
+  applySnapshot,
+  type DesiredStateEntry,
+  NO_DESIRED_STATE,
+  readSnapshot,
+} from "../../../agent/workloads/desired_state.ts";
 import { NOTHING_KEPT } from "../../../agent/workloads/kept_workloads.ts";
 import { MutationGate } from "../../../agent/workloads/mutation_gate.ts";
 import { plainState } from "../../../agent/workloads/desired/plain_workload.ts";
@@ -81,8 +86,8 @@ export class AgentLoop {
   readonly #statuses = new Map<string, { readonly view: DeploymentView; readonly since: string }>();
   #loop: WorkloadLoop | undefined;
   #processStartedAtMs = 0;
-  #held = NOTHING_HELD;
-  #plain = NOTHING_HELD;
+  #desiredState = NO_DESIRED_STATE;
+  #plain = NO_DESIRED_STATE;
   #kept = NOTHING_KEPT;
 
   constructor(machine: Host, world: Mailbox) {
@@ -131,7 +136,7 @@ export class AgentLoop {
 
   tick(): void {
     // A device that has never had a deployment needs no loop, which keeps the stories of releases quick.
-    if (this.#held === NOTHING_HELD) return;
+    if (this.#desiredState === NO_DESIRED_STATE) return;
     const { harmedSinceMs, runs } = this.#machine;
     for (const kind of DEPLOYMENTS) {
       if (runs[kind] && !this.#podman.has(kind)) runs[kind] = harmedSinceMs[kind] = undefined;
@@ -166,17 +171,21 @@ export class AgentLoop {
   followDesiredState(): void {
     const { id, pace, traits: { isOld } } = this.#machine;
     const values = [...this.#world.inbox(BUCKETS.desiredState, id)].map(([key, value]) => ({ key, value }));
-    if (values.length === 0 && this.#held === NOTHING_HELD) return;
-    const before = this.#held;
-    const { added, changed, held, removed } = applySnapshot(before, readSnapshot(id, values));
-    this.#held = held;
+    if (values.length === 0 && this.#desiredState === NO_DESIRED_STATE) return;
+    const before = this.#desiredState;
+    const { added, changed, desiredState, removed } = applySnapshot(before, readSnapshot(id, values));
+    this.#desiredState = desiredState;
     const hasNews = added.length + changed.length + removed.length > 0;
-    if (!hasNews && held.whole === before.whole && sameJson([...held.entries], [...before.entries])) return;
+    if (!hasNews && desiredState.whole === before.whole && sameJson([...desiredState.entries], [...before.entries])) {
+      return;
+    }
     pace.onChange(this.#world.nowMs());
-    const entries = [...held.entries].map(([token, entry]) => [token, isOld ? asOldAgentReads(entry) : entry] as const);
-    this.#plain = plainState({ ...held, entries: new Map(entries) }, id);
+    const entries = [...desiredState.entries].map(([token, entry]) =>
+      [token, isOld ? asOldAgentReads(entry) : entry] as const
+    );
+    this.#plain = plainState({ ...desiredState, entries: new Map(entries) }, id);
     for (const kind of DEPLOYMENTS) {
-      this.#noteOrder(kind, [...held.entries.values()].findLast(({ name }) => name === RESOURCES[kind].name));
+      this.#noteOrder(kind, [...desiredState.entries.values()].findLast(({ name }) => name === RESOURCES[kind].name));
     }
     this.#loop ??= this.#startLoop();
     this.#loop.wake();
@@ -193,7 +202,7 @@ export class AgentLoop {
       engine: this.#podman,
       exposedBinds: () => Promise.resolve(undefined),
       gate,
-      held: () => this.#plain,
+      desiredState: () => this.#plain,
       readDelivered: (version) => Promise.resolve(this.#world.delivered(id, version)),
       statuses: { show: (views, isWhole) => this.#show(views, isWhole) },
       blockers: new Blockers(),
@@ -217,7 +226,7 @@ export class AgentLoop {
     return loop;
   }
 
-  #noteOrder(kind: Deployment, entry: HeldEntry | undefined): void {
+  #noteOrder(kind: Deployment, entry: DesiredStateEntry | undefined): void {
     if (entry?.workload.kind !== "containers") return void this.#orders.delete(kind);
     const [machine, before, nowMs] = [this.#machine, this.#orders.get(kind), this.#world.nowMs()];
     const content = contentIn(entry.workload.containers[0]?.image ?? "");
@@ -291,7 +300,7 @@ function isSameSpell(before: DeploymentView, view: DeploymentView): boolean {
  * An older agent knows no windows, keeps a container that crashes after its trial, and waits for no migration. Today's
  * agent treats a workload in that way if it has a writable volume and no `rollBack`.
  */
-function asOldAgentReads(entry: HeldEntry): HeldEntry {
+function asOldAgentReads(entry: DesiredStateEntry): DesiredStateEntry {
   const read = defined({ ...entry, rollBack: undefined, startBy: undefined, next: undefined });
   if (entry.workload.kind !== "containers") return read;
   const volumes = [{ type: "named" as const, source: "data", target: "/data" }];
