@@ -8,7 +8,7 @@ import { isFleetError } from "../contracts/core/errors.ts";
 import { groupName, labels } from "../contracts/core/formats.ts";
 import { API_VERSION, RESOURCE_KINDS, type ResourceKind } from "../contracts/resources/resource.ts";
 import { hostNameHint } from "../fleet/devices/search.ts";
-import { kebab } from "../fleet/display/format.ts";
+import { toKebabCase } from "../fleet/display/format.ts";
 import type { Labels } from "../fleet/resources/kind.ts";
 import { KINDS, kindsText, namesOfKind } from "../fleet/kinds/registry.ts";
 import { nearestName } from "../lib/manifest/nearest_name.ts";
@@ -105,7 +105,7 @@ export function parseSpanSeconds(text: string): number | null {
 
 function parsePhase(value: string, phases: readonly string[]): string {
   // A phase is also accepted in camelCase, because that is how a resource's status spells it.
-  if (phases.includes(kebab(value))) return kebab(value);
+  if (phases.includes(toKebabCase(value))) return toKebabCase(value);
   throw new InvalidArgumentError(`Expected one of ${phases.join(", ")}${suggestion(value, phases) || "."}`);
 }
 

@@ -16,7 +16,7 @@ import {
 } from "../../fleet/deployments/device_list.ts";
 import { livenessColumns } from "../../fleet/devices/kind.ts";
 import { type Column, toned } from "../../fleet/display/blocks.ts";
-import { kebab, withDetail } from "../../fleet/display/format.ts";
+import { toKebabCase, withDetail } from "../../fleet/display/format.ts";
 import { reportedValue } from "../../fleet/ports/fleet_access.ts";
 import { devicesInPhase, releaseDeviceColumns } from "../../fleet/releases/device_list.ts";
 import { releaseOutcome, TARGET_STATES } from "../../fleet/releases/release_counts.ts";
@@ -72,7 +72,7 @@ export async function releaseProgress(visit: Visit, release: AgentRelease): Prom
   }
   const endedAt = counts.pending + counts.upgrading === 0 ? activity.progress.at(-1)?.at : undefined;
   return await renderProgress(visit, { ...activity, endedAt, waves: release.status?.rollout?.waves }, {
-    counts: (["targets", ...TARGET_STATES] as const).map((state) => [kebab(state), counts[state]]),
+    counts: (["targets", ...TARGET_STATES] as const).map((state) => [toKebabCase(state), counts[state]]),
     inPhase: (phase) =>
       devicesInPhase(live.devices(), name, phase, {}).map((device) => ({ deviceId: device.metadata.name, device })),
     failure: ({ device: { status } }) => {

@@ -20,7 +20,7 @@ import { isStaged, STAGED } from "../../fleet/kinds/staged.ts";
 import type { ResourceOf, StagedKind, StagedResource } from "../../fleet/ports/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
 import { rolloutsSection } from "../../fleet/rollout/rollout_history.ts";
-import { readRollbackTargets } from "../../fleet/history/way_back.ts";
+import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { actionsFor, APPLY } from "../model/actions.ts";
 import type { Visit } from "../model/visit.ts";

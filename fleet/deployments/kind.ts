@@ -34,7 +34,7 @@ import { canaryAdvice, downloadText, windowAdvice, windowFields } from "../displ
 import { imagesOf } from "../display/images.ts";
 import { commandStep, describeAction, rolloutAction } from "../display/suggestions.ts";
 import { type DeploymentOnDevice, type FleetAccess, reportedValue } from "../ports/fleet_access.ts";
-import { offersUndo } from "../history/way_back.ts";
+import { offersUndo } from "../history/rollback_targets.ts";
 import {
   ageColumn,
   checkPlacementStep,

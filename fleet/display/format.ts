@@ -76,7 +76,7 @@ export function withDetail(text: string, detail: string | undefined): string {
 }
 
 /** `rolledBack` becomes `rolled-back`. */
-export function kebab(name: string): string {
+export function toKebabCase(name: string): string {
   return name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 }
 

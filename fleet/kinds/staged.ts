@@ -10,7 +10,7 @@ import { deploymentProgress, describeDeploymentProgress } from "../deployments/k
 import { deploymentChange } from "../deployments/staged_deployment.ts";
 import { causeAdvice } from "../devices/workload_advice.ts";
 import type { FleetAccess, History } from "../ports/fleet_access.ts";
-import { offersUndo } from "../history/way_back.ts";
+import { offersUndo } from "../history/rollback_targets.ts";
 import { type Description, withoutRepeats } from "../resources/kind.ts";
 import { describeReleaseProgress, pendingCount, releaseProgress } from "../releases/kind.ts";
 import { releaseChange } from "../releases/staged_release.ts";

@@ -7,11 +7,11 @@ import { isTerminalPhase } from "../../contracts/releases/agent_upgrade.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { labelsMatch } from "../../contracts/resources/placement.ts";
 import { type Cell, type Column, type Tone, toned } from "../display/blocks.ts";
-import { ageOf, joined, kebab } from "../display/format.ts";
+import { ageOf, joined, toKebabCase } from "../display/format.ts";
 import { type Labels, phaseTone } from "../resources/kind.ts";
 import { FAILING_STATES, failureOf, needsNewerUpdater, TARGET_STATES, targetState } from "./release_counts.ts";
 
-export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(kebab), "updater-too-old"];
+export const RELEASE_PHASE_NAMES = ["targets", ...TARGET_STATES.map(toKebabCase), "updater-too-old"];
 
 export function releaseDeviceColumns(name: string) {
   return <T extends { readonly device: Device }>(liveness: Column<T>[], nowMs: number): Column<T>[] => [
@@ -40,7 +40,7 @@ export function devicesInPhase(devices: readonly Device[], release: string, phas
 /** The count that a device belongs to. The operator uses the same function, so a list always matches its count. */
 function countedAs({ status }: Device): string | undefined {
   const state = status && targetState(status);
-  return state && kebab(state);
+  return state && toKebabCase(state);
 }
 
 /**

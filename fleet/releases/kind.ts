@@ -24,12 +24,12 @@ import {
   tableBlock,
   toned,
 } from "../display/blocks.ts";
-import { byteSize, counted, joined, kebab } from "../display/format.ts";
+import { byteSize, counted, joined, toKebabCase } from "../display/format.ts";
 import { stateCell } from "../display/rollout_state.ts";
 import { awaitedBy, WAITING_FOR_COLUMN, waitingText } from "../display/waiting_text.ts";
 import { commandStep, describeAction, rolloutAction, type Step } from "../display/suggestions.ts";
 import type { FleetAccess } from "../ports/fleet_access.ts";
-import { offersUndo } from "../history/way_back.ts";
+import { offersUndo } from "../history/rollback_targets.ts";
 import {
   ageColumn,
   BREAK_TIE_STEP,
@@ -169,7 +169,7 @@ export function pendingCount(status: AgentReleaseStatus): number {
 
 /** Lists the counts that need attention, such as `1 failed, 2 rolled-back`. */
 export function problemText(status: Pick<AgentReleaseStatus, (typeof PROBLEMS)[number]>): string | undefined {
-  return joined(PROBLEMS.filter((name) => status[name] > 0).map((name) => `${status[name]} ${kebab(name)}`));
+  return joined(PROBLEMS.filter((name) => status[name] > 0).map((name) => `${status[name]} ${toKebabCase(name)}`));
 }
 
 /** Lists how many targets run each updater version, such as `1.5.0 on 40, 1.4.0 on 2`. */
@@ -209,7 +209,7 @@ async function describe(release: AgentRelease, nowMs: number, fleet: FleetAccess
     ["current", status.current, "good"],
     ["upgrading", status.upgrading, "busy"],
     ["pending", pendingCount(status), "busy"],
-    ...PROBLEMS.map((name): Count => [kebab(name), status[name], "bad"]),
+    ...PROBLEMS.map((name): Count => [toKebabCase(name), status[name], "bad"]),
   ];
   return {
     data: { release, state: releaseState(release), ...replaced && { replaced } },
@@ -295,7 +295,10 @@ function failureAdvice(name: string, status: AgentReleaseStatus, hasStopped: boo
     !status[count] ? [] : [{
       code,
       problem: `${counted(status[count], "device")} ${what}`,
-      steps: [commandStep("list them", shell`fleetctl release devices ${name} --phase ${kebab(count)}`), ...steps],
+      steps: [
+        commandStep("list them", shell`fleetctl release devices ${name} --phase ${toKebabCase(count)}`),
+        ...steps,
+      ],
     }];
   const fixAndRetry = [
     commandStep("find the cause", describeAction("device")),

@@ -131,19 +131,19 @@ export function withValue(secret: StoredSecret, fresh: Version, good: ReadonlySe
  * Returns the record of a secret after its deletion. `versionKey` is dropped along with the values, so that no later
  * value gets a version that counts as removed.
  */
-export function deleted({ versionKey: _key, ...secret }: StoredSecret, stamp: SecretStamp): StoredSecret {
+export function markDeleted({ versionKey: _key, ...secret }: StoredSecret, stamp: SecretStamp): StoredSecret {
   return { ...secret, versions: [], removal: { ...stamp, versions: secret.versions.map(({ version }) => version) } };
 }
 
 /** Rolls back to the last stable value, or else to the previous value. Later values are forgotten. */
-export function undone(
+export function rollBackSecret(
   secret: StoredSecret,
   good: ReadonlySet<string>,
   stamp: SecretStamp,
 ): StoredSecret {
   const [latest, ...earlier] = secret.versions;
   const [target, ...rest] = earlier.slice(Math.max(0, earlier.findIndex(({ version }) => good.has(version))));
-  if (target === undefined) return defined({ ...deleted(secret, stamp), undone: latest?.version });
+  if (target === undefined) return defined({ ...markDeleted(secret, stamp), undone: latest?.version });
   return {
     ...secret,
     versions: [{ version: target.version, value: target.value, ...stamp, isRestored: true }, ...rest],

@@ -16,7 +16,7 @@ import { overdueLiveness, staleAtMs } from "../liveness/liveness.ts";
 import { isReportOutdated } from "../devices/sections.ts";
 import { type FleetAccess } from "../ports/fleet_access.ts";
 import { explainChanges } from "../history/changes.ts";
-import { mayBeAtFault, offersUndo } from "../history/way_back.ts";
+import { mayBeAtFault, offersUndo } from "../history/rollback_targets.ts";
 import { STAGED } from "../kinds/staged.ts";
 import { lateFromMs } from "../tasks/run_record.ts";
 import { hasOperatorCapability, isUnseenReboot } from "../resources/old_operator.ts";

@@ -8,7 +8,7 @@ import type { FleetDeployment } from "../../contracts/deployments/fleet_deployme
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import { deploymentState } from "../deployments/kind.ts";
-import { counted, kebab } from "../display/format.ts";
+import { counted, toKebabCase } from "../display/format.ts";
 import { devicesAction, hint, rolloutAction, type SuggestedAction } from "../display/suggestions.ts";
 import { failureLogsAction } from "../devices/logs_command.ts";
 import { problemText } from "../releases/kind.ts";
@@ -99,7 +99,7 @@ function* releaseFailures(release: AgentRelease, view: FleetView, nowMs: number)
     why,
     since: instantOf(failed.firstMs) ?? conditionOf(release, "Degraded")?.lastTransitionTime,
     ...suggestWithNext(
-      urgent ? rolloutAction("release", "pause", name) : devicesAction("release", name, kebab(worst)),
+      urgent ? rolloutAction("release", "pause", name) : devicesAction("release", name, toKebabCase(worst)),
       hint`${spreading}; failed ones are not retried automatically${remedyHint(release, view)}`,
     ),
   };

@@ -13,7 +13,7 @@ import type { StagedKind } from "../../fleet/ports/resource_store.ts";
 import { changesSection, explainChanges } from "../../fleet/history/changes.ts";
 import { contentText, isSameVersion } from "../../fleet/history/content.ts";
 import { restartsSection } from "../../fleet/history/restarts.ts";
-import { readRollbackTargets } from "../../fleet/history/way_back.ts";
+import { readRollbackTargets } from "../../fleet/history/rollback_targets.ts";
 import { rolloutsSection } from "../../fleet/rollout/rollout_history.ts";
 import { TICK_COLUMNS, tickOutcomes } from "../../fleet/schedules/past_ticks.ts";
 import { printableJson } from "../../lib/printable.ts";

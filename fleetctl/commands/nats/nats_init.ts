@@ -6,7 +6,7 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { join, resolve } from "node:path";
 import { isFleetError } from "../../../contracts/core/errors.ts";
-import { kebab } from "../../../fleet/display/format.ts";
+import { toKebabCase } from "../../../fleet/display/format.ts";
 import { readServedSettings, type ServedSettings } from "../../nats/served.ts";
 import { NatsBus } from "../../../lib/bus/client/nats_bus.ts";
 import { decodeWrittenText } from "../../../lib/config/written_text.ts";
@@ -284,7 +284,7 @@ async function planOf(folder: Folder, options: InitOptions, served: ServedSettin
     return planDecoder({ ...merged, ...paths, earlierHosts: earlierHosts.length > 0 ? earlierHosts : undefined }, "");
   } catch (error) {
     if (!isFleetError(error)) throw error;
-    throw inputError(error.message.replace(/^(\w+)(?:\[\d+\])?/, (_all, field) => `--${kebab(field)}`));
+    throw inputError(error.message.replace(/^(\w+)(?:\[\d+\])?/, (_all, field) => `--${toKebabCase(field)}`));
   }
 }
 

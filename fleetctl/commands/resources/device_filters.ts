@@ -18,7 +18,7 @@ import {
 } from "../../../fleet/devices/packages.ts";
 import { isUnpatchedSince } from "../../../fleet/devices/patching.ts";
 import { deviceSearch, imageUsers } from "../../../fleet/devices/search.ts";
-import { counted, kebab } from "../../../fleet/display/format.ts";
+import { counted, toKebabCase } from "../../../fleet/display/format.ts";
 import { collectGroups, decodeArgument, parseSpanSeconds } from "../../arguments.ts";
 import { note, withProgress } from "../../render/terminal.ts";
 import type { CommandContext } from "../../runner.ts";
@@ -94,7 +94,7 @@ function parseSpanMs(text: string): number {
 /** The flag of the first filter that is set. */
 export function firstDeviceFilter(filters: DeviceFilters): string | undefined {
   const name = FILTERS.find((name) => filters[name] !== undefined);
-  return name && `--${kebab(name)}`;
+  return name && `--${toKebabCase(name)}`;
 }
 
 /** Returns a predicate for the filters that need only the Device resource. Only these filters work in a watch. */

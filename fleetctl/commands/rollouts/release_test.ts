@@ -2,7 +2,7 @@ import { assertEquals, assertMatch, assertRejects, assertStringIncludes } from "
 import { type Device, type DeviceStatus, LIVENESS } from "../../../contracts/membership/device_resource.ts";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { API_VERSION } from "../../../contracts/resources/resource.ts";
-import { kebab } from "../../../fleet/display/format.ts";
+import { toKebabCase } from "../../../fleet/display/format.ts";
 import { DESIRED_REASONS } from "../../../fleet/releases/attempt.ts";
 import { devicesInPhase, RELEASE_PHASE_NAMES } from "../../../fleet/releases/device_list.ts";
 import { ReleaseCounts, TARGET_STATES } from "../../../fleet/releases/release_counts.ts";
@@ -144,7 +144,7 @@ Deno.test("the list behind a count matches the operator's count for any devices"
   for (const release of ["a", "b", "c"]) {
     const expected = counts.countsOf(release);
     for (const phase of RELEASE_PHASE_NAMES) {
-      const state = TARGET_STATES.find((candidate) => kebab(candidate) === phase);
+      const state = TARGET_STATES.find((candidate) => toKebabCase(candidate) === phase);
       const other = phase === "targets" ? expected.targets : counts.updatersOf(release).updaterTooOld ?? 0;
       const count = state === undefined ? other : expected[state];
       assertEquals(devicesInPhase(devices, release, phase, {}).length, count, `seed ${seed}, ${release}, ${phase}`);
@@ -153,7 +153,10 @@ Deno.test("the list behind a count matches the operator's count for any devices"
 });
 
 Deno.test("every count has a list, and every list a count", () => {
-  assertEquals([...RELEASE_PHASE_NAMES].sort(), ["targets", "updater-too-old", ...TARGET_STATES.map(kebab)].sort());
+  assertEquals(
+    [...RELEASE_PHASE_NAMES].sort(),
+    ["targets", "updater-too-old", ...TARGET_STATES.map(toKebabCase)].sort(),
+  );
 });
 
 Deno.test("release devices shows a device's error only under the release that caused it", async () => {

@@ -14,7 +14,7 @@ import { type Column, numberColumn, optional } from "../../../fleet/display/bloc
 import { ageOf } from "../../../fleet/display/format.ts";
 import { holdRule } from "../../../fleet/rollout/holds.ts";
 import { secretText, withoutValues } from "../../../fleet/secrets/catalog.ts";
-import { deleted, undone } from "../../../fleet/secrets/secret_store.ts";
+import { markDeleted, rollBackSecret } from "../../../fleet/secrets/secret_store.ts";
 import { printableJson } from "../../../lib/printable.ts";
 import { decodeArgument, outputOption, type OutputOptions } from "../../arguments.ts";
 import { addChangeOptions, type ChangeOptions, confirmChange, requireConfirmation } from "../../changes/question.ts";
@@ -187,7 +187,7 @@ async function undoCommand(options: Change, context: CommandContext, signal: Abo
   const { secrets } = context.fleet;
   const { replace, secret } = await secrets.open(options.ref);
   if (secret.versions.length === 0) return await reportNotSet(options.ref, context);
-  const next = undone(secret, await secrets.goodVersions(), stampOf(context));
+  const next = rollBackSecret(secret, await secrets.goodVersions(), stampOf(context));
   if (next.versions.length === 0) {
     const text = `the ${secretText(options.ref)} has no earlier value, so this undo removes it, also from the devices`;
     await note(context.terminal, `warning: ${text}`);
@@ -198,7 +198,7 @@ async function undoCommand(options: Change, context: CommandContext, signal: Abo
 async function deleteCommand(options: Change, context: CommandContext, signal: AbortSignal): Promise<ExitCode> {
   const { replace, secret } = await context.fleet.secrets.open(options.ref);
   if (secret.versions.length === 0) return await reportNotSet(options.ref, context);
-  return await review("delete", deleted(secret, stampOf(context)), replace, options, context, signal);
+  return await review("delete", markDeleted(secret, stampOf(context)), replace, options, context, signal);
 }
 
 async function reportNotSet(ref: SecretRef, { terminal }: CommandContext): Promise<ExitCode> {

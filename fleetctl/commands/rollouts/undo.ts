@@ -22,7 +22,7 @@ import {
   versionOf,
 } from "../../../fleet/history/content.ts";
 import { STAGED } from "../../../fleet/kinds/staged.ts";
-import { readRollbackTargets, type RollbackTarget, rollbackTargetOf } from "../../../fleet/history/way_back.ts";
+import { readRollbackTargets, type RollbackTarget, rollbackTargetOf } from "../../../fleet/history/rollback_targets.ts";
 import type { StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
 import { explainChanges } from "../../../fleet/history/changes.ts";
 import { isPlacedOn, isSamePlacement } from "../../../fleet/resources/placement.ts";

@@ -5,7 +5,7 @@ import { GOOD_WORKLOADS_PREFIX } from "../../../contracts/deployments/deployment
 import { rolloutHistoryKey, type RolloutHistoryRecord } from "../../../contracts/history/history_records.ts";
 import { STABLE_VERSIONS_PREFIX } from "../../../contracts/history/stable_versions.ts";
 import { contentOf, versionOf } from "../../../fleet/history/content.ts";
-import { offersUndo } from "../../../fleet/history/way_back.ts";
+import { offersUndo } from "../../../fleet/history/rollback_targets.ts";
 import type { StagedKind, StagedResource } from "../../../fleet/ports/resource_store.ts";
 import { recordOf } from "../../../fleet/rollout/rollout_history.ts";
 import { Tally } from "../../../fleet/rollout/tally.ts";
