@@ -60,8 +60,8 @@ export const NOTHING_ADOPTED: Adopted = {
 };
 
 /**
- * Returns the adopted settings after a server move. A withdrawal drops only what the move replaces. If the move has no
- * CA, the device keeps trusting the same CAs.
+ * Returns the adopted settings after a server move. The move's addresses and CAs are added to the existing ones, or
+ * replace them if `withdraw` is set. If the move lists no CAs, the device keeps trusting the same CAs.
  */
 export function afterMove(
   before: Adopted,

@@ -153,7 +153,8 @@ function lostTransaction(
 ): AgentRejection | undefined {
   const { transaction } = updater ?? {};
   if (transaction === undefined || published === null || identityOf(published) !== identity) return undefined;
-  // The record left by repairing a corrupt journal does not know earlier attempts either.
+  // An updater that still has a transaction has not lost its journal. The exception is the placeholder transaction that
+  // the repair of a corrupt journal leaves behind.
   if (transaction !== null && transaction.status.reason !== JOURNAL_CORRUPT) return undefined;
   if (published.phase === "preparing") return undefined;
   const error = `the updater no longer knows this attempt, which was ${published.phase}`;
@@ -330,7 +331,10 @@ function publishedIsNewer(published: AgentUpgradeStatus, status: AgentUpgradeSta
   return Date.parse(published.startedAt) > Date.parse(status.startedAt);
 }
 
-/** Fails an announced attempt that is neither running nor wanted, because nothing else will ever finish it. */
+/**
+ * Marks an unfinished status in NATS as failed if its attempt is neither running nor requested any more. Otherwise the
+ * upgrade would appear to be in progress for ever.
+ */
 function endLeftover({ forwarding, intent, nowMs, published }: MirrorFacts): MirrorDecision {
   const identity = published === null ? null : identityOf(published);
   if (published === null || isTerminalPhase(published.phase) || identity === forwarding || identity === intent) {

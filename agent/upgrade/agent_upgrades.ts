@@ -99,13 +99,14 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
 
   override onUpdaterIdle(): void {
     super.onUpdaterIdle();
-    // An intent may have arrived during the transaction without the informer seeing it, so the intents are listed
-    // again.
+    // The NATS watch may have missed an upgrade request that arrived while the updater was busy, so the next pass reads
+    // the request's key directly.
     this.#mustRefresh = true;
   }
 
   /**
-   * Publishes the updater's transaction, unless NATS already has it or something newer.
+   * Publishes the updater's latest agent upgrade as the device's upgrade status, unless NATS already has that status or
+   * a newer one.
    *
    * @returns false on a write conflict
    * @throws {FleetError} `E_BUS_*`
@@ -145,7 +146,8 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
       this.#request = null;
       wake();
     }
-    // The updater's `state` may have been read before this answer came, so nothing is decided until the next pass.
+    // `state` may have been read before the updater answered the upgrade request, and so be out of date. Returning
+    // false postpones all decisions to the next pass, which reads the state again.
     return false;
   }
 
@@ -181,7 +183,8 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
       this.postpone(intent, answer);
       return true;
     }
-    // The status key belongs to the active transaction until that ends.
+    // A device has only one agent upgrade status in NATS, which must keep showing a running upgrade. So this answer is
+    // published only once the updater is known to be idle.
     if (state === null || state.busy) return false;
     if (answer.kind === "reject") return await this.reject(intent, answer.rejection);
     if (!await this.status.write(replayedStatus(intent, answer.outcome, this.#author()))) return false;
@@ -199,7 +202,8 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
     // Disk space is measured only if it can change the decision.
     const decision = decideIntent(intent, { ...facts, freeBytes: null });
     if (decision.kind !== "forward") return decision;
-    // This agent is not READY. Whatever it waits for would also fail the new agent, and the release would be blamed.
+    // Defer the upgrade until this agent has finished starting. Whatever holds it up, such as a broken Podman, would
+    // also hold up the new agent, and a good release would be reported as failed.
     if (!this.isReady) return DEFERRALS.notReady;
     const free = await space.freeFor(decision.intent.attempt);
     return decideIntent(intent, { ...facts, freeBytes: free });
@@ -289,7 +293,7 @@ export class InstallSpace {
       }
       return this.#read?.sha256 === artifact.sha256;
     } catch (error) {
-      // An unreadable binary has to be written again.
+      // A binary that cannot be read counts as not installed, because the updater has to write it again.
       if (!isFleetError(error)) throw error;
       return false;
     }

@@ -88,9 +88,10 @@ export class IntentCache<I extends IntentHeader> {
   async refresh(key: string): Promise<void> {
     const before = this.#events;
     const entry = await (await this.#source.bind()).get(key);
-    // Whatever the informer delivered meanwhile is at least as new.
+    // If the NATS watch delivered an update during the read, that update is at least as new, so `entry` is dropped.
     if (this.#events !== before) return;
-    // The answer may come from a replica that lags, and only a new listing would deliver the intent again.
+    // An entry that is missing, or older than the cached one, may come from a lagging NATS replica. The watch would not
+    // send the newer entry a second time, so all keys are listed again.
     if ((entry?.revision ?? 0) < (this.#intents.get(key)?.revision ?? 0)) this.informer.relist();
     if (entry === null) this.#delete(key);
     else this.#put(entry);

@@ -20,8 +20,8 @@ import { IntentCache, type IntentCacheOptions, type IntentHeader, type IntentSou
 import { type Deferral, DEFERRALS, type UpdaterClient, type UpdaterMonitor } from "./updater_client.ts";
 
 /**
- * How many times longer the poll interval is while the updater announces its changes. That leaves one poll a minute,
- * for faults that are not announced.
+ * The factor by which the poll interval grows while the updater notifies the agent of state changes. The agent still
+ * polls once a minute, to catch faults that cause no notification.
  */
 const REST_FACTOR = 12;
 

@@ -44,16 +44,16 @@ function reject(
 }
 
 /**
- * The boot that the reboot must end. After a restore, the operator may write the intent again with a later boot ID, so
- * the boot ID in a surviving status wins.
+ * The device's boot ID before the requested reboot. The ID in the published status is preferred, because after a
+ * restore from backup the operator may write the request again with a later boot ID.
  */
 function bootToEnd(attempt: RebootAttempt, published: SystemUpgradeStatus | null): string {
   return published?.summary?.bootIdBefore ?? attempt.bootId;
 }
 
 /**
- * Whether the device has booted since the attempt was created. If the intent names another boot, the current boot may
- * be the requested one, so a close call counts as yes, to avoid a second reboot.
+ * Whether the device has booted since the reboot was requested. `bootedAtMs` is only an estimate. If the boot ID
+ * differs from the one in the request, a boot that seems slightly too early also counts, to avoid rebooting twice.
  */
 function hasBootedSince(attempt: RebootAttempt, bootId: string, bootedAtMs: number): boolean {
   const doubtMs = attempt.bootId === bootId ? 0 : BOOT_TIME_ERROR_MS;
@@ -87,7 +87,8 @@ export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): Reboot
   if (!goesByUptime && bootToEnd(attempt, published) !== bootId) return { kind: "booted" };
   const accepted = progressAtUpdater(attempt.attemptId, updater);
   if (accepted !== undefined) return accepted;
-  // The shutdown may stop the updater before the agent.
+  // The status already reads `rebooting`, so the updater may be unreachable because the shutdown has begun. Wait,
+  // rather than report the reboot as expired.
   if (updater === null && published !== null) return DEFERRALS.unavailable;
   if (clockSkewMs === null) return defer("ClockInsane", "the server's time is unknown");
   const serverMs = nowMs - clockSkewMs;
@@ -114,7 +115,7 @@ export function decideWithoutIntent(
   { bootId, updater }: Pick<RebootFacts, "bootId" | "updater">,
 ): RebootProgress {
   if (bootId !== UNKNOWN_BOOT && published.summary?.bootIdBefore !== bootId) return { kind: "booted" };
-  // The shutdown may stop the updater before the agent.
+  // An unreachable updater is no sign that the reboot failed, because the shutdown may stop it before the agent.
   if (updater === null) return { kind: "rebooting" };
   return progressAtUpdater(published.attemptId, updater) ??
     reject("Withdrawn", "the intent was lost or withdrawn, and the device was not rebooted");
@@ -144,8 +145,9 @@ export function rebootingStatus(
 }
 
 /**
- * Builds the status of a successful reboot. A success is published only after its heartbeat, and has no
- * `firstHeartbeat`: an older operator would take that for a system upgrade, and mark the device as patched.
+ * Builds the status of a successful reboot, which is published only after the device has sent a heartbeat. It omits
+ * `firstHeartbeat`, because older operator versions would then mistake the reboot for a system upgrade, and mark the
+ * device as patched.
  */
 export function rebootedStatus(rebooting: SystemUpgradeStatus, { bootId, nowMs }: Moment): SystemUpgradeStatus {
   const summary = { ...rebooting.summary, bootIdAfter: bootId };

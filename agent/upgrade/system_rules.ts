@@ -145,7 +145,8 @@ function decideByUpdater(intent: ValidSystemIntent, facts: SystemIntentFacts): S
   if (updater.busy) return DEFERRALS.busy;
   if (updater.quarantined) return DEFERRALS.quarantined;
   if (updater.hold !== undefined) return DEFERRALS.onHold;
-  // Drift needs no check here: `expiry` goes by the server's clock, and the updater guards its own ledger.
+  // Only a clock that was never set defers the upgrade here. A clock that has drifted does not, because `expiry` uses
+  // the server's time, and the updater checks the clock itself before it accepts an upgrade.
   const clock = clockDeferral(facts.nowMs);
   if (clock !== undefined) return clock;
   const low = ([

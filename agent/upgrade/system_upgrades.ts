@@ -98,7 +98,8 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     const status = state?.systemUpgrade;
     const wanted = new Set([status?.runId, this.#rebootRunId, ...this.intents.all.map(({ identity }) => identity)]);
     for (const runId of this.#runs.keys()) if (!wanted.has(runId)) this.#runs.delete(runId);
-    // Cleared first, so that a write that keeps failing is retried at the idle rate.
+    // `#isFollowing` makes the loop poll quickly. It is cleared before the write to NATS, so that a write that keeps
+    // throwing is retried at the slower, idle rate.
     this.#isFollowing = false;
     if (status !== undefined) this.#isFollowing = !await this.#mirror(status);
     if (this.intents.informer.hasSynced) await this.#endRebootWithoutIntent(state);
@@ -138,7 +139,8 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   }
 
   async #publishSuccess(run: Run, status: SystemUpgradeStatus): Promise<void> {
-    // As after a system upgrade: if a canary's Podman does not come back, the other devices must not start.
+    // A reboot is reported as successful only once the agent has finished starting. If Podman does not come back on a
+    // canary, the other devices must not reboot.
     if (!this.isReady) return;
     const isHeard = this.#heartbeatAfterSuccess(run) !== null;
     const isPublished = isHeard && await this.#write(status);
@@ -153,7 +155,8 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   async #mirror(status: SystemUpgradeStatus): Promise<boolean> {
     const { clock, deviceId, log } = this.#options;
     if (status.deviceId !== deviceId) {
-      // The disk was cloned or the device renamed.
+      // The updater recorded this upgrade under another device ID, because the disk was cloned or the device was
+      // renamed. It is not published as this device's status.
       log.state("system-mirror", "the ledger belongs to another device", { deviceId: status.deviceId }, "error");
       return true;
     }
@@ -205,7 +208,8 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     // Clock skew and disk space are measured only if they can change the decision.
     const decision = decideSystemIntent(intent, { ...facts, clockSkewMs: null, freeBytes: { usr: null, var: null } });
     if (decision.kind === "answered" && published !== null) {
-      // The success of an earlier run is no longer mirrored from the ledger, but it still needs its first heartbeat.
+      // A successful upgrade's status must also record the first heartbeat after the upgrade. `#mirror` adds that only
+      // for the updater's latest upgrade, so it is added here for earlier ones.
       const firstHeartbeat = this.#firstHeartbeat(run, published);
       if (firstHeartbeat !== null) await run.status.write({ ...published, firstHeartbeat });
       if (this.#awaitsHeartbeat(await run.status.read())) this.#isFollowing = true;
@@ -229,8 +233,8 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     if (decision.kind === "defer") decision = decideReboot(attempt, { ...facts, clockSkewMs: await bus.clockSkewMs() });
     switch (decision.kind) {
       case "forward": {
-        // If the intent names another boot, the status must be written first: nothing else would tell the agent after
-        // the reboot that the reboot has happened.
+        // The agent recognizes a finished reboot by a changed boot ID. If the request does not hold the current boot
+        // ID, that ID must be saved in the status before the device reboots.
         const isRecorded = attempt.bootId === bootId || published !== null ||
           await this.#write(rebootingStatus(attempt, facts));
         if (!isRecorded) this.#isFollowing = true;
@@ -324,8 +328,8 @@ function isRebootAttempt(attempt: TaskAttempt): attempt is RebootAttempt {
 }
 
 /**
- * Describes where a device's system upgrade and reboot intents are stored. A device has one intent key per run.
- * Metering orders use the same bucket, so they need no watch of their own.
+ * Describes where a device's requests for system upgrades and reboots are stored: one NATS key per run. The same bucket
+ * tells the agent whether its link is metered, so `metering` shares this watch.
  */
 export function systemIntentSource(
   deviceId: string,

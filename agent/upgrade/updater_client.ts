@@ -78,7 +78,10 @@ function refusalError({ code, message }: UpdaterRefusal): FleetError {
  * @param agentVersion Sent with each attempt, to tell the updater which version is READY
  */
 export function updaterClient(exchange: Exchange, agentVersion?: string): UpdaterClient {
-  /** The last state exactly as received, since a newer updater may have added fields that count in its digest. */
+  /**
+   * The updater's last state, exactly as received. `untilChange` sends its digest for the updater to compare, so the
+   * fields that only a newer updater knows must be kept.
+   */
   let known: unknown = null;
   let machine: MachineReadings | undefined;
   return {
@@ -121,7 +124,10 @@ export function updaterClient(exchange: Exchange, agentVersion?: string): Update
   };
 }
 
-/** Whether the updater has yet to commit this agent. An updater that does not answer is activating nothing. */
+/**
+ * Whether this agent was started by an upgrade that the updater may still roll back. False if the updater does not
+ * answer.
+ */
 export async function isCandidate(client: Pick<UpdaterClient, "status">, signal: AbortSignal): Promise<boolean> {
   try {
     return (await client.status(SOCKET_STATUS_TIMEOUT_MS, signal)).transaction?.phase === "activating";
@@ -156,8 +162,8 @@ export class UpdaterMonitor {
   }
 
   /**
-   * The updater's version and capabilities, for the device info. Undefined once the updater has been unreachable for
-   * `awayAfterMs`.
+   * The updater's version and capabilities, which the agent reports to the control plane. Undefined once the updater
+   * has been unreachable for `awayAfterMs`.
    */
   get summary(): UpdaterSummary | undefined {
     return this.#summary;

@@ -1,6 +1,7 @@
 /**
- * What the device should run, and how a snapshot changes that. A snapshot whose generation is missing or does not match
- * its entries can add and change but never remove: a lost or restored bucket must not stop workloads.
+ * What the device should run, and how a snapshot of its NATS keys updates that. The operator also writes a generation
+ * document, with a counter and the number of entries. If that document is missing or does not match, the snapshot can
+ * add and change deployments but never remove them: a lost or restored bucket must not stop workloads.
  *
  * @module
  */
@@ -105,7 +106,7 @@ function generationIn(value: SnapshotValue | undefined): DesiredSnapshot["genera
   try {
     return desiredGeneration(parseJson(value.value, { maxBytes: DESIRED_STATE_MAX_BYTES }), "");
   } catch {
-    // Treated as missing, so nothing is removed.
+    // An unreadable generation is treated as missing, which keeps this snapshot from removing any deployment.
     return null;
   }
 }

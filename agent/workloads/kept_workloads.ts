@@ -38,8 +38,8 @@ import { FETCHED_IMAGES_MAX } from "../config.ts";
 /** Maximum length of a container's key or digests in `workloads.json`, in characters. */
 const PLACE_TEXT_MAX_CHARS = 1_024;
 /**
- * Maximum size of `workloads.json`, in bytes: as many images and refused containers as there may be, with their longest
- * texts.
+ * The maximum size of `workloads.json`, in bytes. It fits the maximum number of images and rolled-back containers, with
+ * every text at its maximum length.
  */
 const KEPT_WORKLOADS_MAX_BYTES = 4 * 1_024 * 1_024;
 
@@ -49,7 +49,7 @@ const slotText = text({ what: "text", maxChars: PLACE_TEXT_MAX_CHARS });
 
 /** A replacement that was rolled back. */
 const keptRollback = object({
-  /** The slot's key. */
+  /** Identifies the container, as `<deployment UUID>/<container>`. */
   place: slotText,
   /** Digests of the container that was tried. */
   wish: slotText,
@@ -78,9 +78,9 @@ const unfitImage = object({
 });
 export type UnfitImage = Decoded<typeof unfitImage>;
 
-/** An anonymous volume that a slot's containers have had. */
+/** An anonymous volume of a container, remembered so that the container's replacement inherits it. */
 export const keptVolume = object({
-  /** The slot's key. */
+  /** Identifies the container that the volume belongs to, as `<deployment UUID>/<container>`. */
   slot: text({ what: "text", maxChars: 128 }),
   /** The deployment's name. Absent if an older agent saved the volume. */
   deployment: optional(resourceName),
@@ -91,12 +91,16 @@ export const keptVolume = object({
    * it.
    */
   isSpared: optional(flag),
-  /** How much longer a spared volume is kept. Whole hours limit the writes to the disk. */
+  /**
+   * The hours left until the volume of a removed deployment is deleted. Counting whole hours limits writes to the disk.
+   */
   leftHours: optional(integer(0)),
 });
 export type KeptVolume = Decoded<typeof keptVolume>;
 
-/** Maximum number of remembered volumes. By default, Podman has no locks for more volumes. */
+/**
+ * The maximum number of remembered volumes. Podman needs a lock for each volume, and has this many locks by default.
+ */
 export const KEPT_VOLUMES_MAX = 2_048;
 
 /**
@@ -117,7 +121,9 @@ export type EndedJob = Decoded<typeof endedJob>;
 const keptRestarts = object({
   id: slotText,
   total: integer(1),
-  /** Podman's count at that time, and the run that it belongs to. */
+  /**
+   * Podman's own restart count when the agent stopped. `startedAtS` is the container's last start time at that moment.
+   */
   restarts: integer(0),
   startedAtS: integer(0),
 });
@@ -142,8 +148,9 @@ const keptWorkload = object({
   revision: integer(1),
   rollBack: flag,
   /**
-   * Set if the manifest itself says `rollBack: false`, so that a trial waits for a migration. A writable volume is not
-   * enough, because a bad version would then keep most applications down for an hour.
+   * Whether the workload's trial waits for a data migration to finish. Set only if the manifest explicitly says
+   * `rollBack: false`. Inferring it from a writable volume would let a bad version keep most applications down for an
+   * hour.
    */
   awaitsMigration: optional(flag),
   containers: list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1),
@@ -175,7 +182,7 @@ const deploymentRecord = object({
      */
     stopped: list(slotText, STOPPED_MAX),
   })),
-  /** Set while repeated crashes would roll `current` back. */
+  /** Set during the period after a change in which the agent rolls `current` back if it crashes repeatedly. */
   watch: optional(object({
     /** When the watch ends, on the monotonic clock. The file stores the remaining time instead. */
     endsMs: integer(0),
@@ -190,8 +197,8 @@ const deploymentRecord = object({
     revision: slotText,
     error: detail,
     /**
-     * A newer change that had arrived, but not begun, when the rollback was decided. It waits for the rollback; a later
-     * change does not.
+     * Identifies a newer workload that had arrived, but not been applied, when the agent decided to roll back. That
+     * workload waits until the rollback is done. A workload that arrives after the decision does not wait.
      */
     pending: optional(slotText),
   })),
@@ -208,7 +215,9 @@ const deploymentRecords: Decoder<DeploymentRecord[]> = (value, path) =>
 
 /** Room for the records in `workloads.json`, in bytes. */
 const RECORDS_MAX_BYTES = KEPT_WORKLOADS_MAX_BYTES / 2;
-/** The remaining time of a watch is saved in steps of this many ms, to limit writes to the disk. */
+/**
+ * The time left in which crashes cause a rollback is saved as a multiple of this many ms, to limit writes to the disk.
+ */
 const WATCH_STEP_MS = 60_000;
 
 /** The records as they are saved: as many as fit. */

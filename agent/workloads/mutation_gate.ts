@@ -1,5 +1,5 @@
 /**
- * Admits workload mutations only while the agent is READY and not draining.
+ * Allows changes to containers ("mutations") only after the agent has finished starting, and until it begins to stop.
  *
  * @module
  */

@@ -33,13 +33,20 @@ import {
 const CONTAINER_LOOK_MS = 1_000;
 /** How long a trial waits for a job or a migration, in ms. A hung job must not keep the service down for ever. */
 const MIGRATION_WAIT_MS = 60 * 60_000;
-/** How often a container is stopped before its removal counts as failed: Podman may be restarting it just then. */
+/**
+ * The maximum number of tries to remove a stopped container. A try can fail because Podman is restarting the container
+ * at that moment.
+ */
 const REMOVE_TRIES_MAX = 3;
 /**
- * How many plans it takes to finish or undo a switch: one to remove, one to restore, and one in case a removal fails.
+ * The base number of planning rounds allowed for finishing or undoing a switch between workloads: one to remove
+ * containers, one to restore containers, and one in case a removal fails. `settle` adds one round per container.
  */
 const SETTLE_PLANS_MAX = 3;
-/** A gate that admits everything. It is used inside a switch, which the real gate has already admitted as a whole. */
+/**
+ * A stand-in for `MutationGate` that allows every operation. Once the real gate has allowed a switch between workloads,
+ * the steps of that switch must be able to run even if the agent begins to stop.
+ */
 const ADMITTED: ApplyOptions["gate"] = { run: async (mutation) => ({ admitted: true, value: await mutation() }) };
 
 export interface ChangeOptions extends ApplyOptions {
@@ -50,13 +57,17 @@ export interface ChangeOptions extends ApplyOptions {
   readonly provenMs: number;
   /** Whether the change window has closed. Checked once the images are pulled, which may take hours. */
   readonly isTooLate?: () => boolean;
-  /** Records that the switch begins. @returns whether the next agent would know what to restore */
+  /**
+   * Records that the switch from the old containers to the new ones begins.
+   *
+   * @returns whether the record is on disk, so that a restarted agent would know which containers to restore
+   */
   begin(): Promise<boolean>;
   /** Records the new workload as the one in service. */
   commit(): Promise<void>;
   /** Records that the old workload stays in service. */
   abandon(outcome: Applied): Promise<void>;
-  /** Plans the upkeep of the workloads in service. */
+  /** Plans the steps that bring these containers in line with each deployment's current workload. */
   replan(containers: readonly EngineContainer[]): readonly SlotPlan[];
   /** Called when the new containers have started and only have to be verified. */
   readonly onStarted: () => void;
@@ -94,8 +105,9 @@ export function applyChange(change: ChangePlan, options: ChangeOptions): Promise
 }
 
 /**
- * Creates and removes a container, so that a missing secret is found before any old container has stopped. A boot would
- * not start this container.
+ * Tests that a container can be created, by creating and removing it. This finds a missing secret before any old
+ * container has stopped. The restart policy is `no`, so that a test container left by a power cut does not start at
+ * boot.
  */
 export async function rehearse(slot: SlotPlan, options: ApplyOptions): Promise<void> {
   const wanted = slot.wanted && { ...slot.wanted, restartPolicy: "no" as const };
@@ -153,16 +165,16 @@ async function switchWorkload(
     return outcome;
   }
   await options.abandon(outcome);
-  // The new containers are stopped in parallel, to finish within a drain. Failures are ignored, because Podman 3 fails
-  // to stop a container that never ran.
+  // The new containers are stopped in parallel, because an agent that is shutting down has limited time. Failures are
+  // ignored, because Podman 3 fails to stop a container that never ran.
   await settleAll([...created.values()].map((id) => succeeds(() => callEngine("stop", () => options.engine.stop(id)))));
   const isDown = !await settle(change, options);
   return isDown && outcome.kind === "rolled-back" ? { ...outcome, isDown } : outcome;
 }
 
 /**
- * Finishes or undoes a switch, by the upkeep of its slots. What fails here, or has to wait for a health check or a job,
- * is left to later passes.
+ * Finishes or undoes a switch between workloads, by bringing the affected containers in line with the workload that is
+ * now recorded as current. A step that fails, or must wait for a health check or a job, is left to later passes.
  *
  * @returns false if every container that it tried to start has failed
  */
@@ -318,7 +330,7 @@ async function areProven(
       );
     }
     if (nowMs - lastStartMs < provenMs) await clock.sleep(CONTAINER_LOOK_MS);
-    // A health check or a job can take longer than a drain allows.
+    // Stop waiting on an abort, because a health check or a job can take longer than the agent has to shut down.
     else if (signal.aborted) return false;
     else await pause(clock, WORKLOAD_SETTLE_MS, signal);
   }

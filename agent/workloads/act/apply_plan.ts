@@ -41,7 +41,8 @@ interface PlanOptions extends ApplyOptions, Pick<ChangeOptions, "provenMs" | "re
 type PlanOutcome = "changed" | "unchanged" | "stale";
 
 export async function applyPlan(plan: PassPlan, options: PlanOptions): Promise<PlanOutcome> {
-  // The upkeep comes first. Its removals free names and ports, and it restores the service that a change falls back to.
+  // The current workloads are maintained before any new workload is applied. This frees the names and ports of removed
+  // containers, and restores the containers that a failed change would fall back to.
   const upkeep = await applyUpkeep(plan, options);
   if (upkeep === "stale") return "stale";
   const changes = await applyChanges(plan, upkeep.touched, options);
@@ -126,7 +127,8 @@ async function applyChanges(plan: PassPlan, touched: ReadonlySet<string>, option
     // This is checked for each change in turn, since the previous change may have begun a trial that reserves a port.
     if (!changes.isDue(change)) continue;
     if (isStale(plan, options)) return "stale";
-    // The change was planned from containers that the upkeep has touched since, so it waits for the next listing.
+    // `applyUpkeep` has altered this deployment's containers since the change was planned. The change is skipped, so
+    // that the next pass plans it again from a fresh list of containers.
     if (touched.has(change.deploymentId)) {
       outcome = "changed";
       continue;

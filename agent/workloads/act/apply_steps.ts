@@ -1,5 +1,6 @@
 /**
- * Executes the planned steps of one slot. Every step but a pull is a mutation that the gate must admit.
+ * Executes the planned steps of one slot, that is, of one named container of a deployment. Every step except an image
+ * pull goes through `MutationGate`, which blocks it while the agent is starting or stopping.
  *
  * @module
  */
@@ -23,8 +24,8 @@ import { canRepair } from "./repair_check.ts";
 export const WORKLOAD_SETTLE_MS = 5_000;
 
 /**
- * On a full disk, a container is removed for its space only if its own layer has this many bytes. Whatever else is
- * filling the disk could take a smaller amount before the container has been created again.
+ * The minimum size of a container's writable layer for the agent to recreate the container to free a full disk. If less
+ * space were freed, another program could use it up before the replacement container exists.
  */
 const LARGE_LAYER_BYTES = 64 * 1_024 * 1_024;
 
@@ -35,7 +36,10 @@ export interface ApplyOptions {
   readonly puller: ImagePuller;
   readonly secrets: Pick<DeliveredSecrets, "provide">;
   readonly survey: Pick<ContainerSurvey, "recordCreation" | "recordRefusedRemoval" | "volumesOf">;
-  /** The whole plan, since a repair depends on the other slots that hold the damaged layer. */
+  /**
+   * The plans of all containers. The repair of a damaged image must check every container that shares the damaged
+   * layer.
+   */
   readonly slots?: readonly SlotPlan[];
   readonly onProgress: () => void;
 }
@@ -51,8 +55,8 @@ export type Applied =
   /** An image is being pulled, or the change has its images and waits for its next window. */
   | { readonly kind: "waiting"; readonly hasImages?: true }
   /**
-   * The gate closed or the signal aborted. Finished steps stay; an unfinished switch was undone or left to the next
-   * loop.
+   * The work was cut short, because `MutationGate` refused it or the signal aborted. Finished steps stay. An unfinished
+   * switch between workloads was undone, or is resumed when the workload loop next starts.
    */
   | { readonly kind: "closed" }
   /** A new container failed, and the old workload is running again unless it failed too. */
@@ -149,7 +153,8 @@ async function isImageThere(
       `Cannot find ${image}: it is damaged or not on the device, and pullPolicy is never`,
     );
   }
-  // Someone pruned the image after the pull, the reference resolves differently, or a damaged layer is still in use.
+  // The pull succeeded, but the image is still missing or damaged. Someone may have pruned it, its reference may
+  // resolve differently, or a container may still hold a damaged layer.
   if (isPulled) {
     puller.forget(key);
     throw engineError("E_ENGINE_NO_IMAGE", `Cannot find ${image}: it is damaged or missing after a successful pull`);

@@ -21,7 +21,10 @@ import { applyChange, type ChangeOptions } from "./apply_change.ts";
 import type { Applied } from "./apply_steps.ts";
 import { SlotAttempts, type SlotAttemptsOptions } from "./slot_attempts.ts";
 
-/** Interval between checks of a workload that may still be rolled back, in ms. Each check sees one crash at most. */
+/**
+ * The interval between checks of a workload that may still be rolled back, in ms. Several crashes of a container
+ * between two checks count as one.
+ */
 const WATCH_LOOK_MS = 10_000;
 
 interface DeploymentChangesOptions {
@@ -88,7 +91,10 @@ export class DeploymentChanges {
     return Math.min(this.attempts.nextDueMs(nowMs), isWatching ? nowMs + WATCH_LOOK_MS : Infinity);
   }
 
-  /** Takes over the planned records, and cancels the trials of what is no longer desired. */
+  /**
+   * Replaces the deployments' records with the planned ones, and cancels the trials of workloads that are no longer
+   * desired.
+   */
   follow({ cancelledTrials, changes, desired }: PassPlan, { records, rollbacks }: RecordsPlan): void {
     const { clock, log } = this.#options;
     for (const id of cancelledTrials) this.#trials.get(id)?.cancel();
@@ -96,7 +102,8 @@ export class DeploymentChanges {
     for (const { name, takenBack } of rollbacks) {
       log.warn("rolling a workload back", { deployment: name, error: takenBack?.error });
     }
-    // A rollback is forgotten only on proof that its change is no longer desired.
+    // `observe` forgets the failures of changes that are no longer planned. It needs the complete desired state, or it
+    // could forget that a change which is still desired was rolled back.
     if (desired.whole) this.attempts.observe(changes.flatMap(({ slots }) => slots), clock.monotonicMs());
   }
 
@@ -139,7 +146,8 @@ export class DeploymentChanges {
     const applying = applyChange(change, {
       ...options,
       begin: () => {
-        // A rollback may start these very containers again before any pass has seen them down.
+        // The switch is about to stop these containers. A rollback may start them again before the agent has seen them
+        // stopped, and that start must not be counted as a crash.
         for (const { id } of running) restarts.ignoreNextStart(id);
         return this.#update(deploymentId, (record) => beginSwitch(record, workload, running));
       },

@@ -26,7 +26,7 @@ export async function canRepair(
 ): Promise<boolean> {
   const probes = new Map<string, string>();
   const refuse = (why: string) => {
-    // The next attempt must ask the registries again.
+    // Forget the results of the pulls, so that the next repair attempt checks again that each registry is reachable.
     for (const one of [key, ...probes.keys()]) puller.forget(one);
     return engineError("E_ENGINE_NO_IMAGE", `Cannot repair a damaged image: ${why}`);
   };

@@ -130,7 +130,10 @@ export class SlotAttempts {
     return this.#ensureAttempts(slot).notBeforeMs > nowMs;
   }
 
-  /** Records that all steps succeeded. A slot that keeps needing steps backs off too. */
+  /**
+   * Records that all planned steps for a container succeeded. A success also counts towards the backoff, so a container
+   * that needs fixing again and again is handled less and less often.
+   */
   recordSuccess(slot: SlotPlan, nowMs: number): void {
     const attempts = this.#ensureAttempts(slot);
     attempts.failure = null;
@@ -149,8 +152,8 @@ export class SlotAttempts {
   }
 
   /**
-   * Retries failed slots at once if a new value, revision or registry login has arrived that leaves their containers
-   * the same.
+   * Lets failed containers be retried at once when a fix may have arrived: a deployment in `renewed` has a new revision
+   * or new secrets or labels, or a new registry login may make a failed pull succeed.
    */
   renew({ hasNewLogin, renewed }: { hasNewLogin: boolean; renewed: readonly string[] }): void {
     for (const [key, attempts] of this.#slots) {

@@ -30,7 +30,10 @@ import { EntryCache, type EntryFolder } from "./entry_cache.ts";
 
 /** How many downloads of an entry must fail in a row before the device reports it. One or two failures are normal. */
 const FAILED_DOWNLOADS_REPORTED = 3;
-/** Listings in a row that may turn out to be outdated before a snapshot fails, and is retried after a pause. */
+/**
+ * The maximum number of times that one snapshot lists the keys. It lists them again whenever a key changes before its
+ * value is downloaded. At this limit the snapshot fails, and is retried after a pause.
+ */
 const LISTINGS_MAX = 3;
 
 interface DesiredStateOptions {
@@ -56,15 +59,19 @@ export class DesiredStateFollower {
   #current: DesiredState = NO_DESIRED_STATE;
   #dirty = false;
   #isTaking = false;
-  /** The last snapshot: its highest revision, and the stamp of each key. */
+  /**
+   * The highest revision in the last snapshot, and for each key the {@link stampOf} of the write that the snapshot saw.
+   */
   #taken: { readonly lastRevision: number; readonly stamps: ReadonlyMap<string, string> } | null = null;
-  /** The highest revision from the informer that no snapshot has reached yet; 0 for none. */
+  /** The highest revision that the NATS watch has announced but no snapshot has included yet; 0 for none. */
   #awaitedRevision = 0;
   #informer: Informer<BusEntry> | undefined;
   #failedDownloads = 0;
   readonly #wakeUp: WakeUp;
   readonly #cache: EntryCache;
-  /** The bucket as snapshots and the informer read it. */
+  /**
+   * A view of the desired-state bucket that lists and watches keys without downloading their values, where supported.
+   */
   readonly #keys: KvBucket;
 
   constructor(options: DesiredStateOptions) {
@@ -135,7 +142,7 @@ export class DesiredStateFollower {
     const { deviceId, onProgress } = this.#options;
     const listed = new Map<string, BusEntry>();
     const { lastRevision } = await this.#keys.snapshot(desiredStateFilter(deviceId), (entry) => {
-      // A slow snapshot over a bad link still counts as progress.
+      // Each entry is reported as progress, so that the watchdog does not mistake a slow link for a hung agent.
       onProgress();
       if (entry.deleted) listed.delete(entry.key);
       else if (listed.has(entry.key) || listed.size < DESIRED_ENTRIES_MAX + 2) listed.set(entry.key, entry);
@@ -168,7 +175,8 @@ export class DesiredStateFollower {
     } catch (error) {
       if (++this.#failedDownloads >= FAILED_DOWNLOADS_REPORTED) {
         blockers.set("desired-state", `a download keeps failing: ${errorText(error)}`);
-        // Only a complete snapshot clears this report, so the agent takes another snapshot.
+        // The problem that was just reported is cleared only by a successful read of the whole desired state, so
+        // schedule such a read.
         this.#takeAgain();
       }
       throw error;
@@ -182,7 +190,8 @@ export class DesiredStateFollower {
 
   async run(signal: AbortSignal): Promise<void> {
     const { bucket, clock, deviceId, log } = this.#options;
-    // Each snapshot costs the server a consumer, so a listing that shows no change does not trigger a snapshot.
+    // Each snapshot of the desired state makes the NATS server create a consumer. So a new snapshot is taken only if a
+    // key differs from the last snapshot, or if a snapshot in progress may have missed the event.
     const changedIf = (differs: boolean) => {
       if (differs || this.#isTaking) this.#takeAgain();
     };
@@ -207,7 +216,7 @@ export class DesiredStateFollower {
     while (!signal.aborted) {
       onProgress();
       if (!this.#dirty) {
-        // The timeout only serves to report progress to the watchdog.
+        // The wait has a timeout only so that an idle loop keeps telling the watchdog that it is alive.
         await this.#wakeUp.pause(LOOP_IDLE_MS, signal);
         continue;
       }
@@ -216,7 +225,8 @@ export class DesiredStateFollower {
         this.#isTaking = true;
         await this.take().finally(() => this.#isTaking = false);
         if (this.#dirty) continue;
-        // A replica may lag behind the informer. The retries are bounded, because a recreated bucket looks the same.
+        // A snapshot that lacks a revision announced by the watch may come from a lagging NATS replica, so it is
+        // retried. The retries are limited, because a recreated bucket may never reach that revision.
         if ((this.#taken?.lastRevision ?? 0) < this.#awaitedRevision && ++staleSnapshots < NOTICE_READS_MAX) {
           this.#dirty = true;
           await this.#wakeUp.pause(backoff.nextMs(), signal);

@@ -19,9 +19,15 @@ import { entrySchemaOf } from "../../../contracts/deployments/entry_schema.ts";
 import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
 import type { DesiredState, DesiredStateEntry } from "../desired_state.ts";
 
-/** How much of a secret's own name fits: Podman 4 allows 64 characters. The version alone makes a name unique. */
+/**
+ * The maximum number of characters of a secret's name that go into its name in Podman, which Podman 4 limits to 64.
+ * Truncation causes no collisions, because the appended version is unique.
+ */
 const NAME_KEPT_CHARS = 32;
-/** The end of a delivered secret's name: the device's mark, and the version. */
+/**
+ * Matches the suffix that the agent adds to a secret's name in Podman: a hash of the device ID, then the secret's
+ * version.
+ */
 const DELIVERED = /(\.fleet-[0-9a-f]{6}-)([0-9a-f]+)$/;
 
 /**
@@ -44,8 +50,8 @@ function plainWorkload(
 ): DesiredStateEntry["workload"] {
   if (workload.kind !== "containers") return workload;
   const podmanV0 = { containers: [...workload.containers] };
-  // Earlier agents did not check ports, and root may have allowed Podman's helpers to use low ports. So a workload that
-  // those agents could run is not refused for its ports.
+  // A workload that older agent versions could run is not refused for using low ports. Those versions did not check
+  // ports, and root may have allowed Podman to bind low ports, so the workload may be running fine.
   const isEarlier = entrySchemaOf(podmanV0) < VALUES_ENTRY_SCHEMA;
   const unfit = whyUnfit(support && isEarlier ? { ...support, lowestPort: 1 } : support, podmanV0) ??
     missingLabel(values.labels, podmanV0);

@@ -19,15 +19,21 @@ const FULL_RETRY_MIN_MS = 60 * 60_000;
 /** The first wait after a download that broke and cannot be resumed, in ms. It grows by {@link LOST_RETRY_FACTOR}. */
 const LOST_RETRY_MIN_MS = 60_000;
 /**
- * The factor by which the wait after a lost download grows. A download that always breaks is thus tried seven times on
- * the first day.
+ * The factor by which the retry delay grows after each download that broke and cannot be resumed. A download that
+ * always breaks is thus tried seven times on the first day.
  */
 const LOST_RETRY_FACTOR = 4;
 /** The longest wait after a full disk or a lost download, in ms. */
 const DOWNLOAD_RETRY_MAX_MS = 24 * 60 * 60_000;
-/** Freed space that ends the wait, in bytes: more than a rotated log gives back. */
+/**
+ * A pull that failed on a full disk is retried at once when this many bytes have been freed. The amount is more than a
+ * log rotation frees.
+ */
 const FULL_RETRY_FREED_BYTES = 64 * 1_024 * 1_024;
-/** Freed space that is worth another download once the wait is over, in bytes. */
+/**
+ * The minimum number of bytes that must have been freed before an image that had no room to unpack is downloaded again,
+ * even after its retry delay.
+ */
 const FULL_RETRY_FREED_MIN_BYTES = 1_024 * 1_024;
 
 type ImageEngine = Pick<
@@ -46,7 +52,10 @@ interface Reserved {
   readonly kept: KeptImages;
 }
 
-/** A failed pull that is costly to repeat: it lost its download, or ran out of space with nothing left to remove. */
+/**
+ * The backoff after a failed pull that is costly to repeat: its download broke and cannot be resumed, or the disk
+ * filled up and no image was left to remove.
+ */
 interface PullBackoff {
   /**
    * The error of the failed pull. Undefined once the wait is over. The backoff is then kept only so that the next wait
@@ -144,7 +153,10 @@ export class FetchedImages {
     return [...this.#images];
   }
 
-  /** Notes what must not be removed. A deployment that has changed, as by `retry`, may pull again at once. */
+  /**
+   * Records which images must not be removed. It also clears the pull backoff of each image whose deployment has
+   * changed, such as through `fleetctl deployment retry`.
+   */
   reserve(reserved: Reserved): void {
     this.#reserved = reserved;
     for (const [image, { generation }] of this.#backoffs) {
@@ -166,8 +178,8 @@ export class FetchedImages {
   }
 
   /**
-   * Removes what pulls have left of images that are no longer wanted. They are kept while any pull is unfinished,
-   * because that pull may share their layers. No pull may be running.
+   * Removes the leftover downloads of images that are no longer wanted. They are kept while another image is only
+   * partly pulled, because it may share their layers. Must not be called while a pull is running.
    *
    * @throws `E_ENGINE_*`, `E_FS_*`
    */
@@ -281,7 +293,8 @@ export class FetchedImages {
   }
 
   /**
-   * Removes every unused image, or if there is none, the spare ones.
+   * Frees disk space by removing unused images. The images of earlier workloads, which would speed up an undo, are
+   * removed only if no other image could be.
    *
    * @returns whether any image was removed
    */
@@ -290,7 +303,8 @@ export class FetchedImages {
   }
 
   /**
-   * Removes the images that no workload needs: the spare images if `isSpare` is set, and otherwise the others.
+   * Removes images that no workload needs. With `isSpare`, it removes those of earlier workloads, which are kept to
+   * speed up an undo. Without `isSpare`, it removes all the others.
    *
    * @returns whether any image was removed
    */
@@ -313,7 +327,7 @@ export class FetchedImages {
     this.#images = [...others, { id, image }].slice(-FETCHED_IMAGES_MAX);
   }
 
-  /** Removes unused images, except the most recently used ones and the spare ones. @throws `E_ENGINE_*` */
+  /** Removes unused images, except the most recently used ones and those kept for an undo. @throws `E_ENGINE_*` */
   async prune(containers: readonly EngineContainer[]): Promise<void> {
     const { kept, wanted } = this.#reserved;
     const present = new Set(containers.map(({ imageId }) => imageId));

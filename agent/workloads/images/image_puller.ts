@@ -1,6 +1,7 @@
 /**
  * Pulls images one at a time, outside the workload loop: a pull can take hours over a bad link, and must not delay
- * other workloads. It changes no container, so it is simply aborted by a drain, or once no slot waits for it.
+ * other workloads. A pull changes no container, so it is simply aborted when the agent stops or the image is no longer
+ * needed.
  *
  * @module
  */

@@ -34,7 +34,7 @@ export class PullReports {
     this.#onReport = onReport;
   }
 
-  /** The figures to show, also while a pull waits for its next try. */
+  /** The download progress to show for an image. It stays available while a failed pull waits for its retry. */
   progressOf(image: string): PullProgress | undefined {
     return this.#reports.get(image)?.shown;
   }

@@ -34,7 +34,8 @@ export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<Ne
 
   const outcome = await act(plan, parts, signal);
   if (outcome === "changed") return "at-once";
-  // A new desired state needs a new plan now. A closed gate or an outage would only stop that plan too.
+  // The plan was abandoned. If the desired state has changed, plan again at once. Otherwise the agent may not change
+  // containers now or Podman is unreachable, which would stop a new plan too.
   if (outcome === "stale") return parts.desiredState() === plan.desired ? "when-due" : "at-once";
 
   // The report comes before the cleanup, which can be slow and changes no status.
@@ -51,9 +52,10 @@ async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed 
   const trials = new Map(changes.trials);
   const containers = await listContainers(parts, signal);
   if (containers === null) return null;
-  // The listing may have found new volumes. They go to the disk before the plan may remove their container.
+  // Listing the containers may have revealed new anonymous volumes. Their names are saved before any container is
+  // removed, so that its replacement can still inherit them.
   const isSaved = await save();
-  // The desired state is read after the last wait, so that the plan starts from the newest one.
+  // The desired state is read after the last `await`, so that it cannot change before the plan is made.
   const desired = desiredState();
   // A new secret, login or revision may fix a failure. Such failures are cleared before planning, which depends on
   // them.
@@ -104,7 +106,7 @@ async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promi
   if (await applyRemedy(plan, parts)) return "changed";
   const replan = (containers: readonly EngineContainer[]) => upkeepDuringChange(containers, parts);
   const outcome = await applyPlan(plan, { ...parts, slots: plan.upkeep, replan, signal });
-  // A stale plan keeps the retry time that an outage may have set.
+  // Return before `lookAgainIn`, which would overwrite the retry delay that a Podman outage may have set.
   if (outcome === "stale") return outcome;
   // Podman tells nobody when a new container exits or becomes healthy, so the loop looks again soon.
   if (outcome === "changed" || plan.isSettling) parts.lookAgainIn(WORKLOAD_SETTLE_MS);
@@ -114,7 +116,7 @@ async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promi
 /** Tells the background downloads which images are still wanted, and starts those ahead of a change window. */
 async function steerPulls(plan: PassPlan, parts: LoopParts): Promise<void> {
   const { changes, images, prefetch, puller, pullReports, upkeepAttempts } = parts;
-  // The prefetch goes first, because its keys and images count as wanted below.
+  // `prefetch` is updated first, because the calls below read from it which pulls and images to keep.
   prefetch.follow(plan.desired);
   puller.keepOnly(new Set([...plan.pullKeys, ...prefetch.keys]));
   const arriving = pullReports.takeNews();
@@ -152,8 +154,8 @@ async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
 }
 
 /**
- * Plans the upkeep from a listing that was taken during a change. It plans no repairs, because the state has not been
- * saved since that listing.
+ * Plans the steps that restore each deployment's current workload, from containers listed in the middle of a change. It
+ * plans no repairs: a repair removes a container, and the names of its volumes may not have been saved yet.
  */
 function upkeepDuringChange(listed: readonly EngineContainer[], parts: LoopParts): readonly SlotPlan[] {
   const { changes, deviceId, desiredState, interrupted } = parts;

@@ -47,7 +47,7 @@ export class WorkloadLoop {
   restart(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
     const answer = this.#parts.requestedRestarts.ask(target, withinMs, signal);
     this.wake();
-    // A container that does not stay up must show in the status too.
+    // Run another pass after the restart, so that the deployment's status shows a container that has exited again.
     return answer.finally(() => this.wake());
   }
 
@@ -63,7 +63,8 @@ export class WorkloadLoop {
   async run(signal: AbortSignal): Promise<void> {
     const { changes, kept, puller, restarts } = this.#parts;
     this.#restore(await kept.read());
-    // A crash loop shows only in a second listing, and an agent without NATS runs for just three minutes at a time.
+    // Schedule a second pass soon, because detecting a crash loop takes two lists of the containers, and an agent that
+    // cannot reach NATS exits after three minutes.
     this.#lookAgainIn(WORKLOAD_SETTLE_MS);
     signal.addEventListener("abort", () => this.#noteStop(), { once: true });
     await Promise.all([puller.run(signal), this.#runPasses(signal)]);
@@ -80,7 +81,7 @@ export class WorkloadLoop {
       onProgress();
       if (this.#defect !== null) throw this.#defect.error;
       if (clock.monotonicMs() < this.#dueMs) {
-        // The cap only serves to report progress to the watchdog.
+        // The wait is limited to `LOOP_IDLE_MS` only so that an idle loop keeps telling the watchdog that it is alive.
         await this.#wakeUp.pause(Math.min(this.#dueMs - clock.monotonicMs(), LOOP_IDLE_MS), signal);
         continue;
       }
@@ -122,7 +123,8 @@ export class WorkloadLoop {
   /** Saves the time of the stop at once, because a shutdown may not wait for a mutation to end. */
   #noteStop(): void {
     const { changes, clock, interrupted } = this.#parts;
-    // The last listing may be older than a deployment's first containers, so the records tell whether there are any.
+    // A device without containers need not save when the agent stopped. This checks the deployments' records, because
+    // containers may have been created since they were last listed.
     if (changes.records.size === 0) return;
     if (interrupted.recordAgentStop(clock.nowMs())) this.#save().catch(() => {});
   }
@@ -148,7 +150,10 @@ export class WorkloadLoop {
     return this.#saved = this.#saved.then(() => this.#write());
   }
 
-  /** Writes the file, with reserved space if it has changed and does not fit on the disk. */
+  /**
+   * Writes `workloads.json`. If that fails on a full disk, it tries again with the disk space that the agent has set
+   * aside.
+   */
   async #write(): Promise<boolean> {
     const { engine, kept } = this.#parts;
     const write = () => kept.write(this.#collectStateToSave());

@@ -89,8 +89,8 @@ export class AnonymousVolumes {
   }
 
   /**
-   * Begins the wait for the volumes of deployments that have left, and ends it for those that have returned. A
-   * deployment that stays keeps even the volumes that no container has, because an undo may bring back any container.
+   * Schedules the deletion of the volumes whose deployment has left the device, and cancels it if the deployment has
+   * returned. A deployment that stays keeps even its unused volumes, because an undo may bring back any container.
    *
    * @param entries All of the device's deployments
    */

@@ -20,7 +20,7 @@ interface PodmanOutageOptions {
 
 export class PodmanOutage {
   readonly #options: PodmanOutageOptions;
-  /** How often Podman could not be reached since the last listing. */
+  /** The number of failures to reach Podman since the containers were last listed successfully. */
   #failures = 0;
 
   constructor(options: PodmanOutageOptions) {

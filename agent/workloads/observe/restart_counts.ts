@@ -16,7 +16,7 @@ export const RESTART_STABLE_MS = 3 * 60_000;
  * short.
  */
 const LOOP_GAP_MS = 10_000;
-/** Restarts that make a crash loop. */
+/** The minimum number of restarts in close succession that counts as a crash loop. */
 const LOOP_RESTARTS_MIN = 3;
 /** The first backoff, in ms. It doubles until the container is stable. */
 const BACKOFF_MIN_MS = 10_000;
@@ -60,8 +60,8 @@ interface Watched {
 }
 
 /**
- * How often a container was started between two listings, and how often by Podman. Any other start resets Podman's
- * count.
+ * Counts a container's starts between two observations: all of them, and Podman's automatic restarts among them. A
+ * start by anyone else resets Podman's restart count.
  */
 function startsBetween(
   before: Pick<EngineContainer, "restarts" | "startedAtS">,
@@ -131,7 +131,8 @@ export class RestartCounts {
   #count(watched: Watched, observation: Observation): void {
     const nowMs = this.#clock.monotonicMs();
     const starts = startsBetween(watched.observation.container, observation.container);
-    // A restart is counted when the container exits, so the first start after a boot is not counted as a restart.
+    // This counts exits rather than starts, so that the first start after a boot is not a restart. A container that was
+    // down had one start without a new exit, and one that is down now had one exit without a start.
     const restarts = Math.max(0, starts.all - Number(watched.observation.isDown) + Number(observation.isDown));
     const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
     const { exitCode, startedAtS } = observation.container;

@@ -23,7 +23,7 @@ import { withMemoryNote } from "../out_of_memory.ts";
  * agent has run, since the clock may be unset after a boot.
  */
 export const WATCH_MS = 10 * 60_000;
-/** How many crashes of one container within that time cause the rollback. */
+/** The number of crashes of one container within {@link WATCH_MS} that causes a rollback. */
 const WATCH_CRASHES_MAX = 3;
 
 /** One of the agent's containers. */
@@ -83,7 +83,8 @@ export function targetWorkloadOf(record: DeploymentRecord, desired: Workload | u
   if (desired === undefined) return next;
   if (current === undefined) return desired;
   if (sameContainers(current, desired)) return undefined;
-  // A newer change waits for a trial that may be migrating data. Interrupting the trial would start the old program.
+  // A workload with `rollBack: false` may be migrating data, so its trial finishes before a newer workload is applied.
+  // Interrupting the trial would start the old program on half-migrated data.
   return next?.rollBack === false && !sameContainers(next, desired) ? next : desired;
 }
 
@@ -110,7 +111,8 @@ function isOutdated({ current, switching }: DeploymentRecord, desired: Workload 
   if (current === undefined) return false;
   const right = new Set(own.filter((one) => belongsTo(current, one)).map(({ owner }) => owner.container));
   const strangers = own.filter((one) => isNamed(one) && !right.has(one.owner.container));
-  // During a switch, containers that the new workload has dropped are removed last, so they may still exist.
+  // A container that does not match the recorded workload shows that the record is outdated. The exception is a
+  // container that the workload no longer lists, during a switch between workloads, which removes such containers last.
   if (strangers.some(({ owner }) => switching === undefined || containerOf(current, owner) !== undefined)) return true;
   if (desired === undefined || switching?.next !== undefined || sameContainers(current, desired)) return false;
   return own.length === desired.containers.length && own.every((one) => isNamed(one) && belongsTo(desired, one));
@@ -128,8 +130,9 @@ function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Ow
   if (!isWithdrawn && known.includes(revisionOf(desired))) return kept;
   const record = defined({ ...kept, takenBack: undefined, watch: isWithdrawn ? undefined : kept.watch });
   if (isSame) return { ...record, current: { ...current, ...desired } };
-  // There is nothing to change from: this is the first workload, or the containers were made without a record. So a
-  // change that was already pending when the agent was upgraded cannot be rolled back after a late crash.
+  // `desired` is recorded as the current workload straight away if the deployment has no containers yet, or if an older
+  // agent version created them from `desired` without keeping a record. If such containers differ from `desired`, their
+  // workload stays unknown, so the device cannot roll back to it after a later crash.
   const isFirst = own.length === 0 ||
     current === undefined && own.every((one) => belongsTo(desired, one) || !seemsInService(one, kept, own));
   if (!isFirst || switching !== undefined) return record;
@@ -151,7 +154,7 @@ function stoppedRuns({ switching }: DeploymentRecord, stopped: readonly EngineCo
   return [...new Set([...switching?.stopped ?? [], ...stopped.map(runOf)])].slice(-STOPPED_MAX);
 }
 
-/** The record of a switch that is about to stop these containers. */
+/** Returns the deployment's record with a note that a switch to workload `next` is about to stop these containers. */
 export function beginSwitch(
   record: DeploymentRecord,
   next: Workload,
@@ -161,8 +164,8 @@ export function beginSwitch(
 }
 
 /**
- * The record of a restart that is about to stop these containers. They are started again as after a switch that is
- * undone.
+ * Returns the deployment's record with a note that a restart is about to stop these containers. The note makes the
+ * agent start them again, whatever their restart policy.
  */
 export function beginRestart(record: DeploymentRecord, stopped: readonly EngineContainer[]): DeploymentRecord {
   return { ...record, switching: { stopped: stoppedRuns(record, stopped) } };
@@ -188,7 +191,8 @@ export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: nu
   const done = { deploymentId, name, current: next, switching: { stopped: [] } };
   if (takenBack !== undefined) return { ...done, takenBack };
   const hasCrashed = Object.values(record.watch?.containers ?? {}).some(({ restarts }) => restarts > 0);
-  // A fix that replaces a recent, unhealthy change inherits that change's rollback target.
+  // Choose the workload to roll back to: normally the one being replaced. If that one was itself applied recently and
+  // is unhealthy or has crashed, keep the workload before it.
   const previous = current?.wasHealthy && !hasCrashed ? current : record.watch && record.previous;
   if (previous === undefined || sameContainers(previous, next)) return done;
   return { ...done, previous, ...next.rollBack && { watch: { endsMs: nowMs + WATCH_MS, containers: {} } } };
@@ -244,7 +248,8 @@ export function afterListing(
   const crashed = `${crashing.owner.container}: kept crashing after the change`;
   const error = bounded(withMemoryNote(crashed, crashing.container, containerOf(current, crashing.owner)));
   const revision = revisionOf(current);
-  // The watch is extended, so that a failed rollback is tried again for as long as the crashes continue.
+  // Extend the period in which crashes cause a rollback, so that a failed rollback is retried for as long as the
+  // crashes continue.
   return {
     ...record,
     current,

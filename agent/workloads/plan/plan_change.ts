@@ -23,7 +23,9 @@ import {
 } from "./plan_slots.ts";
 import { awaitedBy, presentIn } from "./start_order.ts";
 
-/** A container that a change creates. The slot's steps only fetch the image. */
+/**
+ * A container that a change creates. Its `steps` only pull the image; `applyChange` creates and starts the container.
+ */
 export interface Incoming extends SlotPlan {
   readonly wanted: WorkloadContainer;
   /** The new container, if an interrupted switch has left it running or done. */
@@ -89,7 +91,8 @@ export function planChange(
   const incoming = workload.containers.flatMap((wanted): Incoming[] => {
     const slot = slotOf(deviceId, record, workload, wanted);
     if (staying.some(({ owner }) => owner.container === wanted.name)) return [];
-    // The upkeep creates a container that is unchanged but missing.
+    // A missing container that is the same in both workloads is not part of the change, because `planUpkeep` recreates
+    // it.
     const isMissing = own.every(({ owner }) => owner.container !== wanted.name);
     if (isMissing && current !== undefined && belongsTo(current, slot)) return [];
     const started = own.find((one) =>
@@ -107,7 +110,8 @@ export function planChange(
   const leaving = own.filter((one) =>
     !staying.includes(one) && incoming.every(({ started }) => started !== one.container)
   );
-  // An interrupted switch may have removed a dropped container already, and it must not come back meanwhile.
+  // An interrupted change may already have removed a container that only the old workload has. That container stays
+  // part of the change, with no steps, so that it is not recreated as missing.
   const gone = (current?.containers ?? []).flatMap((old): SlotPlan[] => {
     const { key, owner } = slotOf(deviceId, record, workload, old);
     const isGone = containerOf(workload, owner) === undefined && own.every((one) => one.owner.container !== old.name);
@@ -150,7 +154,10 @@ function awaitsUnchanged(incoming: readonly Incoming[], workload: Workload, serv
     .some((name) => unchanged.some(({ owner }) => owner.container === name));
 }
 
-/** The key under which a change pulls a slot's image. The workload in service may be pulling its own. */
+/**
+ * The key that identifies the pull of a container's new image. It differs from the container's own key, because its
+ * current image may be being pulled at the same time.
+ */
 export function pullKeyOf({ key }: SlotPlan): string {
   return `${key}_next`;
 }
@@ -160,7 +167,10 @@ export function awaitsContainer({ outgoing }: ChangePlan): boolean {
   return outgoing.some(({ container }) => isUnstoppable(container) && container.state !== "paused");
 }
 
-/** Whether a slot wants a host port that a change has freed, and needs again if it is undone. */
+/**
+ * Whether a container needs a host port of the old containers that a change stops. Those containers need the port back
+ * if the change is rolled back.
+ */
 export function wantsFreedPort({ wanted }: SlotPlan, { freedPorts }: ChangePlan): boolean {
   return wanted !== undefined && hostPortsOf(wanted).some((port) => freedPorts.includes(port));
 }
@@ -169,7 +179,10 @@ function hostPortsOf(container: WorkloadContainer): string[] {
   return containerContent(container).ports.map(({ hostPort, protocol }) => `${hostPort}/${protocol}`);
 }
 
-/** The slots of a plan, with those of the deployments that are changing in the order of their new workloads. */
+/**
+ * Merges the container plans of `changes` into `slots`, replacing those with the same key. The containers of changing
+ * deployments come first, in the order in which their new workloads list them.
+ */
 export function slotsAfter(slots: readonly SlotPlan[], changes: readonly ChangePlan[]): SlotPlan[] {
   const after = new Map([...slots, ...changes.flatMap((change) => change.slots)].map((slot) => [slot.key, slot]));
   const changing = changes.flatMap(({ deploymentId, workload }) =>

@@ -126,7 +126,8 @@ function planDeployment(
   const isNew = own.length === 0 && record.switching === undefined;
   const deployment = { record, revision: desired && revisionOf(desired), isNew, change };
   if (!change?.isResumed) return { deployment, slots };
-  // A resumed switch handles its own slots, so the upkeep covers only the containers that stay the same.
+  // An interrupted change is being resumed, and itself handles the containers that it adds, replaces or removes. So
+  // only the plans of the unchanged containers are returned here.
   const switched = new Set(change.slots.map(({ key }) => key));
   return { deployment, slots: slots.filter(({ key, wanted }) => wanted !== undefined && !switched.has(key)) };
 }
@@ -140,7 +141,7 @@ export function isRemoved({ entries, unreadable, whole }: DesiredState, deployme
   return whole && !entries.has(deploymentId) && !unreadable.has(deploymentId);
 }
 
-/** Whether a slot holds a job that has ended, and whose damaged layers may spoil another slot's image. */
+/** Whether a container is a finished job with damaged layers, which the image of another container may share. */
 function isDamagedJob({ key, state, steps }: SlotPlan, facts: DamageFacts): boolean {
   if (state.kind !== "present" || steps.length > 0 || facts.endedJobOf(key) === undefined) return false;
   return Boolean(facts.inspectionOf(state.container.id)?.damage);

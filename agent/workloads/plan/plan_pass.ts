@@ -17,7 +17,10 @@ import { type DamageFacts, type SlotPlan, withoutRepairs } from "./plan_slots.ts
 /** A change whose new containers are being verified in the background. */
 export interface Trial {
   readonly change: ChangePlan;
-  /** By slot: why the previous try failed. The result of this try is reported only once a whole workload runs again. */
+  /**
+   * Why each container failed in the previous try of this change, by slot key. The status keeps showing these failures
+   * until this try has ended with the new or the old workload running.
+   */
   readonly failures: ReadonlyMap<string, Problem | null>;
 }
 
@@ -36,7 +39,7 @@ export interface Observed {
 }
 
 export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "desired" | "trials"> {
-  /** The `slots` that no trial owns. The pass acts only on these. */
+  /** The container plans in `slots` that this pass may execute: those that no running trial affects. */
   readonly upkeep: readonly SlotPlan[];
   /** The changes that are on trial or still to come. */
   readonly changes: readonly ChangePlan[];
@@ -44,7 +47,7 @@ export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "
   readonly pendingChanges: readonly ChangePlan[];
   /** The IDs of the deployments whose trial is no longer desired. */
   readonly cancelledTrials: readonly string[];
-  /** The keys of the pulls that may go on. */
+  /** The keys of the image pulls that the planned containers still need, and that must not be cancelled. */
   readonly pullKeys: readonly string[];
   /** The images of the upkeep and of the changes, each with its deployment's generation. */
   readonly wantedImages: ReadonlyMap<string, number>;
@@ -61,7 +64,8 @@ export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "
 
 export function planPass(deviceId: string, observed: Observed): PassPlan {
   const { containers, damage, desired, isSaved, records, trials } = observed;
-  // A repair removes a container before its replacement exists. Meanwhile only the saved file names its volumes.
+  // Damaged containers are repaired only if `workloads.json` is saved. A repair removes a container before it creates
+  // the replacement, and in between only that file records the container's anonymous volumes.
   const plan = planContainers(deviceId, desired, containers, records, isSaved ? damage : withoutRepairs(damage));
   const upkeep = slotsOutside(trials, plan.slots);
   const changes = changesOf(plan, trials);
@@ -106,16 +110,16 @@ export function successorsWith(
 }
 
 /**
- * Whether a change that awaits a migration has containers without a health result yet. Its trial continues after a
- * failed check, so only another pass can report that result.
+ * Whether a change that may be migrating data has new containers without a health check result yet. A failed check does
+ * not end such a trial or wake the loop, so the loop must poll to report the result.
  */
 function awaitsFirstChecks(change: ChangePlan, listed: readonly EngineContainer[]): boolean {
   return change.workload.awaitsMigration === true && successorsWith("starting", change, listed).length > 0;
 }
 
 /**
- * The slots that no trial owns. A trial owns the slots that its change touches. Nothing else of its deployment is
- * removed before it ends either.
+ * The container plans that are safe to execute while trials run. It leaves out the containers that a trial is changing,
+ * and those that are to be removed from a deployment on trial.
  */
 function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPlan[]): SlotPlan[] {
   const owned = new Set([...trials.values()].flatMap(({ change }) => change.slots.map(({ key }) => key)));
@@ -126,8 +130,8 @@ function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPl
 }
 
 /**
- * Whether a trial must be cancelled. A newer change cancels a trial, unless the planned record keeps its switch, as it
- * does for a migration.
+ * Whether a trial must be cancelled, because its deployment was removed or a newer workload has arrived. A trial that
+ * may be migrating data keeps `switching.next` in its record, and is not cancelled for a newer workload.
  */
 function isUnwanted(onTrial: ChangePlan, desired: DesiredState, plan: ContainerPlan): boolean {
   if (isRemoved(desired, onTrial.deploymentId)) return true;

@@ -55,14 +55,16 @@ export function planRecords(
   let mustReplan = records.size < before.size;
   const rollbacks: DeploymentRecord[] = [];
   for (const [id, { change, record, revision }] of deployments) {
-    // A trial writes the record of its deployment itself.
+    // Skip a deployment whose new containers are on trial, because the background task of that trial updates its
+    // record.
     if (trials.has(id)) continue;
     const kept = change?.isGoingBack && hasFailed(change) ? recordFailedRollback(record, revision) : record;
     const own = slots.filter(({ owner }) => owner.deploymentId === id);
     const next = afterListing(kept, revision, seenIn(own, restarts), nowMs);
     records.set(id, next);
     if (next.takenBack === record.takenBack) continue;
-    // A rollback has begun or was given up, so the plan aims at the wrong workload.
+    // A rollback has just been decided or given up. That changes which workload should run, so the containers must be
+    // planned again.
     mustReplan = true;
     if (next.takenBack !== undefined) rollbacks.push(next);
   }

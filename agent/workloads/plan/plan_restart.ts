@@ -20,8 +20,8 @@ export interface Restarted {
   /** The container's slot, pinned to the container's current image, because the tag may have moved. */
   readonly slot: SlotPlan;
   /**
-   * Whether the container is killed at once. A job that exited with 0 on a stop would let its dependents start too
-   * early.
+   * Whether to kill the container instead of stopping it gracefully. Set for a job that other containers wait for: if
+   * it exited with 0 on the stop signal, it would look complete, and they would start too early.
    */
   readonly isKilled: boolean;
   /** Whether the container depends on another restarted container. The upkeep then starts it, in the usual order. */
@@ -35,7 +35,7 @@ export interface RestartPlan {
   readonly recreates: boolean;
 }
 
-/** The answer of a device that has touched no container, or does not know what has become of them. */
+/** Builds the answer to a restart request that was refused, or whose outcome is unknown. */
 export function refusal(reason: NonNullable<RestartAnswer["problem"]>["reason"], message: string): RestartAnswer {
   return { schema: RESTART_SCHEMA, restarted: [], waiting: [], problem: { reason, message: bounded(message) } };
 }
@@ -114,8 +114,8 @@ export function exitOf(restarted: Restarted, container: EngineContainer): string
   const { exitCode, phase, restarts = 0, startedAtS, state } = container;
   const isStillWaiting = waits && (startedAtS === 0 || runOf(container) === runOf(restarted.container));
   if (isStillWaiting) return undefined;
-  // While the agent stops a crash loop, Podman may have reset its count, and call the container initialized or
-  // stopping.
+  // A restart count of 0 is not enough: the container must also be up. While the agent stops a crash-looping container,
+  // Podman may reset the count, and report the state `initialized` or `stopping`.
   const isUp = phase === "running" || state === "paused";
   if (isUp && restarts === 0) return undefined;
   if (wanted !== undefined && hasEnded(container, wanted) && exitCode === 0) return undefined;

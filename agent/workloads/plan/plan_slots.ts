@@ -11,12 +11,13 @@ import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
 import { belongsTo, containerOf, isNamed, type Owned, runOf, seemsInService } from "./deployment_record.ts";
 
 export type Step =
-  /** Ensures that the image is on the device. `meanwhile` is a stopped container to run until then. */
+  /** Ensures that the image is on the device. `meanwhile` is the ID of a stopped container to run during the pull. */
   | {
     readonly kind: "pull";
     readonly image: string;
     /**
-     * When to pull. `probe` is like `missing`, but also accepts a damaged image once its registry has answered a pull.
+     * When to pull. `probe` is like `missing`, but a successful pull is enough even if the image is still damaged. A
+     * repair uses it to check that the registry is reachable before removing a container.
      */
     readonly policy: "missing" | "always" | "never" | "probe";
     readonly meanwhile: string | null;
@@ -60,7 +61,7 @@ export interface Inspection {
   readonly damage: "container" | "image" | null;
 }
 
-/** What the agent knows about damage, besides its containers. */
+/** What the planner needs to know to repair containers and images that a power failure has damaged. */
 export interface DamageFacts {
   /** The result of inspecting the container with this ID, if it has been inspected. */
   inspectionOf(id: string): Inspection | undefined;
@@ -91,7 +92,7 @@ export function slotKey(deploymentId: string, container: string): string {
   return `${deploymentId}/${container}`;
 }
 
-/** The slot of a workload's container, without a plan. */
+/** Builds the fields that identify one container of a workload: its key, its owner and its specification. */
 export function slotOf(
   deviceId: string,
   { deploymentId, name: deployment }: DeploymentRecord,
@@ -125,7 +126,7 @@ export function onlyRemoves({ steps }: SlotPlan): boolean {
   return steps.length > 0 && steps.every(({ kind }) => kind === "stop" || kind === "remove");
 }
 
-/** One slot for each name among containers that have to go. */
+/** Plans the removal of these containers, with one plan for each deployment and container name. */
 export function leavingSlots(own: readonly Own[]): SlotPlan[] {
   return [...Map.groupBy(own, ({ owner }) => slotKey(owner.deploymentId, owner.container))].flatMap(([key, found]) =>
     found.slice(0, 1).map(({ owner }) => ({ key, owner, state: STALE, steps: found.flatMap(removalSteps) }))
@@ -188,7 +189,7 @@ function planMissing(slot: Slot, current: Workload, facts: DamageFacts): SlotPla
   return { ...slot, state: { kind: "missing" }, steps };
 }
 
-/** Whether a job that a repair has removed was the one of this workload, and need not run again. */
+/** Whether a job, whose damaged container has been removed, belongs to the current workload and need not run again. */
 function isDone(job: EngineContainer, slot: Slot, current: Workload): boolean {
   const owner = ownershipOf(slot.owner.deviceId, job);
   if (owner === null || !belongsTo(current, { owner })) return false;
@@ -213,8 +214,8 @@ function planRunning(slot: Slot, { switching }: DeploymentRecord, own: Own): Slo
 }
 
 /**
- * Plans the upkeep of a container whose specification the agent lacks. The restart policy of its successor serves as
- * the best guess.
+ * Plans how to keep a container running when the agent has no record of its specification. The restart policy is
+ * guessed from the container of the same name in `aim`, the workload that comes next.
  */
 function planUnrecorded(record: DeploymentRecord, aim: Workload | undefined, own: Own, facts: DamageFacts): SlotPlan {
   const { container, inspection, owner } = own;
@@ -223,8 +224,8 @@ function planUnrecorded(record: DeploymentRecord, aim: Workload | undefined, own
   const slot = { key: slotKey(owner.deploymentId, owner.container), owner, wanted };
   if (aim === undefined || next === undefined) return planRunning(slot, record, own);
   if (belongsTo(aim, own)) return planPresent(slot, record, own);
-  // Without its specification the container cannot be created again. So it is repaired only as a last resort, if it
-  // cannot run.
+  // A repair removes the container, and without its specification the agent cannot recreate it. So the container is
+  // repaired only as a last resort, if it cannot run.
   const mayServe = container.phase === "running" || inspection?.damage === "image" && !hasEnded(container, next) &&
       !facts.lacksImage(slotOf(owner.deviceId, record, aim, next).owner);
   const repair = mayServe ? [] : repairSteps(own, next);

@@ -10,9 +10,9 @@ import type { DeploymentRecord } from "../kept_workloads.ts";
 import type { ChangePlan } from "./plan_change.ts";
 
 /**
- * Whether a change may no longer start, because its window has closed. A rollback by the device, or a switch that has
- * begun, is never too late. Failing containers do not lift a window's deadline, or a brief failure could start the
- * change at noon. The operator sends a fix without a deadline.
+ * Whether a change may no longer start, because its change window has closed. A rollback by the device, or a change
+ * that has begun, is never too late. The deadline holds even if the current containers are failing, or a brief failure
+ * could start a night-time change at noon. The operator sends a fix for a failing workload without a deadline.
  */
 export function hasMissedWindow(
   change: ChangePlan,

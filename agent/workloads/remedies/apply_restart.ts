@@ -26,7 +26,10 @@ export interface RestartOptions extends ApplyOptions {
 
 export interface RestartOutcome {
   readonly answer: RestartAnswer;
-  /** The containers that have been started or left to the upkeep, by their IDs. A recreated one has a new ID. */
+  /**
+   * The containers that were started, or will be once their dependencies are ready, keyed by container ID. A recreated
+   * container is listed under its new ID.
+   */
   readonly started: ReadonlyMap<string, Restarted>;
 }
 
@@ -54,7 +57,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
   if (obstacle !== undefined) return { answer: refusal("Failed", `${obstacle}; no container was touched`), started };
 
   await options.onStopping();
-  // The containers are stopped in parallel, so that the whole restart finishes within a drain.
+  // The containers are stopped in parallel, so that the restart finishes in time even if the agent is shutting down.
   await Promise.all(containers.map((one) => attempt(one, () => (recreates ? discard : stop)(one, options))));
   for (const one of containersWithoutProblem()) {
     await attempt(one, async () => {
@@ -74,9 +77,8 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
 }
 
 /**
- * Throws unless a container can be created again. A container whose secret or hardware is gone must not be removed,
- * because it could not come back. The same holds on a full disk without a reserve, unless the restart itself frees the
- * space.
+ * Throws unless a container could be recreated after its removal. That fails if its secret or hardware is gone, or if
+ * the disk is full. A full disk is accepted if removing the containers would itself free enough space.
  */
 async function requireCreatable({ slot }: Restarted, plan: RestartPlan, options: ApplyOptions): Promise<void> {
   try {

@@ -46,7 +46,10 @@ export class FullLayers {
    * once per failure.
    */
   readonly #measured = new WeakSet<Problem>();
-  /** By deployment ID: the change for which the layers were measured before any failure. */
+  /**
+   * The workload revision for which the old containers' layers were measured in advance, because the disk was already
+   * full. Keyed by deployment ID.
+   */
   readonly #measuredAhead = new Map<string, string>();
   /**
    * The revision for which space was already freed, keyed by deployment ID. If that was not enough, more tries would
@@ -107,7 +110,8 @@ export class FullLayers {
       this.#measured.add(failure);
       return failure.missingBytes;
     }
-    // The reserve lets a change that has its images begin on a full disk, but its new containers would find no room.
+    // Also report a shortage before any failure, if the disk is full and all new images are present. The change could
+    // begin with the disk space that the agent has set aside, but its new containers would have no room to write.
     if (!engine.isDiskFull() || this.#measuredAhead.get(change.deploymentId) === change.revision) return undefined;
     for (const { wanted } of change.incoming) {
       if (await engine.imageId(wanted.image).catch(() => null) === null) return undefined;

@@ -51,7 +51,9 @@ export class LateDns {
   readonly #changes: Changes;
   /** The last check of each container, keyed by container ID. */
   readonly #checks = new Map<string, Check>();
-  /** The IDs of the containers that have had their one restart. */
+  /**
+   * The IDs of the containers that were restarted because they had started without DNS. Each is restarted only once.
+   */
   #restarted = new Set<string>();
 
   constructor(options: LateDnsOptions, restarts: Pick<RestartCounts, "ignoreNextStart">, changes: Changes) {
@@ -111,7 +113,9 @@ export class LateDns {
   /** Finds the containers that started before the device had a name server, and may be restarted. */
   async #findLate(containers: readonly EngineContainer[]): Promise<Serving[]> {
     const { engine, onProgress } = this.#options;
-    // A restart would fail a trial, and Podman renews what its networks share only when none of their containers runs.
+    // Restart nothing while any deployment is switching workloads, because a restart would fail its trial. Restarting
+    // only the other containers would not help: Podman renews the setup that its networks share only when none of their
+    // containers runs.
     if (this.#changes.records.values().some(({ switching }) => switching?.next)) return [];
     const late: Serving[] = [];
     for (const one of containers.flatMap((container) => this.#findRestartable(container) ?? [])) {
@@ -124,8 +128,8 @@ export class LateDns {
   }
 
   /**
-   * Describes a container of a workload in service, unless it has had its restart, or is a job that must run to its
-   * end.
+   * Returns a container with its owner and specification, if it may be restarted to give it DNS. Undefined if it is not
+   * part of a current workload, was already restarted for this reason, or is a job that must run to its end.
    */
   #findRestartable(container: EngineContainer): Serving | undefined {
     const owner = ownershipOf(this.#options.deviceId, container);

@@ -25,8 +25,8 @@ import type { Remedy, RequestedRestarts } from "./requested_restarts.ts";
 /** The shortest time between two checks, in ms. Podman starts a process for each device node. */
 const CHECK_INTERVAL_MS = 10_000;
 /**
- * How long a container's starts must keep failing before the container itself is suspected, in ms. An agent without
- * NATS runs for three minutes at a time.
+ * How long a container must keep failing to start before the agent considers recreating it, in ms. This must be under
+ * three minutes, after which an agent that cannot reach NATS exits.
  */
 const FAILING_MIN_MS = 60_000;
 /** The first pause before a remedy that has not helped is tried again, in ms. It doubles each time. */
@@ -48,10 +48,11 @@ interface Trouble {
   readonly sinceMs: number;
   remedies: number;
   /**
-   * The earliest time of the next remedy. Some programs reset their hardware at each start, so that no restart helps.
+   * The earliest time at which the container may be restarted or recreated again. Some programs reset their hardware at
+   * each start, which looks like replugging, so without a pause they would be restarted constantly.
    */
   notBeforeMs: number;
-  /** The failed start that was looked into last. */
+  /** The last start failure that `#isDue` has seen, kept so that each failure is handled only once. */
   failure?: Problem | null;
 }
 
@@ -124,8 +125,8 @@ export class OutdatedContainers {
   }
 
   /**
-   * Whether a remedy is due. A container that is down is looked into only after another failed start, and so at the
-   * pace of its backoff.
+   * Whether it is time to restart or recreate a container. A container that does not start is considered only once per
+   * failed start, so these tries follow the backoff between its starts.
    */
   #isDue(remedy: Remedy, trouble: Trouble, slot: SlotPlan): boolean {
     const nowMs = this.#clock.monotonicMs();

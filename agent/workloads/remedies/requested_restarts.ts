@@ -98,7 +98,8 @@ export class RequestedRestarts {
       if (!isFleetError(error)) throw error;
       return [];
     });
-    // A change that has begun meanwhile stops the containers too.
+    // If the deployment has begun to switch workloads during the wait, the switch may have stopped the containers.
+    // Their exits then say nothing about the restart.
     if (this.#switchRefusal(target) !== undefined) return answer;
     const exits = new Map<string, string>();
     for (const container of listed) {

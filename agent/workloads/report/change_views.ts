@@ -43,7 +43,8 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     const amended = rollback === undefined ? view : rolledBackView(view, rollback.error, change, facts);
     const unhealthy = change?.workload.awaitsMigration ? successorsWith("unhealthy", change, plan.containers) : [];
     if (unhealthy.length > 0) return migratingView(amended, unhealthy);
-    // A trial has stopped the previous containers, and the agent does not look at those of a refused entry.
+    // The health of the current containers is reported only if it is known. It is unknown during a trial, which has
+    // stopped them, and if the agent has refused the deployment's desired state, because it then does not check them.
     const isKnown = desired.entries.has(id) && !facts.trials.has(id) && !leftAlone.has(id);
     const inService = plan.slots.filter(({ owner }) => owner.deploymentId === id);
     return isKnown ? withHealth(withServing(amended, change), inService, serving) : amended;

@@ -22,7 +22,10 @@ export class Comebacks {
     this.#clock = clock;
   }
 
-  /** Notes that a deployment is about to be restarted. That counts only if its last view was `ready`. */
+  /**
+   * Notes that a deployment is about to be restarted, so that its status stays `ready` meanwhile. Does nothing unless
+   * the deployment was last reported as `ready`.
+   */
   expect(deploymentId: string): void {
     const before = this.#shown.find((view) => view.deploymentId === deploymentId);
     if (before?.phase !== "ready") return;

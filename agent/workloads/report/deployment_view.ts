@@ -98,7 +98,8 @@ export function withHealth(view: DeploymentView, serving: readonly SlotPlan[], f
 }
 
 /**
- * The fields that tie a status to its entry. An earlier operator writes no `version`, and goes by the generation alone.
+ * The status fields that say which desired state the status is about. Older operator versions write no `version`, and
+ * compare only the generation.
  */
 export function identityOf({ deploymentId, generation, name, revision, values, version }: DesiredStateEntry) {
   const named = version === undefined ? {} : { version, revision };
