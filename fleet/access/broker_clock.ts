@@ -22,8 +22,8 @@ export async function brokerClock(bus: Pick<Bus, "clockSkewMs">, clock: Clock = 
     const askedMs = clock.monotonicMs();
     const measuredMs = await bus.clockSkewMs() ?? skewMs;
     const answeredMs = clock.monotonicMs();
-    // A measurement whose answer waited behind a large listing is imprecise. So the skew changes only if the difference
-    // is large enough to be a clock step.
+    // A measurement is imprecise if the broker's reply was queued behind a large read. So `skewMs` is updated only if
+    // the difference is so large that one of the two clocks must have jumped.
     if (Math.abs(measuredMs - skewMs) > CLOCK_STEP_MIN_MS + (answeredMs - askedMs) / 2) skewMs = measuredMs;
     dueMs = answeredMs + SKEW_VALID_MS;
   };

@@ -82,7 +82,8 @@ async function readAlarms(bus: Pick<Bus, "bucket">, brokerNowMs: number): Promis
 
 /** Asks the server whether a restore holds the operators, which works without an operator. Viewers may not ask. */
 export function restoreHoldReader(core: BusCore): () => Promise<RestoreHold | undefined> {
-  // The server logs every refusal, and a dashboard asks every few seconds.
+  // Stop asking once permission is denied. The NATS server logs every denied request, and a dashboard would send one
+  // every few seconds.
   let isDenied = false;
   return async () => {
     try {
@@ -96,8 +97,8 @@ export function restoreHoldReader(core: BusCore): () => Promise<RestoreHold | un
 }
 
 /**
- * Checks an alarm against the store. The alarm outlasts a repair by some seconds, and must not fail an export right
- * after the repair.
+ * Whether any resource that the `lost` alarm names is still lost. The alarm stays up for some seconds after the
+ * resources are restored, and an export in that time must not fail because of it.
  */
 async function isStillLost(store: ResourceStore, { deployments, devices }: NonNullable<Alarms["lost"]>) {
   for (const name of devices.names) if (await isLost(store, "Device", name)) return true;
@@ -105,7 +106,10 @@ async function isStillLost(store: ResourceStore, { deployments, devices }: NonNu
   return false;
 }
 
-/** Confirms a suspected loss: the resource is absent, or is a device without groups. An unreadable one is not lost. */
+/**
+ * Whether the store has lost a resource: it is absent, or is a Device without groups, which is how the operator
+ * recreates a missing Device. A resource that exists but cannot be read is not lost.
+ */
 export function isLost(store: ResourceStore, kind: "Device" | "FleetDeployment", name: string): Promise<boolean> {
   return isAbsent(store, kind, name, (resource) => resource.kind === "Device" && resource.spec.groups.length === 0);
 }
@@ -129,7 +133,8 @@ async function unregisteredDevices({ bus, nowMs, store }: ControlPlaneSources): 
     else if (accepts(deviceId, key) && nowMs() - receivedAtMs >= REGISTRATION_MS) ids.add(key);
   });
   const names = [...ids].sort().slice(0, ALARM_NAMES_MAX);
-  // The first name is checked again, because the caller's list may be old, and omits unreadable resources.
+  // Look up one device to confirm that it is missing. The caller found no devices in the store, but its list may be out
+  // of date, and omits unreadable resources.
   return names[0] !== undefined && await isAbsent(store, "Device", names[0]) ? { count: ids.size, names } : undefined;
 }
 

@@ -25,7 +25,10 @@ const copyDocument = object({
   value: text({ what: "base64", minChars: 0, maxChars: COPY_MAX_BYTES }),
 });
 
-/** Whether a key must outlast compaction: it stores a heartbeat, the mark of a clock step, or a copy of one. */
+/**
+ * Whether a key's entry must be preserved when the operator purges old entries. That is true of heartbeats, of the
+ * marker for a jump of the broker's clock, and of copies of either.
+ */
 export function mustOutlastCompaction(key: string): boolean {
   const original = key.startsWith(COPY_PREFIX) ? key.slice(COPY_PREFIX.length) : key;
   return original === CLOCK_STEP_KEY || accepts(deviceId, original);
@@ -54,13 +57,14 @@ export function originalOf(entry: BusEntry): BusEntry | null {
   if (!key.includes(".") || key === CLOCK_STEP_KEY) return entry;
   if (!key.startsWith(COPY_PREFIX) || !mustOutlastCompaction(key)) return null;
   const copy = reportedValue(decodeEntry(entry, copyDocument, COPY_MAX_BYTES));
-  // A copy that precedes its original was on its way while the server restarted, and describes the lost bucket.
+  // A copy is written after its original, so it should have the higher revision. If not, the bucket was lost in a
+  // server restart while the copy was being sent, and the copy is ignored.
   if (copy === undefined || copy.revision >= entry.revision) return null;
   const value = new Uint8Array(Buffer.from(copy.value, "base64"));
   return { ...copy, key: key.slice(COPY_PREFIX.length), value, deleted: false };
 }
 
-/** Turns the entries of one listing or watch of the whole bucket into their originals. */
+/** Converts copied heartbeats back into the original entries, during one listing or watch of the whole bucket. */
 class Originals {
   readonly #revisions = new Map<string, number>();
 
@@ -78,16 +82,17 @@ class Originals {
   }
 }
 
-/** A device's newest heartbeat, or the mark at {@link CLOCK_STEP_KEY}. */
+/** Reads a device's newest heartbeat or, for {@link CLOCK_STEP_KEY}, the marker for a jump of the broker's clock. */
 export async function getHeartbeat(bucket: Pick<KvBucket, "get">, key: string): Promise<BusEntry | null> {
-  // The original is purged only once its copy exists, so this order misses neither.
+  // The operator first copies an old heartbeat and then purges the original. Reading the original first therefore finds
+  // one of the two, even if that happens between these reads.
   const entry = await bucket.get(key) ?? await bucket.get(copyKey(key));
   return entry && originalOf(entry);
 }
 
 /**
- * Reads every device's newest heartbeat, and the mark of a clock step. A later call of `onEntry` for the same key
- * replaces the earlier one.
+ * Reads every device's newest heartbeat, and the marker for the last jump of the broker's clock. If `onEntry` is called
+ * twice for one key, the later entry is the valid one.
  */
 export async function listHeartbeats(bucket: KvBucket, onEntry: (entry: BusEntry) => void): Promise<void> {
   const originals = new Originals();
@@ -97,7 +102,7 @@ export async function listHeartbeats(bucket: KvBucket, onEntry: (entry: BusEntry
   });
 }
 
-/** Turns a watch of the whole bucket into a watch of the heartbeats and the mark of a clock step. */
+/** Filters a watch of the whole bucket down to the heartbeats and the marker for a jump of the broker's clock. */
 export async function* heartbeatEvents(events: AsyncIterable<WatchEvent>): AsyncIterable<WatchEvent> {
   let originals = new Originals();
   for await (const event of events) {

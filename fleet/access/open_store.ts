@@ -104,8 +104,8 @@ export async function claimStore(bus: Buckets, own: StoreId): Promise<StoreId> {
 /** Hands the fleet over to another store's operators. */
 export async function activateStore(bus: Buckets, store: StoreId): Promise<void> {
   const bucket = await bus.bucket(BUCKETS.resources);
-  // The record of deletions is cleared, because what was deleted in a cluster while the fleet used another store does
-  // not count.
+  // Reset the keys by which operators detect deletions in Kubernetes. A resource that was removed from a cluster while
+  // the fleet used another store must not be treated as deleted from the fleet.
   for (const key of [...LEDGER_KINDS.map(positionKey), WITNESS_KEY]) await bucket.delete(key);
   await bucket.put(KEY, encode(store));
 }

@@ -74,7 +74,9 @@ import {
 import type { StagedKind } from "../ports/resource_store.ts";
 import { loadLeftOut, loadManifest, loadPlan } from "../tasks/plan.ts";
 
-/** The most devices whose heartbeats are read one by one. For more devices, one snapshot of the bucket is cheaper. */
+/**
+ * The maximum number of devices whose heartbeats are read one by one. For more, reading the whole bucket is cheaper.
+ */
 export const HEARTBEATS_ONE_BY_ONE_MAX = 16;
 
 /** Decodes only the interval of a heartbeat. Decoding a fleet's heartbeats in full would take several times as long. */
@@ -201,7 +203,8 @@ export async function readTask(bus: Bus, runId: string): Promise<TaskOnDevices> 
     if (!isFleetError(error, "E_TASK_PLAN_LOST")) throw error;
     problem = errorText(error);
   }
-  // Intents first: a finished device's intent is removed only after it has reported its result.
+  // Read the intents (the orders to start) before the statuses. A finished device's intent is removed after it has
+  // reported its result, so reading in the other order could miss that result.
   const intents = await readIntents(await bus.bucket(BUCKETS.systemUpgradeIntent), runId);
   const statuses = await snapshotMap(await bus.bucket(BUCKETS.systemUpgradeStatus), runFilter(runId));
   const found = new Map<string, TaskTargetDocuments>();
@@ -231,7 +234,7 @@ export async function readIntents(
   const intents = new Map<string, "present" | "removed">();
   const stalled = new AbortController();
   let hasProgressed = true;
-  // A watch would wait forever for a lost server.
+  // Abort the watch if it stops delivering entries. Otherwise it would wait forever for an unreachable server.
   const watchdog = setInterval(() => {
     if (!hasProgressed) stalled.abort();
     hasProgressed = false;

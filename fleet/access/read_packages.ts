@@ -16,8 +16,8 @@ import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { decodeEntry, type Listing, reportedValue } from "../ports/fleet_access.ts";
 
 /**
- * How many package lists are read at once: enough to hide the round trips, and few enough for a slow link to deliver in
- * time.
+ * The maximum number of package lists that are read in parallel. More could time out on a slow link, and fewer would
+ * spend longer waiting for round trips.
  */
 const READS_AT_ONCE = 64;
 
@@ -31,7 +31,8 @@ export async function readPackageVersions(bus: Bus, name: string): Promise<Listi
       const entry = await bucket.get(packageListKey(id));
       const list = reportedValue(decodeEntry(entry, packageList, PACKAGE_LIST_MAX_BYTES));
       if (entry === null || list === undefined) continue;
-      // A list that has changed since its digest was read must not answer for other devices.
+      // These devices reported the same digest, so one device's package list is valid for all of them, unless the list
+      // has changed since and no longer matches that digest.
       const isShared = deviceIds.length > 1 && sha256Hex(entry.value) === sha256;
       const owners = isShared ? deviceIds.slice(index) : [id];
       // Each version is copied, because a substring would keep the whole list in memory.

@@ -14,8 +14,8 @@ import { silentLogger } from "../../lib/log.ts";
 import { decodeEntry, type FleetAccess, type ReceivedStatus, reportedValue } from "../ports/fleet_access.ts";
 
 /**
- * The most devices whose statuses are read with a NATS consumer each. For more devices, one consumer for the whole
- * bucket is cheaper.
+ * The maximum number of devices whose statuses are read with a NATS consumer each. For more devices, one consumer for
+ * the whole bucket is cheaper.
  */
 export const STATUSES_ONE_BY_ONE_MAX = 8;
 /** The pauses before a watch that has failed is opened again. */

@@ -142,7 +142,10 @@ function sharedIdAdvice({ sharedIdSince }: DeviceStatus, { device }: DeviceDetai
   );
 }
 
-/** Explains why a device is down although no deployment has failed on it, as while it still downloads a fix. */
+/**
+ * Explains why a device's application is down although no deployment is in the failed state, for example because the
+ * device is still downloading a fix.
+ */
 function applicationDownAdvice({ device, nowMs }: DeviceDetails): Advice | undefined {
   const { fromMs = nowMs, state } = timedState(device);
   if (state !== "down") return undefined;

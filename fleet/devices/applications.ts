@@ -27,7 +27,7 @@ export function withApplications(
   const reason = cannotReachPodman(status) ? "PodmanUnreachable" : reasonOf(health, previous, nowMs);
   if (reason === "Healthy") return status;
   const before = previous?.applications;
-  // A device that goes from one fault to another has been down all along.
+  // Keep `since` when one fault follows another, because the applications have been down the whole time.
   const goesOn = before !== undefined && (before.reason === "Installing") === (reason === "Installing");
   return { ...status, applications: { reason, since: goesOn ? before.since : instantAt(nowMs) } };
 }

@@ -45,7 +45,7 @@ import { withMetered } from "./metering.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
 import { type HeartbeatReport, nextVitals } from "./vitals.ts";
 
-/** A device info, and when the broker received it. */
+/** What an agent has published about its device (`DeviceInfo`), and when the broker received it. */
 export type InfoReport = InfoMembers & Pick<DeviceInfo, "metered"> & {
   readonly receivedAtMs: number;
   /** A hash that identifies the agent process. */
@@ -105,11 +105,11 @@ export interface ReleaseFacts {
 export interface DevicePlan {
   readonly status: DeviceStatus;
   /**
-   * Whether the status must be stored before the attempt, because the status records a failure whose report the attempt
-   * will overwrite.
+   * Whether `status` must be written before `attempt`. That is so if the status records a failed upgrade, because the
+   * device overwrites its own report of that failure when it starts the new attempt.
    */
   readonly statusFirst: boolean;
-  /** The attempt to write over the intent; null when there is nothing to write. */
+  /** The upgrade attempt to send to the device, replacing any previous one. Null when there is nothing to send. */
   readonly attempt: AttemptContent | null;
   /** Whether to delete an obsolete intent that the device has not picked up. */
   readonly withdraw: boolean;
@@ -221,16 +221,16 @@ export function onlyAnnouncesAttempt(previous: DeviceStatus | undefined, { attem
 function decideAtGate(gate: Gate, heartbeat: HeartbeatReport | null, facts: AttemptFacts): AttemptDecision | null {
   const decision = decideAttempt(facts);
   if (gate === "undecided") return decision.write === null ? decision : null;
-  // A device that defers its attempt gives up its `maxInFlight` slot. It keeps the intent, or it would ask for a slot
-  // again.
+  // A device that postpones an upgrade stops counting towards `maxInFlight`, so it may be `Queued` again. Its upgrade
+  // order is not withdrawn, or the device would compete for a slot once more.
   const isDeferring = gate === "Queued" && decision.write === null && heartbeat?.deferred !== undefined;
   return gate === "open" || isDeferring ? decision : blockAtGate(decision, facts, gate);
 }
 
 /**
- * Delays an attempt while another agent is starting: root may have replaced the agent, and the report that says so is
- * still on its way. The device is `Pending` meanwhile. If it stayed `UpToDate`, a rollout would count that as a success
- * of the release's current version.
+ * Briefly delays an upgrade attempt while an unexpected agent version is starting. An administrator may have replaced
+ * the agent by hand, and the device's report of that may still be on its way. The device is `Pending` meanwhile. If it
+ * stayed `UpToDate`, a rollout would count that as a success of the release's current version.
  */
 function awaitingRepairReport(decision: AttemptDecision, replacedAtMs: number | null, nowMs: number): AttemptDecision {
   // The stored time is in the future if the broker's clock has been set back.
@@ -265,7 +265,7 @@ function attemptedRevision({ info, intent, upgrade }: DeviceFacts, desired: Desi
   if (intent?.attempt?.attemptId === upgrade.attemptId && intent.attempt.releaseRevision !== undefined) {
     return intent.attempt.releaseRevision;
   }
-  // Older operators wrote no revision.
+  // Older operator versions wrote no revision into the attempt, so use the desired release's if the attempt matches it.
   if (desired?.kind !== "release" || info === null) return undefined;
   const target = releaseTarget(desired.release, info.arch, info.form);
   return target?.identity === upgrade.releaseIdentity ? desired.release.spec.revision : undefined;

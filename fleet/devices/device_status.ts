@@ -30,7 +30,7 @@ export interface DesiredReport {
   readonly tiedReleases?: readonly string[];
 }
 
-/** The fields of a device info that the operator caches. */
+/** The fields that the operator caches from a `DeviceInfo`, the document in which an agent describes its device. */
 export type InfoMembers = Pick<
   DeviceInfo,
   | "agentVersion"
@@ -46,7 +46,7 @@ export type InfoMembers = Pick<
   | "hold"
 >;
 
-/** The inputs of a device's status. Where one is null, the previous status keeps its value. */
+/** The inputs from which a device's status is computed. For a null input, the previous status's values are kept. */
 export interface DeviceStatusFacts {
   readonly nowMs: number;
   readonly generation: number;
@@ -95,8 +95,8 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
     blocked: reported?.blocked,
     liveness: liveness.liveness,
     livenessSince: instantOr(previous?.livenessSince, liveness.sinceMs),
-    // These fields are listed one by one. A spread would make this literal, which every plan builds, several times
-    // slower.
+    // The fields of `vitals` are copied one by one. This object is built each time a device is reconciled, and
+    // `...vitals` would make that several times slower.
     credentialsExpireAt: vitals?.credentialsExpireAt,
     fullDisks: vitals?.fullDisks,
     diskNearlyFull: vitals?.diskNearlyFull,
@@ -148,7 +148,8 @@ export function localHoldOf(info: InfoMembers | null, previous: DeviceStatus | u
 
 function reportedBy(info: InfoMembers, heartbeatBlocked: string | undefined, previous: DeviceStatus | undefined) {
   const { updater, step } = info;
-  // A starting agent has not asked its updater yet, so a missing updater means nothing until it has.
+  // An agent that is starting may not have contacted its updater yet. Until it has tried, keep the updater's details
+  // from the previous status instead of showing the updater as missing.
   const hasAsked = step === "ready" || (step === "updater" && info.blocked !== undefined);
   const fallback = hasAsked ? undefined : previous;
   return {
@@ -169,7 +170,7 @@ export function nextQuarantined(
   previous: Pick<DeviceStatus, "quarantined"> | undefined,
   upgrade: Pick<UpgradeReport, "phase"> | null,
 ): boolean {
-  // A quarantined device defers every intent, so it reports nothing else until it is repaired.
+  // A quarantined device starts no upgrades, so a report of any other phase means that it has been repaired.
   return upgrade === null ? previous?.quarantined ?? false : upgrade.phase === "rollback-failed";
 }
 
@@ -180,7 +181,7 @@ function nextUpgrade(previous: DeviceUpgrade | undefined, facts: DeviceStatusFac
   const decided = upgrade.releaseIdentity !== undefined && upgrade.releaseIdentity === desired?.releaseIdentity;
   const knownName = sameAttempt ? previous.releaseName : undefined;
   const releaseName = knownName ?? (decided ? desired?.releaseName : undefined);
-  // A republished status is not a change.
+  // If the device has only sent the same report again, keep the stored one, so that the status is not rewritten.
   if (previous !== undefined && previous.releaseName === releaseName && isSameReport(previous, upgrade)) {
     return previous;
   }

@@ -58,12 +58,13 @@ export function nextFailures(
   releases: readonly AgentRelease[],
 ): FailureMemory {
   const failedIdentities = previous?.failedIdentities ?? [];
-  // Older operators wrote only `failedIdentities`.
+  // Older operator versions did not write `notRetried`, so fall back on `failedIdentities`.
   const notRetried = previous?.notRetried ?? failedIdentities;
   const identity = upgrade?.releaseIdentity;
   if (upgrade === null || identity === undefined) return { failedIdentities, notRetried };
   if (upgrade.phase === "complete") {
-    // Most devices have no failure to clear, and computing a digest in every plan would be costly.
+    // Skip computing the digest if the device has no failure to clear. Most have none, and this runs on every
+    // reconcile.
     const candidate = notRetried.length === 0 ? undefined : candidateOf(upgrade, revision);
     return {
       failedIdentities: failedIdentities.filter((known) => known !== identity),
@@ -110,7 +111,8 @@ function isSameBinary(a: Binary, b: Binary | undefined): boolean {
 }
 
 /**
- * Keeps the reason for a failure once an attempt of another binary has replaced its report.
+ * Adds `earlierFailures` to a device's next status. A device reports only its latest upgrade, so this list preserves
+ * why one binary failed after the device has moved on to another.
  *
  * @param release The device's desired release; undefined while that is unknown
  */
@@ -150,8 +152,9 @@ interface RepairFacts {
 
 /**
  * Since when another agent version has been starting instead of the desired version; null if none is. A starting agent
- * reports its version before its transaction, so for a moment a device that root has repaired looks like a reflashed
- * device. The condition `AgentReplaced` stores the time, because the status soon shows the other version.
+ * reports its version before it reports how it was installed, so an agent that an administrator selected by hand
+ * briefly looks like that of a reflashed device. The time is kept in the condition `AgentReplaced`, because the status
+ * soon shows the other version.
  */
 export function replacedSinceMs({ device, info, nowMs, upgrade }: RepairFacts, version: string): number | null {
   if (info === null || info.step === "ready" || info.agentVersion === version) return null;
@@ -164,9 +167,10 @@ export function replacedSinceMs({ device, info, nowMs, upgrade }: RepairFacts, v
 }
 
 /**
- * Records that root has replaced the agent. That counts as a failure of every release that now offers the replaced
- * binary, because the device may have no release at this moment, and the report may name an earlier revision or none.
- * The failure is recorded only once, when the report is new, so that `release retry` still works.
+ * Records that an administrator has replaced the agent by hand on the device. That counts as a failure of every release
+ * that now offers the replaced binary, because the device may have no release at this moment, and its report may name
+ * an earlier revision or none. The failure is recorded only when the report is new, so that `release retry` still
+ * works.
  */
 export function withReplacedAgent(
   failures: FailureMemory,

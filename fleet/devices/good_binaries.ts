@@ -26,15 +26,16 @@ export function withGoodBinaries(status: DeviceStatus, previous: DeviceStatus | 
 }
 
 /**
- * The digest of the binary that the device is switching away from, if any. The report of an attempt and the device info
- * of the new agent may arrive in either order.
+ * The digest of the agent binary that the device is switching away from, if any. Either a new upgrade attempt or a new
+ * agent version signals the switch, because the two are reported separately and may arrive in either order.
  */
 function outgoingBinary({ agentVersion, binarySha256, upgrade }: DeviceStatus, next: DeviceStatus): string | undefined {
   const hasMovedOn = upgrade?.attemptId !== next.upgrade?.attemptId || agentVersion !== next.agentVersion;
-  // An operator that lags behind another may still see the previous attempt, or the agent that this attempt replaced.
+  // Another operator process may have stored a newer upgrade report than this one has seen. The two statuses then
+  // differ although the device has not switched binaries.
   const isBehind = (next.upgrade?.updatedAt ?? "") < (upgrade?.updatedAt ?? "");
   if (!hasMovedOn || isBehind) return undefined;
-  // An older agent does not report its binary.
+  // Older agent versions do not report `binarySha256`, so fall back on the digest of the upgrade that installed them.
   const wasInstalled = upgrade?.phase === "complete" && upgrade.targetVersion === agentVersion;
   const binary = binarySha256 ?? (wasInstalled ? upgrade.artifactSha256 : undefined);
   const onTrial = [wasInstalled ? undefined : upgrade, next.upgrade];

@@ -1,7 +1,7 @@
 /**
- * Decides whether a device is healthy. Each state in a closed list is judged here by name, so a new one does not
- * compile until somebody has judged it, and one from a newer program is a problem. The verdict does not depend on the
- * time, so counts need updating only when a device changes.
+ * Decides whether a device is healthy. Tables here map every known state to a problem or to none, so a new state does
+ * not compile until it is added, and an unknown state from a newer program counts as a problem. The result does not
+ * depend on the time, so counts of unhealthy devices need updating only when a device changes.
  *
  * @module
  */
@@ -31,7 +31,7 @@ const SYMPTOMS = [
   "ClocksWrong",
 ] as const;
 
-/** The findings in which a device can appear. Those after the symptoms each need a remedy of their own. */
+/** The codes of all problems that a device can have. Unlike the `SYMPTOMS`, the others each need a separate fix. */
 export const DEVICE_PROBLEMS = [
   ...SYMPTOMS,
   "DevicesQuarantined",
@@ -75,7 +75,7 @@ const REASON_VERDICTS: Verdicts<DesiredReason> = {
   NoRelease: null,
   OnHold: null,
   Retired: null,
-  // The device waits for its release, which has a finding if that takes too long.
+  // Waiting for a release is not a problem of the device. If it takes too long, the release is reported instead.
   Pending: null,
   Upgrading: null,
   Queued: null,
@@ -116,7 +116,7 @@ const DEFERRAL_VERDICTS: Verdicts<DeferReason> = {
  */
 const CONDITION_VERDICTS: Partial<Verdicts<ConditionType>> = {
   OnHold: null,
-  // The starting agent is already judged by its startup `step`.
+  // This condition means that an agent is starting. Problems with that are detected from the status's `step` instead.
   AgentReplaced: null,
   AgentDamaged: "AgentsDamaged",
   Accepted: "Unreadable",
@@ -166,7 +166,8 @@ function listProblemSigns(status: DeviceStatus): (DeviceProblem | undefined)[] {
     applies && code !== null ? { code, detail, since } : undefined;
   const hasNoUpdater = isReady ? status.updaterVersion === undefined : step === "updater" && blocked !== undefined;
   const taken = status.diskUse && diskUseText(status.diskUse);
-  // What a silent device last said about its machine may be long out of date. 'describe' still shows it.
+  // An offline device's warnings about a nearly full disk, low memory or heat may be long out of date, so they do not
+  // count as problems. `fleetctl describe` still shows them.
   const isHeard = !isSilent(status);
   // Every upgrade starts an agent, so an agent that is not ready yet is normal during an upgrade.
   const isStarting = blocked === undefined && isOpen(status.upgrade?.phase);
@@ -209,12 +210,12 @@ function judgeState(verdicts: Partial<Verdicts<string>>, state: string, detail: 
   return code ? { code, detail } : undefined;
 }
 
-/** Whether something else about the device accounts for the sign. */
+/** Whether a problem is only a side effect of something else that is known about the device. */
 function isExplained(code: DeviceProblemCode, device: Device): boolean {
   if (code === "AgentsBlocked") return device.status?.quarantined === true;
   // Two machines that report under one id look like one machine whose agent restarts.
   if (code === "AgentsRestarting") return device.status?.sharedIdSince !== undefined;
-  // Whoever works on a held device may stop its updater.
+  // A device is put on hold for maintenance, during which its updater may be stopped on purpose.
   return code === "UpdatersUnreachable" && hasDeviceHoldCondition(device);
 }
 

@@ -12,7 +12,10 @@
 import type { DeviceHold } from "../../contracts/devices/device.ts";
 import type { Device } from "../../contracts/membership/device_resource.ts";
 
-/** Longest wait between two checks of a hold, in ms: timers neither span months nor notice a stepped clock. */
+/**
+ * The maximum time between two checks of whether a hold has ended, in ms. A single timer would not do, because it
+ * cannot run for months and does not notice when the clock jumps.
+ */
 const HOLD_RECHECK_MAX_MS = 600_000;
 
 export interface ActiveHold extends DeviceHold {

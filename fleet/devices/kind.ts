@@ -190,7 +190,7 @@ async function loadRows(devices: readonly Device[], fleet: FleetAccess): Promise
   };
 }
 
-/** How many devices a warning lists by name. */
+/** The maximum number of devices that a warning lists by name. */
 const NAMED_MAX = 3;
 
 function clearLoginWarnings(devices: readonly Device[]): string[] {
@@ -242,7 +242,7 @@ function rowOf({ deployments: { found }, device }: DeviceDetails): ResourceRow<D
 }
 
 async function readRollouts(device: Device, { store }: FleetAccess) {
-  // A role that may only read devices still gets the rest of the description.
+  // Failed reads are ignored, so that a user who may read only devices still gets the rest of the description.
   const ignore = (error: unknown) => isFleetError(error) ? null : Promise.reject(error);
   const { phase, releaseName } = device.status?.upgrade ?? {};
   const [deployments, release] = await Promise.all([

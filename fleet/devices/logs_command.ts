@@ -29,7 +29,7 @@ export function failureLogsAction(
   const [, container] = /^([a-z0-9-]+): /.exec(error) ?? [];
   if (container === undefined || !REASONS_WITH_OUTPUT.includes(reason)) return undefined;
   const { serving } = serviceOf(failure);
-  // A rollback has removed the container that failed.
+  // If a rollback has removed the failed container, its output must be requested with `--previous`.
   const previous = serving === "restored" || serving === "none";
   return logsAction(device, { container: `${deployment}/${container}`, previous });
 }

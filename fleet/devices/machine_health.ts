@@ -1,9 +1,9 @@
 /**
- * Shows the health of a device's machine, and advises on it. The figures come from the last heartbeat, and the verdicts
- * from the status, which outlives a heartbeat.
+ * Shows the health of a device's machine, and advises on it. The measurements come from the last heartbeat. The
+ * warnings come from the device's status, which is kept even if the heartbeat is lost.
  *
  * The status stores facts that rarely change: which disk is full, and not how many bytes are free. These facts are
- * fields, because an earlier operator would remove a condition that it does not know.
+ * plain fields instead of conditions, because older operator versions remove conditions that they do not know.
  *
  * @module
  */

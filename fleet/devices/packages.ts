@@ -21,7 +21,7 @@ const RELATIONS: Readonly<Record<string, readonly number[]>> = {
   ">": [1],
   ">>": [1],
 };
-/** The most devices that a warning names. */
+/** The maximum number of devices that a warning lists by name. */
 const NAMED_MAX = 3;
 
 /** Describes a valid query, for an error message that begins with "Expected". */

@@ -10,7 +10,7 @@ import { ageOf } from "../display/format.ts";
 
 /** The periods that the dashboard and the metrics offer, in days. */
 export const UNPATCHED_DAYS = [7, 30, 90] as const;
-/** After this many days the age stands out in a list. */
+/** A device list highlights the age of a device's last system upgrade after this many days. */
 const OVERDUE_AFTER_DAYS = 30;
 
 /**

@@ -17,7 +17,7 @@ import { usuallyBackByMs } from "../liveness/absences.ts";
 import { isSilent } from "./health.ts";
 import { workloadTitle } from "../display/images.ts";
 
-/** The subject of a system upgrade, which belongs to no release or deployment. */
+/** The `subject` of a {@link RecentChange} that is a system upgrade, which belongs to no release or deployment. */
 export const SYSTEM_SUBJECT = "system";
 /** How long before its result a system upgrade may cause trouble, while it installs and reboots, in ms. */
 const SYSTEM_UPGRADE_SPAN_MS = 15 * 60_000;
@@ -43,7 +43,10 @@ interface DeploymentHistory {
   readonly edits: readonly DeploymentChangeRecord[];
 }
 
-/** Reads each deployment's history once, however many devices ask for it. Without a history, no secret is named. */
+/**
+ * Caches each deployment's history, so that it is read once for all devices. If the history is unavailable, changes of
+ * secrets are listed without the secrets' names.
+ */
 export class DeploymentHistories {
   readonly #fleet: FleetAccess;
   readonly #read = new Map<string, DeploymentHistory>();
@@ -84,7 +87,7 @@ export async function readRecentChanges(
   const switches = deployments.map((onDevice) => ({ onDevice, atMs: switchedAtMs(onDevice, status) ?? -Infinity }));
   const timesMs = [...ofHost, ...switches].map(({ atMs }) => Math.max(0, atMs));
   const lastMs = Math.max(0, ...timesMs);
-  // A change from before the last hour is recent too, if the device has been offline for most of the time since.
+  // A change is recent if the trouble began within an hour of it, counting only the time that the device was online.
   const recentMs = timesMs.filter((atMs) => isSoonAfter(atMs, troubleAtMs, device));
   const soonMs = Math.min(troubleAtMs - SOON_AFTER_MS - extraSilenceMs(status), ...recentMs);
   const fromMs = backByMs === undefined ? soonMs : Math.min(soonMs, lastMs - SOON_AFTER_MS);
@@ -120,23 +123,24 @@ function switchedAtMs({ entry, status }: DeploymentOnDevice, { absences = [] }: 
   const sentAtMs = report && changedAtMs(entry, report);
   if (status.kind !== "value" || sentAtMs === undefined) return undefined;
   if (status.value.reason === "Pulling") return sentAtMs;
-  // A device that was off when its entry was written installed it after its return.
+  // If the device was offline when the change was sent, it cannot have installed the change until it came back.
   const absence = absences.find(({ from, until }) => Date.parse(from) <= sentAtMs && sentAtMs < Date.parse(until));
-  // The entry or the report may have been rewritten since the change, so their times can be too late. But each change
-  // begins a new phase, and even a wrong device clock measures the age of that phase correctly.
+  // The desired state or the device's report may have been rewritten since the change, so their timestamps can be too
+  // late. But each change resets the report's `since`, and `updatedAt - since` is right even on a wrong device clock.
   const phaseAgeMs = Math.max(0, Date.parse(status.value.updatedAt) - Date.parse(status.value.since));
   return Math.min(absence ? Date.parse(absence.until) : sentAtMs, status.receivedAtMs - phaseAgeMs);
 }
 
-/** From when a change counts as recent, and when the device last switched its containers. */
+/** Changes since `fromMs` count as recent. `atMs` is when the device last replaced the deployment's containers. */
 interface Period {
   readonly fromMs: number;
   readonly atMs: number;
 }
 
 /**
- * Lists the recent changes of one deployment on a device. A report names a workload and a digest of values, but not
- * which of them is new. What the device ran before shows that, and the history has the names of the secrets and labels.
+ * Lists the recent changes of one deployment on a device. The device reports which workload and which set of secrets
+ * and labels it runs, but not which of the two has changed. That is found by comparing with what it ran before. The
+ * names of the changed secrets and labels come from the deployment's history.
  */
 function deploymentChanges(
   device: Device,
@@ -147,13 +151,14 @@ function deploymentChanges(
   const { generation = 0, name, values, version: reported } = reportedValue(status) ?? {};
   const subject = `deployment/${name}`;
   const rollout = past.rollouts.find((record) => record.uid === deploymentId && record.generation <= generation);
-  // An older agent reports only the generation.
+  // Older agent versions report no workload version, so look it up by the generation that they report.
   const version = reported ?? (entry?.generation === generation ? entry.version : rollout?.version);
   const { areOnlyValuesNew, mayValuesBeNew } = whatIsNew(entry?.ranWell ?? [], version, values);
 
   const edits = mayValuesBeNew ? editsFor(device, subject, past, period.atMs) : [];
   const changes = edits.filter(({ atMs }) => atMs >= period.fromMs);
-  // A device may apply an edit long after it was made, as when it was switched off.
+  // The device got a new secret or label, yet none was edited recently. It may have been switched off and applied an
+  // old edit late, so list the latest edit whatever its age.
   if (areOnlyValuesNew && changes.length === 0) {
     changes.push(edits[0] ?? { subject, title: `a new secret or label in ${subject}`, atMs: period.atMs });
   }
@@ -167,8 +172,8 @@ function deploymentChanges(
     changes.push({ subject, title: `${title} of ${subject}`, version, atMs: startedMs });
   }
 
-  // Only the latest change has a known time of installation. An earlier one is dated by its rollout's start or its
-  // edit.
+  // Only for the latest change is it known when the device installed it. Earlier changes keep the time at which their
+  // rollout started, or at which the secret or label was edited.
   const [latest, ...earlier] = latestOfEach(changes);
   return latest === undefined ? [] : [{ ...latest, atMs: period.atMs }, ...earlier];
 }
@@ -189,7 +194,7 @@ function editsFor({ metadata, spec: { groups } }: Device, subject: string, past:
     const atMs = Date.parse(at);
     if (edit === undefined || atMs > untilMs) return [];
     const isOfDevice = edit.device === undefined || edit.device === metadata.name;
-    // A device whose groups come from an issuer has none in its spec.
+    // If the spec lists no groups, they may come from an identity provider, so any group's edit may concern the device.
     const isOfGroup = edit.group === undefined || groups.length === 0 || groups.includes(edit.group);
     return isOfDevice && isOfGroup ? [{ subject, title: `the ${valueChangeText(edit)} in ${subject}`, atMs }] : [];
   });

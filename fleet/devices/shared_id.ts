@@ -8,7 +8,7 @@
  * @module
  */
 
-/** How often an interrupted sequence must continue before a device's id counts as shared. */
+/** How many times in a row heartbeats must alternate between machines before a device id counts as shared. */
 export const SHARED_ID_ALTERNATIONS = 3;
 
 /** A heartbeat's position in the sequence of one agent process. */
@@ -31,11 +31,11 @@ interface InterruptedSequence {
   /** How many heartbeats have come since the interruption. */
   readonly waited: number;
   /**
-   * After this many heartbeats, the sequence's machine counts as gone. The limit doubles each time, until every machine
-   * has sent a heartbeat within the wait.
+   * The maximum number of heartbeats to wait for the interrupted sequence to resume. It doubles each time it is
+   * reached, so that the wait becomes long enough however many machines share the id.
    */
   readonly patience: number;
-  /** How many watched sequences in a row have resumed. */
+  /** How many times in a row an interrupted sequence of heartbeats has resumed, which suggests a second machine. */
   readonly alternations: number;
 }
 

@@ -76,7 +76,7 @@ export interface HeartbeatReport {
 
 type HeartbeatFacts = Omit<HeartbeatReport, "receivedAtMs">;
 
-// Most devices share one of these two objects, which saves memory.
+// Most heartbeats report nothing unusual. They all reuse one of these two objects, which saves memory.
 const NEW_AGENT: HeartbeatFacts = Object.freeze({});
 const STEADY_AGENT: HeartbeatFacts = Object.freeze({ isSteady: true });
 
@@ -135,9 +135,9 @@ export type VitalsStatus = Pick<
 >;
 
 /**
- * Computes the fields of a device's next status that come from its heartbeat. Only an operator that saw the restarts
- * can set `restartingSince`, but all operators keep and clear that field based on the same documents, so they never
- * undo each other's writes.
+ * Computes the fields of a device's next status that come from its heartbeat. Only an operator process that saw the
+ * agent restart repeatedly can set `restartingSince`. But all processes keep and clear that field based on the same
+ * documents, so they never undo each other's writes.
  */
 export function nextVitals(
   previous: DeviceStatus | undefined,

@@ -58,7 +58,7 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   InvalidWorkload: {
     steps: [commandStep("find the error in the manifest", shell`fleetctl apply --dry-run -f DEPLOYMENT.yaml`)],
   },
-  // A job that has failed is not run again.
+  // `retries` is left out, because the agent does not run a one-off container again after it has failed.
   ContainerFailed: { steps: INSPECT_CONTAINERS.steps },
   RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
   SecretMissing: { steps: missingSecretSteps([], []), retries: true },
@@ -108,7 +108,8 @@ export function workloadAdvice({ deployments, device }: DeviceDetails): Advice[]
  */
 export async function causeAdvice({ metadata, spec, status }: FleetDeployment, fleet: FleetAccess): Promise<Advice[]> {
   const deviceId = status?.rollout?.hold?.device ?? lastFailureOf(status).device;
-  // An older operator stores the id only within free text, and reading an invalid id would fail the whole description.
+  // With older operator versions, the device id is parsed from an error message and may be invalid. Looking up an
+  // invalid id would make all of `fleetctl describe` fail.
   if (!status?.failed || !accepts(deviceIdFormat, deviceId)) return [];
   const { uid } = resourceIdentity(metadata);
   const found = (await fleet.deployments({ deviceId })).found.find(({ deploymentId }) => deploymentId === uid);
@@ -123,7 +124,7 @@ export async function causeAdvice({ metadata, spec, status }: FleetDeployment, f
   }
   const delivered = found.entry?.document.values?.secrets;
   const unset = namedBy(spec.podmanV0).secrets.filter((name) => memberOf(delivered, name) === undefined);
-  // A secret was removed. The advice about that removal names the secret's owner, so it is not repeated here.
+  // If the secret is missing because somebody removed it, other advice covers that and names the secret's owner.
   if (status.valueChange?.action === "removed" && unset.includes(status.valueChange.name)) return [];
   const { groups = [] } = (await fleet.store.get("Device", deviceId))?.spec ?? {};
   return [{ ...advice, steps: missingSecretSteps(unset, spec.allowedGroups.filter((one) => groups.includes(one))) }];

@@ -4,7 +4,7 @@
  * @module
  */
 
-/** How many devices a line of text names. The rest are only counted. */
+/** The maximum number of devices that a line of text names. The rest are only counted. */
 export const NAMED_DEVICES_MAX = 5;
 
 const SECOND_MS = 1_000;

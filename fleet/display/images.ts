@@ -9,7 +9,7 @@ import { partialList } from "./format.ts";
 
 /** How much of a digest is shown: `sha256:` and 12 digits. */
 const DIGEST_SHOWN_CHARS = 19;
-/** How many images a sentence names. The rest are only counted. */
+/** The maximum number of images that a sentence names. The rest are only counted. */
 const NAMED_IMAGES_MAX = 3;
 
 export function shortDigest(digest: string): string {

@@ -15,10 +15,10 @@ type StagedResource = AgentRelease | FleetDeployment;
 export function awaitedBy({ metadata: { generation }, status }: StagedResource): readonly Awaited[] {
   if (status === undefined || (status.observedGeneration ?? generation) !== generation) return [];
   if (status.rollout?.waitingFor !== undefined) return status.rollout.waitingFor;
-  // New secrets or labels have no rollout any more once they are stable in an earlier time zone, but the other devices
-  // still wait for their window.
+  // A missing rollout counts as succeeded. The rollout of a secret or label disappears once the value has proved stable
+  // in one time zone, although devices in other zones still wait for their change window.
   const { hold, phase = "Succeeded" } = status.rollout ?? {};
-  // Until the rollout is over, devices may be waiting for their wave although their window is open.
+  // Name the change window only once the rollout is over. Until then, devices may be waiting for their wave instead.
   const isOver = hold === undefined && isStable({ phase });
   const waitsAlone = isOver && "window" in status && status.window?.waiting === status.pending;
   const [opening] = waitsAlone ? status.window?.openings ?? [] : [];
@@ -62,7 +62,7 @@ function subjectOf({ devices = 0, reason }: Awaited): string {
     OffAsUsual: `${some} off at the usual hours`,
     Offline: counted(devices, "offline device"),
   } satisfies Record<AwaitedReason, string>;
-  // A newer operator may know more reasons.
+  // A newer operator version may report a reason that is unknown here. It is shown as it is.
   return Object.hasOwn(subjects, reason) ? subjects[reason] ?? reason : reason;
 }
 

@@ -15,7 +15,7 @@ import { commandStep, rolloutAction } from "./suggestions.ts";
 export function windowFields({ spec, status }: FleetDeployment): Field[] {
   if (spec.window === undefined) return [];
   const { days, end, start, timeZone = "each device's time zone" } = spec.window;
-  // While a secret or a label rolls out, it does not matter that the workload has skipped the window.
+  // `skipWindowFor` applies only to a change of the workload, so it is not shown while a secret or label rolls out.
   const isSkipped = status?.valueChange === undefined && spec.skipWindowFor === workloadVersion(spec.podmanV0);
   const skipped = isSkipped ? "; skipped for this workload" : "";
   const valuesBefore = status?.valueChange && spec.skipWindowForValuesBefore;

@@ -7,7 +7,7 @@ import type { RestartRecord, RestartTarget } from "../../contracts/history/resta
 import { type Block, section, tableBlock, toned } from "../display/blocks.ts";
 import { instantWithAge, withDetail } from "../display/format.ts";
 
-/** How many restarts a section lists. JSON has all that are kept. */
+/** The maximum number of restarts that `fleetctl describe` lists. Its JSON output has all recorded restarts. */
 const RESTARTS_LISTED_MAX = 10;
 
 const OUTCOME_TONES = { Restarted: "good", Refused: "faint", Unanswered: "busy", Failed: "bad" } as const;

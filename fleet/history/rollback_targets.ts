@@ -12,12 +12,12 @@ import { holdRule } from "../rollout/holds.ts";
 import { stableFromHistory } from "../rollout/migration.ts";
 import { contentOf, isSameVersion, type VersionContent, versionOf } from "./content.ts";
 
-/** A rollback target. A record of the history may lack its content. */
+/** A version that an undo can return to. `content` is undefined if the history has not kept it. */
 export interface RollbackTarget {
   readonly generation: number;
   readonly version: string;
   readonly content: VersionContent | undefined;
-  /** Whether the target comes from the list of stable versions, which has the latest URLs. */
+  /** Whether the target comes from the stored list of stable versions, which has the latest download URLs. */
   readonly isListed?: boolean;
 }
 
@@ -68,8 +68,9 @@ async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promi
     const earlier = stableFromHistory(records, present).filter(({ version }) => version !== present);
     return { found: earlier.map(rollbackTargetOf), problem };
   }
-  // The history may have been lost, so the earlier operator's list of stable workloads is read too. But if the current
-  // workload is stable, only the history shows whether another stable workload was undone.
+  // The history names no other workload and may have been lost, so use the list of stable workloads that older operator
+  // versions kept. Ignore that list if it has the current workload: the others in it may have been undone, which only
+  // the history would show.
   const good = (await fleet.goodWorkloads(name, uid)).found
     .map((entry) => ({ generation: entry.generation, version: versionOf(entry), content: contentOf(entry) }));
   return { found: good.some(({ version }) => version === present) ? [] : good, problem };

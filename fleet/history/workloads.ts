@@ -21,7 +21,7 @@ import { forEachConcurrently } from "../../lib/async.ts";
 import type { KvBucket } from "../../lib/bus/port.ts";
 import { decodeEntry, reportedValue } from "../ports/fleet_access.ts";
 
-/** How many workloads are read at once: enough to hide the round trips, and at most 2 MiB. */
+/** The maximum number of workloads that are read in parallel to save round trips. Together they take at most 2 MiB. */
 const READ_CONCURRENCY = 16;
 
 /**

@@ -56,7 +56,10 @@ export function changeOf(resource: StagedResource): Change {
   return resource.kind === "AgentRelease" ? releaseChange(resource) : deploymentChange(resource);
 }
 
-/** The rollout in a resource's status, unless it is still undecided or the spec starts a new one. */
+/**
+ * The rollout in a resource's status. Undefined if its rule is still `Undecided`, or if the spec has changed so that a
+ * new rollout will replace it.
+ */
 export function continuedRollout(resource: StagedResource | undefined): RolloutStatus | undefined {
   const rollout = resource?.status?.rollout;
   return resource && rollout?.identity === changeOf(resource).identity && rollout.rule !== "Undecided"

@@ -25,7 +25,7 @@ const MEMORY_DAYS = 35;
  * habit must show within a week, or two outages in a month would make a third look usual.
  */
 const HABITS = [{ periodDays: 1, latest: 3, withinDays: 7 }, { periodDays: 7, latest: 2, withinDays: MEMORY_DAYS }];
-/** The fewest absences that make a habit. A single absence may have been an outage or a holiday. */
+/** The minimum number of similar offline periods that count as a pattern. One alone may be an outage or a holiday. */
 const HABIT_ABSENCES_MIN = 2;
 /** How far a device may stray from its usual hours, in ms: half an hour for the staff, and an hour for summer time. */
 export const USUAL_HOURS_SLACK_MS = 90 * 60_000;
@@ -52,8 +52,9 @@ export function usuallyBackByMs(status: DeviceStatus | undefined): number | unde
 }
 
 /**
- * For each earlier day on which a silent device went offline at about the same hour, when it would be back if that day
- * repeated itself. The oldest day comes first. If an outage came just before closing time, only the night counts.
+ * Predicts when an offline device will return, once for each earlier day on which it went offline at about the same
+ * hour. The keys say how many days ago that was, oldest first. If a day has two such absences, such as an outage just
+ * before the nightly shutdown, the later one is used.
  */
 function returnsByDaysAgo(status: DeviceStatus): Map<number, number> {
   const offSinceMs = Date.parse(status.livenessSince);
@@ -102,7 +103,7 @@ function listsOnReturn(silent: DeviceStatus, until: string) {
   const short = [...silent.shortAbsences ?? []];
   const ageMs = ({ from }: Absence) => Date.parse(until) - Date.parse(from);
   if (ageMs(ended) >= LONG_ABSENCE_MS) long.push(ended);
-  // A new device is `Unknown` until its first heartbeat. That is no absence.
+  // The time before a new device's first heartbeat, when it has no `agentVersion` yet, is not recorded as an absence.
   else if (ageMs(ended) > 0 && silent.agentVersion !== undefined) short.push(ended);
 
   const isRelevant = (absence: Absence) => ageMs(absence) <= MEMORY_DAYS * DAY_MS;

@@ -22,17 +22,18 @@ const PROBATION_FACTOR = 2;
 export interface Comeback {
   readonly leftAtMs: number;
   readonly backAtMs: number;
-  /** When the device completes its first hour online with the change. That hour may have ended before it left. */
+  /** When the device will have been online with the change for one hour in total. This time may be in the past. */
   readonly hourEndsMs: number;
   /** Until when the device must stay online to show that the change does not take it offline again. */
   readonly probationEndsMs: number;
 }
 
 /**
- * Follows a device through its absences since a change. An absence matters if it began in the device's first hour
- * online with the change, or during the probation after another such absence.
+ * Finds a device's latest return from an offline period that a change may have caused. That is a period that began in
+ * the device's first hour online with the change, or soon after another such period (see {@link PROBATION_FACTOR}).
  *
- * @returns undefined if the device has not been absent, if its latest absence does not matter, or if it is intermittent
+ * @returns undefined if the device has not been offline, if its latest offline period is unrelated to the change, or if
+ *   it is labelled as intermittent
  */
 export function comebackAfter(
   changedAtMs: number | undefined,
@@ -46,7 +47,8 @@ export function comebackAfter(
     const { backAtMs = changedAtMs, hourEndsMs = changedAtMs + SOON_AFTER_MS, probationEndsMs = 0 } = comeback ?? {};
     if (fromMs > Math.max(hourEndsMs + extraMs, probationEndsMs)) return undefined;
     lastedMs = Math.max(lastedMs, fromMs - backAtMs);
-    // A device that was already off when the change was sent has nothing to prove.
+    // If the device was already offline when the change was sent, the change is not the cause, so the device need not
+    // stay online for a probation period.
     const probationMs = lastedMs === 0 ? 0 : PROBATION_FACTOR * Math.min(lastedMs, SOON_AFTER_MS) + extraMs;
     comeback = {
       leftAtMs: fromMs,

@@ -11,7 +11,10 @@ import type { DeviceStatus, Liveness } from "../../contracts/membership/device_r
 import { HEARTBEAT_INTERVAL_MS, STALE_AFTER_MS } from "../../contracts/core/limits.ts";
 import { isAhead } from "./clock_step.ts";
 
-/** Time that the operator has to judge a device's liveness before `fleetctl` does it by the newest heartbeat, in ms. */
+/**
+ * How late the operator may be in marking a device as offline, in ms. After that, `fleetctl` ignores the stored
+ * liveness and derives it from the newest heartbeat.
+ */
 export const LIVENESS_OVERDUE_MS = 10_000;
 
 /** A device's heartbeat interval, from its heartbeat or its status. */
@@ -88,18 +91,21 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
   const quietUntilMs = Math.min(heardAtMs + extraMs, toldAtMs > heardAtMs ? toldAtMs : Infinity);
   const silentFromMs = (heartbeatAtMs === null ? quietUntilMs : watchedSinceMs) + bounds.staleAfterMs;
   if (heartbeatAtMs === null) {
-    // A restarted broker may have lost the heartbeats from its memory, so every device gets time to be heard again.
+    // A restart of the broker may have erased all heartbeats, so keep the liveness until the device has had time to
+    // send a new one.
     if (nowMs <= silentFromMs) return { ...unchanged, recheckAtMs: silentFromMs + 1 };
-    // A device that was already silent keeps its timestamp. Otherwise all silent devices would seem to have stopped
-    // together.
+    // A device that was already offline keeps its `sinceMs`. Otherwise, after the broker has lost its heartbeats, all
+    // offline devices would seem to have gone offline at the same moment.
     const sinceMs = unchanged.liveness === "Online" ? nowMs : unchanged.sinceMs;
     return { liveness: "Unknown", sinceMs, recheckAtMs: null };
   }
   const silenceMs = nowMs - quietUntilMs;
-  // Hysteresis: a silent device needs a fresh heartbeat, so that operators with slightly different clocks agree.
+  // Coming back online takes a more recent heartbeat than staying online. Otherwise operators whose clocks differ
+  // slightly would flip the device between `Online` and `Stale`.
   const silentBefore = previous?.liveness === "Stale" || previous?.liveness === "Lost";
   const isFresh = silenceMs <= bounds.staleAfterMs - (silentBefore ? bounds.heartbeatIntervalMs : 0);
-  // A heartbeat from before a clock step may be of any age, so it cannot turn a silent device `Online`.
+  // The age of a heartbeat is unknown if the broker's clock has jumped since, so it cannot bring a device back
+  // `Online`.
   const mayBeOnline = steppedAtMs === undefined || previous?.liveness === "Online";
   if (
     isFresh && mayBeOnline &&
@@ -138,13 +144,13 @@ export function overdueLiveness(
 }
 
 /**
- * Whether a metered device's heartbeat was already known when the device was judged silent.
+ * Whether a device on a metered link was marked as offline although its latest heartbeat was already known.
  *
- * A metered device that ignores a change turns silent before its next heartbeat is due. Its last heartbeat is then not
- * overdue, but only a new heartbeat may turn the device `Online` again.
+ * Such a device sends heartbeats rarely, and is marked as offline early if it does not respond to a change. Its last
+ * heartbeat then still looks recent enough, but only a new one may turn the device `Online` again.
  *
- * @param knownAtMs When every operator had seen the heartbeat. A lagging operator may find a device silent just after
- *   it
+ * @param knownAtMs When every operator had seen the heartbeat. Until then, a lagging operator may have marked the
+ *   device as offline without knowing of it
  */
 function wasKnownBeforeSilence(knownAtMs: number, extraMs: number, silentSinceMs: number, nowMs: number): boolean {
   return extraMs > 0 && knownAtMs <= silentSinceMs && !isAhead(silentSinceMs, nowMs);
@@ -153,7 +159,7 @@ function wasKnownBeforeSilence(knownAtMs: number, extraMs: number, silentSinceMs
 function judgeSilent(facts: LivenessFacts, bounds: LivenessBounds, sinceMs: number): LivenessJudgement {
   const { nowMs, watchedSinceMs, openPhaseAtMs, previous } = facts;
   if (openPhaseAtMs === null) return { ...transitionTo("Stale", sinceMs, previous), recheckAtMs: null };
-  // A phase may have progressed unseen during an outage, so its timeout starts over.
+  // The upgrade may have progressed while the operator was disconnected, so the timeout restarts when it reconnects.
   const lostAtMs = Math.max(isAhead(openPhaseAtMs, nowMs) ? 0 : openPhaseAtMs, watchedSinceMs ?? 0) +
     bounds.lostAfterMs;
   if (nowMs > lostAtMs || previous?.liveness === "Lost") {

@@ -1,9 +1,9 @@
 /**
- * Hands a device's name to the new key of a reflashed machine.
+ * Transfers a device's id to the new key of a reflashed machine.
  *
- * Each of the two ids is revoked for a moment, since only callouts may close connections. The old key's record stays
- * revoked. The new key's record keeps its former id, so that a receipt for that id is not taken for the sign of a
- * restore.
+ * Both the old and the new id are revoked briefly, because that makes the auth callout close their connections, which
+ * no other program may do. The old key's record stays revoked. The new key's record keeps its former id. Otherwise a
+ * device that presents proof of having joined under that id would suggest that the server was restored from a backup.
  *
  * `device approve --as` cannot do this, because it knows only devices that wait for approval, and a mistyped `--as`
  * must lock nobody out.
@@ -40,7 +40,8 @@ const isOnline = ({ device }: DeviceRecords) => device?.status?.liveness === "On
 /** The key that will get the name, or that got it in an earlier run of the same command. */
 export function successorKeys(old: DeviceRecords, fresh: DeviceRecords): Stored<KeyRecord>[] {
   const usableKeys = ({ keys }: DeviceRecords) => keys.filter(({ record }) => record.replacedAt === undefined);
-  // After a restore, a key that had taken over the name asks for approval under that name.
+  // The two ids are equal if restoring a backup has undone an earlier transfer of the id. The new machine's key then
+  // waits for approval under the id that it had taken over.
   if (old.id === fresh.id) return usableKeys(fresh).filter(({ record }) => needsApproval(record));
   return fresh.keys.length > 0
     ? usableKeys(fresh)

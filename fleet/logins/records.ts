@@ -78,7 +78,8 @@ const keyRecord = object({
   /** What the device says about itself. It is kept only until the approval, because callouts cache every record. */
   inventory: optional(inventory),
   /**
-   * The id that this key had before it took over the name of another key. Its device may still have that id's receipt.
+   * The device id that this key had before it took over another device's id. The device may still present the receipt
+   * that proves that it joined under the former id.
    */
   formerId: optional(deviceId),
   /**
@@ -102,7 +103,10 @@ const revocationRecord = object({
 export type RevocationRecord = Decoded<typeof revocationRecord>;
 export type Eviction = NonNullable<RevocationRecord["eviction"]>;
 
-/** How many refused devices a token remembers. Whoever has the token can make up any number of keys. */
+/**
+ * The maximum number of refused devices that are recorded per join token. Without a limit, anyone who has the token
+ * could fill the bucket by generating keys.
+ */
 export const REFUSED_KEYS_MAX = 100;
 /** How many characters of a public key tell refused devices apart. */
 export const REFUSED_KEY_CHARS = 10;

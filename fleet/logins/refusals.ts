@@ -16,7 +16,7 @@ import {
 
 /** How long a refusal counts, in ms. A device that is switched on asks again within an hour. */
 export const REFUSAL_COUNTS_MS = 3 * 3_600_000;
-/** A device that asks again within this time causes no write, in ms. */
+/** The minimum time between two writes that record a refusal of the same device, in ms. */
 const RENEW_AFTER_MS = 30 * 60_000;
 
 /** The age of a timestamp. It is an absolute value, because setting a clock back puts timestamps in the future. */

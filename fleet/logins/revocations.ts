@@ -11,9 +11,8 @@ import { type Eviction, type KeyRecord, KEYS, type RevocationRecord, REVOCATIONS
 const EVICTION_POLL_MS = 100;
 
 /**
- * The reason of a revocation that only closes a device's connections while its name passes to another key. This is a
- * reason and not a separate field, because the callout of an earlier release would drop an unknown field when it
- * reports the eviction.
+ * The `reason` of a temporary revocation, which only disconnects a device while its id is transferred to another key. A
+ * separate field would not work: older versions of the auth callout drop unknown fields when they update the record.
  */
 export const HANDOVER_REASON = "its name passes to a new key";
 
@@ -41,8 +40,8 @@ export async function revokeDevice(
   const record = earlier === null ? defined({ reason, revokedAt }) : renewRevocation(earlier.record);
   const isWritten = await REVOCATIONS.write(bucket, deviceId, record, entry?.revision);
   if (!isWritten) return await revokeDevice(bucket, deviceId, keys, defined({ reason, revokedAt }));
-  // A key that waits for approval is taken off the list. An admitted key is left unchanged, so that it works again
-  // after `unrevoke`.
+  // Revoke the keys that are not admitted yet, so that they no longer show as waiting for approval. An admitted key is
+  // left unchanged, so that it works again after `unrevoke`.
   for (const { name } of keys) {
     await KEYS.change(bucket, name, (key) => key.state === "admitted" ? key : { ...key, state: "revoked" });
   }

@@ -22,8 +22,8 @@ export async function createToken(
   bucket: KvBucket,
   terms: TokenTerms,
 ): Promise<Pick<JoinFile, "fleetId" | "token"> & { id: string }> {
-  // The first token generates the fleet's id. If the bucket is lost, the next token gets a new id, which is safe
-  // because each key keeps the id that it joined with.
+  // All join tokens share one fleet id, which is generated along with the first token. If the bucket is lost, a new
+  // fleet id is generated. That is safe, because each device's key keeps the fleet id that it joined with.
   const fleetId = (await TOKENS.list(bucket))[0]?.record.fleetId ?? randomHex(16);
   while (true) {
     const id = randomHex(4);
@@ -88,7 +88,8 @@ export async function extendToken(
   nowMs: number,
 ): Promise<TokenRecord | null> {
   const token = await TOKENS.change(bucket, id, (stored) => applyExtension(id, stored, extension));
-  // The refused devices will join now, and must not be counted again when they have used up the token.
+  // Forget the devices that the token has refused, since they can join now. Otherwise they would show as refused again
+  // as soon as the token is used up.
   if (token !== null && tokenRefusal(token, nowMs) === null) await bucket.delete(REFUSALS.key(id));
   return token;
 }

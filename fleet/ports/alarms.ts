@@ -20,9 +20,12 @@ import type { ResourceStore } from "./resource_store.ts";
 
 /** How often an operator repeats an alarm, in ms. */
 export const ALARM_REPEAT_MS = 5_000;
-/** How long an alarm counts, in ms: a few missed repeats, as in a cluster's election, do not end it. */
+/**
+ * How long an alarm stays active after an operator last wrote it, in ms. This allows for a few missed writes, for
+ * example while a NATS cluster elects a leader.
+ */
 export const ALARM_VALID_MS = 4 * ALARM_REPEAT_MS;
-/** How many names an alarm lists. */
+/** The maximum number of names that an alarm lists. */
 export const ALARM_NAMES_MAX = 3;
 const BUCKETS_MAX = 32;
 
@@ -41,7 +44,10 @@ const refusingToken = object({
 export type RefusingToken = Decoded<typeof refusingToken>;
 
 const SHAPES = {
-  /** A restore has put the operators on hold. The alarm serves logins that may not ask the server directly. */
+  /**
+   * The operators are paused because of a restore from a backup. Clients that lack the permission to ask the NATS
+   * server about that read this alarm instead.
+   */
   hold: object({ hold: oneOf(["restoring", "restored"]) }),
   standby: object({ reason: detail, remedy: detail, since: instant }),
   lost: object({ devices: missing, deployments: missing }),
@@ -56,8 +62,8 @@ const SHAPES = {
     refusing: optional(list(refusingToken, ALARM_NAMES_MAX)),
   }),
   /**
-   * No auth callout reports. `lastSeenAt` is absent if no callout has ever sent a heartbeat. Callouts of earlier
-   * releases send no heartbeats.
+   * No auth callout (the service that checks device logins) is sending heartbeats. `lastSeenAt` is absent if none ever
+   * has. Older versions of the callout send no heartbeats.
    */
   callout: object({ lastSeenAt: optional(instant) }),
   certificate: object({ server: shortText, expiresAt: instant }),

@@ -137,7 +137,7 @@ export type TaskHistory = History<TaskHistoryRecord>;
 export interface DeviceReport {
   /** The fields of the device's status that come from its device info. */
   readonly status: Partial<DeviceStatus>;
-  /** When the broker received the device's info. */
+  /** When the broker received the `DeviceInfo`, in which the agent describes its device. */
   readonly receivedAtMs: number;
   readonly deployments: readonly ReportedDeployment[];
 }
@@ -228,7 +228,7 @@ export interface FleetAccess {
   task(runId: string): Promise<TaskOnDevices>;
   /** Finished and deleted tasks, newest first. */
   taskHistory(): Promise<TaskHistory>;
-  /** When the broker received the latest heartbeat of any operator. Earlier operators send none. */
+  /** When the broker received the latest heartbeat of any operator. Older operator versions send none. */
   operatorHeartbeatTime(): Promise<Listing<number | undefined>>;
   /** The rollouts of one release name, or of all, newest first. */
   rollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
@@ -239,15 +239,15 @@ export interface FleetAccess {
   /** The record of the rollout of a deployment's secrets and labels. */
   valuesRecord(name: string): Promise<Reported<RolloutRecord>>;
   /**
-   * A resource's stable versions, newest first. `found` is undefined if no list is stored for this UID, as under an
-   * earlier operator, or if `problem` says why it cannot be read.
+   * A resource's stable versions, newest first. `found` is undefined if no list is stored for this UID (older operator
+   * versions store none), or if the list cannot be read, in which case `problem` says why.
    */
   stableVersions(kind: StagedKind, name: string, uid: string): Promise<Listing<readonly StableVersion[] | undefined>>;
   /** The rollouts of one deployment name, or of all, newest first. */
   deploymentRollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
   /** The recorded changes of a deployment, in no particular order. */
   deploymentChanges(name: string): Promise<History<DeploymentChangeRecord>>;
-  /** What an earlier operator kept in place of {@link stableVersions}, newest first. */
+  /** The stable workloads that older operator versions stored instead of {@link stableVersions}, newest first. */
   goodWorkloads(name: string, uid: string): Promise<Listing<readonly DesiredDeployment[]>>;
   /**
    * Records a change in the history. Replaces the operator's record of the same change, which has no author. Unlike the

@@ -62,7 +62,7 @@ export type StoreWrite<K extends ResourceKind> =
 /** The outcome of a deletion. */
 export type StoreDelete = { readonly ok: true } | { readonly ok: false; readonly why: "conflict" | "not-found" };
 
-/** The new state of one name. */
+/** A change to one resource: it was written, was deleted, or has become unreadable. */
 export type StoreChange<K extends ResourceKind> =
   | { readonly kind: "put"; readonly resource: ResourceOf[K] }
   | { readonly kind: "delete"; readonly name: string }
@@ -103,7 +103,10 @@ export interface ChangesSpan {
 export interface ResourceStore {
   /** Set if the store is a Kubernetes namespace. */
   readonly namespace?: string | undefined;
-  /** All resources of a kind, in order of name; one that cannot be read goes to `onSkipped`, or else to the store's own report. */
+  /**
+   * Lists all resources of a kind, sorted by name. Unreadable ones are skipped and passed to `onSkipped`, or by default
+   * to the store's `onMalformed` callback.
+   */
   list<K extends ResourceKind>(kind: K, onSkipped?: (change: MalformedChange<K>) => void): Promise<ResourceOf[K][]>;
   /**
    * Reports what a watch has not delivered yet. The watch and these events together give the state at the time of the

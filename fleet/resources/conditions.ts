@@ -95,7 +95,10 @@ export type ConditionInput = {
   };
 }[ConditionType];
 
-/** Replaces the conditions with the stated ones, and those that follow from them. Each keeps its transition time until its status changes. */
+/**
+ * Builds a resource's next conditions: those in `stated`, plus the ones derived from them for Helm and Flux. Each
+ * condition keeps its `lastTransitionTime` until its status changes.
+ */
 export function nextConditions(
   previous: readonly Condition[] | undefined,
   stated: readonly ConditionInput[],
@@ -138,8 +141,8 @@ export function stalledCondition(
 }
 
 /**
- * Replaces `Ready` under `waitForOffline: false`. With `Ready=False` kstatus would keep waiting, and `Ready=True` would
- * be wrong.
+ * The condition that replaces `Ready` if `waitForOffline` is false and only offline or held devices lack the change.
+ * With `Ready=False`, Helm and Flux would keep waiting, and `Ready=True` would be untrue.
  */
 export function offlineTargetsLeft(readyMessage: string): ConditionInput {
   const message = `${readyMessage}; the others are offline or on hold`;

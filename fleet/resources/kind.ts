@@ -42,7 +42,7 @@ export type ResourceRow<R> = R & {
   readonly heartbeatAtMs?: number | undefined;
   /** For a device: what it last reported about its deployments. */
   readonly deployments?: readonly ReceivedStatus[] | undefined;
-  /** For a release that has lost all its targets: how far it got. */
+  /** For a release that no longer targets any device: the history record that shows how far its rollout got. */
   readonly replaced?: RolloutHistoryRecord | undefined;
 };
 

@@ -1,5 +1,5 @@
 /**
- * Applies the placement rule to a stored device.
+ * Decides whether a resource's `allowedGroups` and `targetSelector` match a stored device.
  *
  * @module
  */

@@ -103,7 +103,8 @@ export type TickOutcome = TickRecord & { readonly outcome: TaskHistoryRecord | u
 /** Pairs each tick with the result of its run, newest first. */
 export function tickOutcomes(ticks: readonly TickRecord[], runs: readonly TaskHistoryRecord[]): TickOutcome[] {
   const byName = new Map(runs.map((run) => [run.name, run]));
-  // A moved schedule has a new UID, under which its latest ticks are recorded again.
+  // Remove duplicates. A schedule that is moved to another store gets a new UID, under which its latest ticks are
+  // recorded a second time.
   const distinct = new Map(ticks.map((tick) => [[tick.name, tick.dueAt, tick.manual, tick.run].join(), tick]));
   return [...distinct.values()].map((tick) => ({ ...tick, outcome: byName.get(tick.run ?? "") }))
     .sort((a, b) => Date.parse(b.dueAt) - Date.parse(a.dueAt));

@@ -29,9 +29,15 @@ import { age } from "../display/format.ts";
 import { runDeadlineMs } from "../tasks/run_state.ts";
 import { readTicks, type Ticks } from "./ticks.ts";
 
-/** How late a request to run now may still get its run, in ms: long enough to outlast a dead operator's claim. */
+/**
+ * The maximum delay with which a request to run a schedule now is still carried out, in ms. It exceeds
+ * {@link RUN_CLAIM_MS}, so that another operator can take over if the first one crashes.
+ */
 export const RUN_REQUEST_LATE_MAX_MS = 10 * 60_000;
-/** How long only one operator may create a schedule's next run, in ms: well above the time limit of a store write. */
+/**
+ * How long an operator's claim lasts, in ms. A claim is the exclusive right to create a schedule's next run, so it must
+ * last much longer than a write to the store can take.
+ */
 export const RUN_CLAIM_MS = 4 * 60_000;
 
 /** A tick, or a request to run now. */
@@ -40,7 +46,7 @@ export interface Trigger {
   readonly manual: boolean;
 }
 
-/** What the schedule's own status may have forgotten. */
+/** Facts about a schedule's past that its status may lack, for example after a restore from a backup. */
 interface ScheduleHistory {
   /** Triggers that the history shows as run or skipped, each with its run if that still exists. */
   readonly handled: readonly (Trigger & { readonly run: TaskRun | null })[];
@@ -84,8 +90,9 @@ export function openRunName({ metadata, status }: TaskSchedule): string | undefi
 }
 
 /**
- * The run that keeps a schedule from ticking, unless someone has acknowledged it. Its canary has the new packages already,
- * so the canary would pass the next run with nothing to do, and every other device would get those packages.
+ * The run that has stopped a schedule because a canary did not pass, unless someone has acknowledged that run. The
+ * canary already has the suspect packages, so it would pass the next run with nothing to install, and every other
+ * device would then get those packages.
  */
 export function activeStop({ spec, status }: Pick<TaskSchedule, "spec" | "status">): TaskScheduleStatus["stoppedBy"] {
   return status?.stoppedBy?.task === spec.acknowledgedTask ? undefined : status?.stoppedBy;
@@ -122,11 +129,13 @@ export function planSchedule(
   const wasClaimed = status.claim !== undefined;
   for (const { run, ...trigger } of handled) {
     markHandled(status, trigger);
-    // The run may still be active. Recording it keeps the next tick from starting a second run.
+    // The history names a newer run than the status does, and it may still be active. Store it as `lastRun`, so that
+    // the schedule does not start another run alongside it.
     if (run !== null && trigger.dueAt > (status.lastRun?.dueAt ?? "")) status.lastRun = runRecord(run, trigger, nowMs);
   }
   const stop = newStop(stored?.lastRun, status.lastRun) ?? status.stoppedBy;
-  // An acknowledged stop is forgotten, so that it does not return if a manifest drops the acknowledgement.
+  // Clear `stoppedBy` once a user has acknowledged the failed task. Otherwise the schedule would stop again if a later
+  // manifest omitted `acknowledgedTask`.
   status.stoppedBy = stop?.task === spec.acknowledgedTask ? undefined : stop;
   const isSuspended = spec.suspend === true || status.stoppedBy !== undefined;
 
@@ -137,14 +146,15 @@ export function planSchedule(
   status.conditions = nextConditions(stored?.conditions, [accepted], nowMs, metadata.generation);
   const ticks = accepted.status === "True" ? parsed : undefined;
   if (status.cron !== ticks?.cron) {
-    // Moving a schedule to an hour ago must not start a run.
+    // An edited schedule applies only from now on, so changing its time to an hour ago does not start a run.
     status.since = stored === undefined && metadata.generation === 1 ? metadata.creationTimestamp : toInstant(nowMs);
     status.cron = ticks?.cron;
   }
 
   let nextMs = Infinity;
   if (ticks !== undefined) {
-    // A tick that no operator saw before the schedule was resumed may well have passed while it was suspended.
+    // If the schedule has only just been resumed, skip any run that is overdue, because it probably fell due while the
+    // schedule was suspended.
     const wasSuspended = stored !== undefined && stored.nextTick === undefined;
     handleTick(status, ticks, isSuspended || wasSuspended, nowMs, restoredAt);
     const dueAt = openRunRequest(schedule, status.lastRequest);
@@ -162,12 +172,16 @@ export function planSchedule(
   };
 }
 
-/** Settles the claim, or updates the record of the active run. */
+/**
+ * Updates `lastRun` from the current run. Also clears `claim`, an operator's exclusive right to create that run, once
+ * the run exists or the claim has expired.
+ */
 function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs: number): void {
   const { claim, lastRun } = status;
   if (claim !== undefined) {
     if (run === null && askedAtMs < Date.parse(claim.expiresAt)) return;
-    // If the claim expired without a run, the trigger can be claimed again.
+    // Either the run now exists, or the operator that reserved it did not create it in time. In the second case,
+    // clearing the reservation lets any operator try again.
     status.claim = undefined;
     if (run === null) return;
     markHandled(status, claim);
@@ -179,7 +193,10 @@ function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs:
   }
 }
 
-/** The stop that a run causes if it has just ended, or been deleted, with an unproven canary. */
+/**
+ * The schedule's new `stoppedBy`, if its run has just ended or been deleted, and a canary whose packages had begun to
+ * change has not passed.
+ */
 function newStop(before: Draft["lastRun"], run: Draft["lastRun"]): Draft["stoppedBy"] {
   if (run?.completedAt === undefined || run.unprovenCanary === undefined) return undefined;
   const hadEnded = before?.name === run.name && before.completedAt !== undefined;
@@ -200,7 +217,7 @@ function handleTick(status: Draft, ticks: Ticks, isSuspended: boolean, nowMs: nu
   const tickMs = ticks.latest(handledMs, nowMs);
   if (tickMs === undefined) return;
   const tick = { dueAt: toInstant(tickMs), manual: false };
-  // The claimed tick may yet get its run, so it is not called skipped.
+  // An operator has already reserved the run for this due time and may still create it, so do not record a skip.
   if (status.claim?.manual === false && status.claim.dueAt === tick.dueAt) return;
   if (status.stoppedBy !== undefined) {
     return skip(status, tick, "Suspended", `a canary of task ${status.stoppedBy.task} had stopped the schedule`);
@@ -219,14 +236,15 @@ function handleTick(status: Draft, ticks: Ticks, isSuspended: boolean, nowMs: nu
 }
 
 /**
- * Claims a trigger for a run, or skips it. Does neither while the outcome depends on a claim, or on an expired run that
- * is about to be marked as failed.
+ * Reserves a due run for this operator by setting `claim`, or records the run as skipped. Does neither while another
+ * claim is open, or while the previous run is past its deadline but not yet marked as failed.
  */
 function claimOrSkip(status: Draft, trigger: Trigger, lateMaxMs: number, nowMs: number, restoredAt: string): void {
   if (status.claim !== undefined) return;
   const { dueAt } = trigger;
   const { lastRun } = status;
-  // Judged as of the due time, so that a late operator decides as a punctual one would have.
+  // Check whether the previous run was active at `dueAt` rather than now, so that the decision does not depend on how
+  // late the operator is.
   if (lastRun !== undefined && dueAt < lastRun.expiresAt && dueAt < (lastRun.completedAt ?? lastRun.expiresAt)) {
     skip(status, trigger, "RunActive", `task ${lastRun.name} was still active`);
   } else if (dueAt < restoredAt) {

@@ -10,11 +10,11 @@ import { type FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import type { Recurrence } from "../../contracts/tasks/task_schedule.ts";
 import { SHORT_WEEKDAYS } from "../../contracts/core/weekdays.ts";
 
-/** How late a tick may still get its run, in percent of the time from it to the next tick. */
+/** The maximum delay with which a scheduled run is still started, in percent of the time until the next one is due. */
 const TICK_LATE_MAX_PERCENT = 25;
 /**
- * The longest that a tick may be late and still get its run, in ms: a quarter of a week would move a night's upgrade
- * into the working day.
+ * The maximum delay with which a scheduled run is still started, in ms. The percentage above alone would let a weekly
+ * upgrade slip from the night into the working day.
  */
 export const TICK_LATE_MAX_MS = 3 * 60 * 60_000;
 

@@ -1,5 +1,6 @@
 /**
- * What to tell a person about a deployment's secrets and labels. It needs only the status, so it serves every login.
+ * Advice about a deployment's secrets and labels. It is built from the deployment's status alone, so it also works for
+ * users who may not read secrets.
  *
  * @module
  */

@@ -52,7 +52,7 @@ export class SecretCatalog {
     for (const version of versionsIn(secret)) this.#byVersion.set(version, secret);
   }
 
-  /** Forgets a record, as opposed to remembering its deletion. */
+  /** Removes a secret from the catalog entirely, without leaving a record that it was deleted. */
   drop({ device, group = "", name, type }: SecretRef): void {
     const scopes = this.#named.get(`${type} ${name}`);
     if (scopes === undefined) return;
@@ -83,9 +83,9 @@ export class SecretCatalog {
   }
 
   /**
-   * The records that apply to a device, best first: the device's own value, then its groups' values in ASCII order.
-   * Refusing an overlap would let a change of groups stop a device's deployments. Taking the newest value would let one
-   * group's rotation take over another group's devices.
+   * The records of a secret that apply to a device, in order of precedence: the device's own, then those of its groups
+   * in ASCII order. If several groups set the secret, that is no error, or joining a group could stop a device's
+   * deployments. Nor does the newest value win, or rotating one group's secret would override the other group's.
    */
   candidates(type: SecretRef["type"], name: string, recipient: Recipient): KnownSecret[] {
     return this.#recordsFor(type, name, recipient).filter(({ versions }) => versions.length > 0);

@@ -106,9 +106,10 @@ function keptVersion(name: string, source: ValueSource, current: CurrentEntry | 
 }
 
 /**
- * What a device gets until its wave starts: the values that it has, except that a group's secret is updated to its last
- * stable version. A secret that is new to the device has its stable version only while other devices still use that,
- * because a value that nobody uses may have been revoked. Otherwise it has the latest value, as a new label has.
+ * The secrets and labels that a device gets until its wave starts. It keeps its current values, except that a group's
+ * secret is updated to its last stable version. For a secret that is new to the device, it gets the stable version only
+ * if other devices still use that, because an unused value may have been revoked. Otherwise it gets the latest value,
+ * as it does for a new label.
  *
  * @param good The stable versions of groups' secrets
  */
@@ -165,8 +166,8 @@ export function changesBetween(
 }
 
 /**
- * Names the record that was edited. If a device loses its own value and falls back on its group's, the group's secret has
- * not changed, and nobody must be advised to undo it.
+ * Describes which edit changed a device's secret. If the device's own value was removed and its group's value now
+ * applies, the edit is that removal. The group's secret has not changed, so nobody must be advised to undo it.
  */
 function secretChange(
   name: string,

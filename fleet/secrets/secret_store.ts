@@ -70,14 +70,14 @@ export class SecretStore {
     return { secret: stored ?? { schema: SECRET_SCHEMA, ...ref, versions: [] }, replace };
   }
 
-  /** The versions that are stable in any deployment. */
+  /** The versions of secrets that at least one deployment has recorded as stable. */
   async goodVersions(): Promise<Set<string>> {
     const lists: string[][] = [];
     const bucket = await this.#bus.bucket(BUCKETS.releaseRollout);
     await bucket.snapshot(`${VALUES_ROLLOUT_PREFIX}>`, ({ value }) => {
       lists.push(stableSecrets(tryDecode(rolloutRecord, value, BUCKETS.releaseRollout)));
     });
-    // An earlier operator stores these versions with its list of stable workloads.
+    // Older operator versions store the stable versions of secrets in their list of stable workloads, so read that too.
     await bucket.snapshot(`${GOOD_WORKLOADS_PREFIX}>`, ({ value }) => {
       const { round } = tryDecode(goodWorkloads, value, BUCKETS.releaseRollout) ?? {};
       if (round !== undefined) lists.push(round.isGood ? round.versions : round.earlier);

@@ -22,7 +22,10 @@ const CONTAINER_REPORT_BYTES = 192;
 const RECORD_BYTES = 1_024;
 const LISTED_DEVICE_BYTES = 32;
 const LISTED_DEVICES_MAX = 1_110;
-/** Growth of a workload that needs no space of its own, such as that from a longer tag or one more variable. */
+/**
+ * The maximum number of bytes by which a workload may grow without counting as larger. It allows for a longer image tag
+ * or one more variable.
+ */
 const SLIGHT_GROWTH_BYTES = 1_024;
 
 export function jsonBytes(value: unknown): number {

@@ -103,7 +103,8 @@ export class EmbeddedStore implements ResourceStore {
     onEvent: (event: StoreChange<K>) => void,
   ): Promise<void> {
     const prefix = keyPrefix(kind);
-    // Read all kinds: the caller's revision may belong to any, and shows whether the replica lags.
+    // Read the keys of all kinds, because `notOlderThan` may be the revision of a resource of any kind. If the read
+    // ends below that revision, the NATS replica that answered is lagging.
     const { lastRevision } = await this.#bucket.snapshot(">", (entry) => {
       if (entry.key.startsWith(prefix)) onEvent(changeOf(kind, entry));
     }, Number(since ?? 0));
@@ -218,7 +219,7 @@ export class EmbeddedStore implements ResourceStore {
     if (resourceVersion !== undefined && String(entry.revision) !== resourceVersion) {
       return { ok: false, why: "conflict" };
     }
-    // Not decoded: deleting is how a malformed document is removed.
+    // The document is deliberately not decoded first, so that a malformed one can be deleted too.
     const result = await this.#bucket.delete(key, resourceVersion === undefined ? undefined : entry.revision);
     return result.ok ? { ok: true } : { ok: false, why: "conflict" };
   }

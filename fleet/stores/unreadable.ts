@@ -39,8 +39,9 @@ class UnreadableError extends FleetError {
 }
 
 /**
- * The error for a document that does not decode. It has no remains if the name or the status is at fault: a status that
- * only a newer version can read must not be overwritten.
+ * Builds the error for a document that cannot be decoded. The error carries the resource's readable parts, so that it
+ * can be overwritten, unless the name or the status is invalid: a status that only a newer version can read must be
+ * kept.
  *
  * @param parts Undefined if not even the metadata could be read
  */
@@ -70,8 +71,8 @@ function salvage(
     kind,
     metadata: {
       name,
-      // All labels are kept, even if there are too many: a correction that dropped them would remove a device's
-      // containers.
+      // Keep all labels, even if there are too many. If a user fixed this resource and saved it without them, the
+      // device would stop matching its deployments and lose its containers.
       labels: { ...metadata.labels },
       ...(Object.keys(known).length === 0 ? {} : { annotations: known }),
       uid,
@@ -111,7 +112,7 @@ export function isUnreadable<K extends ResourceKind>(resource: MaybeReadable<K>)
   return "problem" in resource;
 }
 
-/** Like `store.get`, but returns the remains of an unreadable resource. */
+/** Like `store.get`, but for an unreadable resource it returns the parts that can be read instead of throwing. */
 export function getOrSalvage<K extends ResourceKind>(
   store: Pick<ResourceStore, "get">,
   kind: K,

@@ -38,8 +38,8 @@ export class WatchedResources {
     }
     this.forget(key);
     const { parts, resource } = decodeDocument(kind, key, value, revision);
-    // A document with fields that decoding drops, such as a newer version's, is not cached, so each write reads it
-    // first.
+    // Cache the resource only if decoding dropped no fields, such as those added by a newer version. A write based on
+    // the cache would lose those fields, so it has to read the stored document instead.
     const { metadata, spec } = partsOf(resource);
     if (sameJson(parts.metadata, metadata) && sameJson(parts.spec, spec)) this.#resources.set(key, resource);
     return resource;

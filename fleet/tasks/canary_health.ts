@@ -11,7 +11,10 @@ import type { Report } from "../deployments/reports.ts";
 
 /** How long a canary's deployments get to become healthy, unless a container has a longer start period, in ms. */
 const RECOVERY_MS = 15 * 60_000;
-/** How long an agent gets to replace a report that does not show whether its containers have come back, in ms. */
+/**
+ * How long a canary must stay online after a task without reporting a failure, if its report on a deployment does not
+ * show whether the containers run again, in ms.
+ */
 const REPORT_WAIT_MS = 2 * 60_000;
 /**
  * How long a report of `ready` must stand, in ms. A container without a health check is ready as soon as it has started,
@@ -45,7 +48,7 @@ export interface FinishedCanary {
 export function isServing({ entry, report, status }: CanaryDeployment): boolean {
   if (report === undefined || isDownOn(status, entry, report)) return false;
   if (report.phase === "ready" || report.phase === "failed") return true;
-  // While a change is under way, the previous containers serve, if there were any.
+  // The device is still installing a change. If an earlier version ran well on it, that version counts as running.
   return (entry?.ranWell.length ?? 0) > 0;
 }
 
@@ -58,14 +61,16 @@ export function hasRecovered(deployment: CanaryDeployment, canary: FinishedCanar
     if (!isAfterTask) return false;
     if (report.phase === "ready") return nowMs - report.receivedAtMs >= READY_FOR_MS;
   }
-  // The agent is an older one, or its report is about a change and mentions the previous containers only if they fail.
+  // The report does not prove that the containers run: it is from an older agent version, or is about an unfinished
+  // change and mentions the old containers only if they fail. So give the canary some time online to report a failure.
   const onlineUntilMs = canary.silentSinceMs ?? nowMs;
   return onlineUntilMs - canary.resultAtMs >= REPORT_WAIT_MS;
 }
 
 /**
- * Whether some containers have yet to serve. A download or a wait for a change window usually leaves the previous ones
- * running, but a device also downloads images if an upgrade has cost it Podman's storage.
+ * Whether some of a deployment's containers are not up yet. False while the device downloads images or waits for a
+ * change window, because the previous containers usually keep running then. That is not certain: a device also
+ * downloads images if a system upgrade has wiped Podman's storage.
  */
 function awaitsContainers({ isStarting, phase, reason }: Report): boolean {
   if (isStarting) return true;

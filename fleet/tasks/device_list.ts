@@ -32,7 +32,8 @@ export function targetsOfRun(run: TaskRun, plan: TaskPlan, found: TaskOnDevices[
   const target = (deviceId: string, isCanary: boolean): TaskDevice => {
     const documents = found.get(deviceId) ?? NO_DOCUMENTS;
     const { hadIntent, hasIntent, status } = documents;
-    // Intents and their deletion markers expire before the task does. The count still shows which waves were released.
+    // A device's intent (its order to start) expires from NATS without a trace before the task does. The task's
+    // `released` count then still shows whether the device's whole wave was told to start.
     const waveEnd = isCanary ? plan.canaries.length : plan.manifest.targets;
     const wasReleased = hasIntent || hadIntent || released >= waveEnd;
     const reported = status.kind === "value" ? status : null;
@@ -61,7 +62,7 @@ export function isInPhase({ isCanary, state }: TaskDevice, phase: string, { stat
   if (phase === "targets") return true;
   if (phase === "canaries") return isCanary;
   if (phase === "released") return state !== "waiting";
-  // After a missed deadline, the operator counts every released device that did not succeed as failed.
+  // After a missed deadline, the operator counts as failed every device that was told to start and did not succeed.
   const missedDeadline = status?.reason === "DeadlineExceeded" || status?.reason === "CanaryTimedOut";
   if (phase === "failed" && missedDeadline) return state !== "waiting" && state !== "succeeded";
   return state === phase;

@@ -139,7 +139,10 @@ async function describe(task: TaskRun, nowMs: number, fleet: FleetAccess): Promi
   };
 }
 
-/** How many of a task's unanswered canaries `describe` reads, one by one. `fleetctl status` checks them all. */
+/**
+ * The maximum number of canaries that `fleetctl describe` looks up to explain why they have not responded to a task.
+ * Each takes a separate read. `fleetctl status` checks them all.
+ */
 const CANARIES_READ_MAX = 100;
 
 async function canaryAdvice({ metadata, status }: TaskRun, nowMs: number, fleet: FleetAccess): Promise<Advice[]> {
@@ -148,7 +151,7 @@ async function canaryAdvice({ metadata, status }: TaskRun, nowMs: number, fleet:
   const unanswered = plan?.canaries.filter((id) => found.get(id)?.status.kind !== "value") ?? [];
   const canaries = await Promise.all(
     unanswered.slice(0, CANARIES_READ_MAX).map(async (id) => {
-      // An unreadable device has a finding of its own.
+      // Ignore a device that cannot be read, because `fleetctl status` reports that separately.
       const device = await fleet.store.get("Device", id).catch(() => undefined);
       const absence = device === undefined ? undefined : absenceOf(device, nowMs);
       return absence === undefined ? [] : [withDetail(id, absence)];

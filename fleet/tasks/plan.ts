@@ -27,12 +27,12 @@ import type { LeftOutDevice, TaskPlan } from "../ports/fleet_access.ts";
 import { workloadOf } from "./registry.ts";
 import type { RunTargets } from "./targets.ts";
 
-/** Chunks of a plan that are read or written at a time: enough to hide round trips, few enough to keep in memory. */
+/** The maximum number of a plan's chunks that are read or written in parallel. It trades round trips against memory. */
 export const PLAN_CHUNKS_AT_ONCE = 8;
 
 interface PlanInput {
   readonly run: Pick<TaskRun, "metadata" | "spec">;
-  /** Unique per planning try, so that two planners never write the same key. */
+  /** Unique to each attempt to plan the run, so that two operators never write to the same key. */
   readonly nonce: string;
   readonly targets: Pick<RunTargets, "canaries" | "others"> & {
     readonly incapable: number;
@@ -159,7 +159,7 @@ export class PlanReader {
 interface LeftOutList {
   readonly runId: string;
   readonly nonce: string;
-  /** Whether a manifest will record the nonce. A run that fails during planning has none. */
+  /** Whether the run gets a plan, whose manifest then stores `nonce`. False for a run that fails during planning. */
   readonly isPlanned: boolean;
 }
 

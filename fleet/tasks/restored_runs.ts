@@ -12,22 +12,25 @@ import type { TaskRun, TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { SCHEDULE_UID_LABEL } from "../../contracts/tasks/task_schedule.ts";
 
 /**
- * The label that Velero, and the tools built on it, put on everything that they restore. The label alone is enough to
- * refuse a run, because the history that would prove an earlier run may be lost as well. A backup has a run that
- * never started only if it was taken in the few seconds between the run's creation and its start.
+ * The label that Velero, and the tools built on it, put on everything that they restore. A run with this label is never
+ * started, because the history that would show whether it has already run may be lost too. This rarely blocks a run
+ * that never ran: the backup would have to date from the few seconds between the run's creation and its start.
  */
 const RESTORE_LABEL = "velero.io/restore-name";
 
 /** A run that is created within this time of a cluster's oldest device may have been restored along with it, in ms. */
 const REBUILD_MS = 3_600_000;
 
-/** The start of a copy's error. Earlier releases recognise a copy by these words, so they must not change. */
+/**
+ * The prefix of the error of a run that is not started because it was restored from a backup. Older versions recognise
+ * such a run by this prefix, so it must not change.
+ */
 const REFUSAL = "not started: ";
 
 /** Whether the operator refused to start a run because the run is a copy. */
 export function isRefusedCopy({ lastError, reason, refusedCopy }: TaskRunStatus): boolean {
   if (refusedCopy !== undefined) return refusedCopy;
-  // An older operator says so only in the error.
+  // Older operator versions do not set `refusedCopy`, so check the error message instead.
   return reason === "PlanLost" && lastError?.startsWith(REFUSAL) === true;
 }
 
@@ -41,13 +44,14 @@ export interface RunOrigins {
   namesakeCreatedAt(): Promise<string | undefined>;
 }
 
-/** The error with which a run that has no plan fails instead of starting, if it is a copy. */
+/** If a run that has not been planned yet is a restored copy of an old run, returns the error to fail it with. */
 export async function whyNotToStart({ metadata, status }: TaskRun, origins: RunOrigins): Promise<string | undefined> {
   const { creationTimestamp, labels = {}, name } = metadata;
   if (labels[RESTORE_LABEL] !== undefined) {
     return `${REFUSAL}it was restored from a backup, as its label ${RESTORE_LABEL} shows`;
   }
-  // The run has already passed this check, and its schedule may have been deleted since.
+  // A run with such a status has passed these checks before. Repeating them would wrongly refuse the run if its
+  // schedule has been deleted since.
   if (status !== undefined && status.reason !== "PlanNotWritten") return undefined;
   const scheduleUid = labels[SCHEDULE_UID_LABEL];
   if (scheduleUid !== undefined) {

@@ -115,8 +115,8 @@ export function lateFromMs(
 }
 
 /**
- * Whether a record should replace the stored one: it counts more late results, or a run that was presumed deleted has
- * returned with a restored store and ended.
+ * Whether a run's history record should replace the stored one. It should if it counts more results that arrived late,
+ * or if the run was recorded as deleted, but was then restored from a backup and has ended.
  */
 export function isNewerRecord(record: TaskHistoryRecord, stored: TaskHistoryRecord): boolean {
   if (stored.reason === "Deleted" && record.reason !== "Deleted") return true;

@@ -49,7 +49,7 @@ export interface RunFacts {
 type RunDecision =
   | { readonly kind: "complete" }
   | { readonly kind: "fail"; readonly reason: TaskRunReason }
-  /** Write the wave's remaining intents. */
+  /** Tell the wave's remaining devices to start. */
   | { readonly kind: "release"; readonly wave: Wave }
   /** Wait for a result or the deadline. */
   | { readonly kind: "wait"; readonly untilMs: number };
@@ -94,8 +94,8 @@ type PlanningDecision =
   | { readonly kind: "fail"; readonly reason: TaskRunReason };
 
 /**
- * Decides whether to freeze a run's plan, try again later, or fail the run. Unknown targets are never treated as "no
- * targets".
+ * Decides whether to finalize ("freeze") a run's list of targets, try again later, or fail the run. While the targets
+ * are unknown, it retries instead of failing with `NoTargets`.
  */
 export function decidePlanning(
   { expiresAtMs, isUnsettled = false, lacksCanary = false, nowMs, targets, targetsMax }: PlanningFacts,
@@ -156,7 +156,7 @@ export function nextRunStatus(previous: TaskRunStatus | undefined, facts: RunSta
   const targets = canaries.targets + others.targets;
   const succeeded = canaries.succeeded + others.succeeded;
   const released = canaries.released + others.released;
-  // After a timeout, every released device that has not succeeded counts as failed.
+  // After a timeout, every device that was told to start and has not succeeded counts as failed.
   const failed = isTimeout(reason) ? released - succeeded : canaries.failed + others.failed;
   return defined({
     phase,

@@ -50,12 +50,13 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
     };
     if (status.phase === "failed") {
       const failure = { kind: "failed", ...ended, reason: status.reason, error: failureLine(status) } as const;
-      // An older agent adds no heartbeat to a failure, so nothing shows that its device still works.
+      // A partial upgrade is tolerated only if `firstHeartbeat` shows that the device still works afterwards. Older
+      // agent versions never set that field on a failure.
       const isPartial = isPartialUpgrade(status) && status.firstHeartbeat !== undefined;
       return isPartial ? { ...failure, isPartial } : failure;
     }
-    // If the agent is downgraded after a reboot task, it mistakes the reboot's success for an upgrade's, and adds a
-    // heartbeat to it.
+    // A reboot's status must not count as an upgrade, even with a `firstHeartbeat`. An agent that is downgraded after a
+    // reboot task mistakes that task for an upgrade, and adds the field.
     const isUpgraded = status.phase === "succeeded" && !isReboot(status);
     if (isUpgraded && isBackOnline(status)) return { kind: "succeeded", ...ended };
     return { kind: "accepted", isRebooting: status.phase === "rebooting" };

@@ -108,9 +108,9 @@ export class TargetCollector {
 export const TASK_TARGET_STATES = [
   /** Has not been told to start. */
   "waiting",
-  /** Released, but its intent was withdrawn or expired before it reported anything. */
+  /** Was told to start, but that order was withdrawn or expired before the device reported anything. */
   "withdrawn",
-  /** Has an intent and has not reported on it. */
+  /** Has been told to start, and has not responded. */
   "unanswered",
   /** Has accepted the attempt. */
   "running",
@@ -125,7 +125,7 @@ interface TaskTargetFacts<Status = unknown> {
   readonly deviceId: string;
   readonly runId: string;
   readonly hasIntent: boolean;
-  /** Whether the device is known to have had an intent. */
+  /** Whether the device is known to have been told to start. */
   readonly wasReleased: boolean;
   /** The device's report on the task. Null when the report is missing or malformed. */
   readonly status: { readonly value: Status; readonly receivedAtMs: number } | null;

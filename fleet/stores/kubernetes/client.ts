@@ -20,7 +20,10 @@ export const KUBE_PAGE_ITEMS = 500;
 const KUBE_WATCH_STALL_MS = 150_000;
 /** Shortest lifetime of a watch, in s. Each asks for up to twice this, so that they do not end together. */
 const KUBE_WATCH_MIN_S = 300;
-/** The longest first pause after a failed watch, in ms. A watch that ends sooner than this has failed too. */
+/**
+ * The maximum delay before the first retry of a failed watch, in ms. A watch that ends within this time of its start
+ * also counts as failed.
+ */
 export const KUBE_RETRY_MIN_MS = 800;
 /** The longest pause after repeated failures, in ms. A watch that lasts longer than this resets the backoff. */
 export const KUBE_RETRY_MAX_MS = 30_000;
@@ -131,9 +134,9 @@ export class KubeClient {
   }
 
   /**
-   * The changes after a version, until the signal aborts. It resumes a watch that the server ended on time. After any
-   * failure the caller must list again: etcd may have been restored, and a watch from a version that the server has not
-   * reached gets no error, only silence.
+   * Yields the changes after `resourceVersion`, until the signal aborts. When the server ends the watch at its regular
+   * timeout, the watch is resumed. After any failure the caller must list again: etcd may have been restored, and a
+   * watch from a version that the server has not reached gets neither events nor an error.
    *
    * @param mayResume Whether to resume a watch that was cut after running for a while, as by a load balancer
    */
@@ -188,7 +191,8 @@ export class KubeClient {
       let rest = "";
       let isCut = false;
       const read = async () => {
-        // Unlike silence or an answer that makes no sense, a broken connection may be resumed.
+        // A broken connection sets `isCut` instead of throwing, because the watch may be resumed after it. After a
+        // timeout or an invalid response it may not.
         const bytes = (await chunks.next().catch(() => void (isCut = true)))?.value;
         if (bytes === undefined) return null;
         const lines = decoder.decode(bytes, { stream: true }).split("\n");
@@ -290,7 +294,7 @@ function statusError(request: Request, { code, details, message = `HTTP status $
     if (!details?.name) {
       return transientError("E_STORE_NOT_INSTALLED", `Cannot ${request.what}: its CRD is not installed`);
     }
-    // Namespaces belong to no API group.
+    // If the missing object has no API group, it is the namespace itself rather than one of the fleet's resources.
     return transientError(details.group ? "E_STORE_NOT_FOUND" : "E_STORE_NOT_INSTALLED", text);
   }
   if (code === 409) return transientError("E_STORE_CONFLICT", text);

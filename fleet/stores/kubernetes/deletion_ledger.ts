@@ -16,8 +16,8 @@ import { type KubeClient, type KubeObject, type KubePage, transientError } from 
 import { collectionPath, definitionPath, pluralOf } from "./objects.ts";
 
 /**
- * A rise of etcd's revision that is taken for a restore: half of the billion that etcd advises for `--bump-revision`,
- * and two months of 100 writes per second.
+ * If etcd's revision jumps ahead by this much, etcd is assumed to have been restored from a backup. This is half of the
+ * billion that etcd advises for `--bump-revision`. At 100 writes per second, normal use takes two months to get there.
  */
 export const KUBE_RESTORE_JUMP_REVISIONS = 500_000_000;
 
@@ -27,7 +27,10 @@ export const KUBE_RESTORE_JUMP_REVISIONS = 500_000_000;
  */
 export const LEDGER_PREFIX = "kubernetes.";
 
-/** The kinds whose deletion changes what devices run. For the others, absence is enough. */
+/**
+ * The kinds whose deletions are recorded, because deleting one changes what devices run. For the other kinds, it does
+ * not matter whether a missing resource was deleted or lost.
+ */
 export const LEDGER_KINDS: readonly ResourceKind[] = ["Device", "AgentRelease", "FleetDeployment"];
 
 /** The key of the latest {@link Sighting} of a kind's collection. */
@@ -50,10 +53,16 @@ export interface Sighting {
   readonly version: number;
 }
 
-/** Replaces the sighting of a lost resource, so that no later list can turn the loss into a deletion. */
+/**
+ * The record of a resource that vanished without being deleted, for example in a restore of etcd. It keeps later checks
+ * from concluding that the resource was deleted.
+ */
 const LOST: Sighting = { uid: "lost", version: 0 };
 
-/** Whether a collection has kept its history. Restoring etcd sets its revision back, or far ahead if it is bumped. */
+/**
+ * Whether two observations of a resource collection show no sign that it was recreated or restored in between.
+ * Restoring etcd sets its revision back, or far ahead with `--bump-revision`.
+ */
 export function isContinuous(before: Sighting | undefined, now: Sighting): boolean {
   if (before?.uid !== now.uid) return false;
   return now.version >= before.version && now.version - before.version < KUBE_RESTORE_JUMP_REVISIONS;
@@ -73,7 +82,7 @@ export class DeletionLedger {
   readonly #bucket: KvBucket;
   readonly #writer: KvBucket | undefined;
   readonly #prefix: string;
-  /** Records that the list has not mentioned so far. Null is a delete marker. */
+  /** The recorded resources that Kubernetes has not listed so far, by name. Null means recorded as deleted. */
   readonly #unlisted = new Map<string, Sighting & { readonly revision: number } | null>();
   #position: Sighting | undefined;
   #collectionUid = "";
@@ -90,13 +99,15 @@ export class DeletionLedger {
   }
 
   /**
-   * Loads the ledger. Call it before listing, or a resource that another operator has just recorded would seem absent.
+   * Loads the recorded resources from NATS. Call it before listing the resources in Kubernetes. Otherwise one that is
+   * created and recorded by another operator in between would seem to have been deleted.
    */
   async load(): Promise<void> {
     this.#collectionUid = await this.#readCollectionUid();
     const position = await this.#bucket.get(positionKey(this.#kind));
     if (position !== null) this.#position = decode(position);
-    // Reading from revision 1 includes the markers, but fails on a bucket that has never been written to.
+    // Reading from revision 1 also returns deleted keys, but fails on a bucket that has never been written to. A stored
+    // position shows that the bucket has been written to.
     await this.#bucket.snapshot(`${this.#prefix}>`, (entry) => {
       const record = entry.deleted ? null : { ...decode(entry), revision: entry.revision };
       this.#unlisted.set(entry.key.slice(this.#prefix.length), record);
@@ -115,7 +126,8 @@ export class DeletionLedger {
   }
 
   /**
-   * Decides, once the list is complete, whether each recorded resource that it lacked was deleted or lost.
+   * Decides for each recorded resource that Kubernetes no longer lists whether it was deleted on purpose or lost. Call
+   * it after the last page of the list.
    *
    * @returns the names that were deleted, now or earlier
    */
@@ -130,7 +142,8 @@ export class DeletionLedger {
         const key = this.#prefix + name;
         if (isTrusted && seen.version <= now.version && await this.#mayHaveExisted(name, seen)) {
           const result = await this.#writer?.delete(key, seen.revision);
-          // If another operator was first, its verdict stands.
+          // The write fails if another operator has changed the record first. The resource then counts as deleted only
+          // if that operator has deleted the record.
           if (result?.ok !== false || await this.#bucket.get(key) === null) deleted.push(name);
         } else await this.#writer?.update(key, encode(LOST), seen.revision);
       }
@@ -151,8 +164,8 @@ export class DeletionLedger {
   }
 
   /**
-   * Tracks the most recently written device, which becomes the next witness. Call it for every listed or changed
-   * object.
+   * Tracks the most recently written Device, which is later stored under {@link WITNESS_KEY} to detect a restore of
+   * etcd. Call it for every listed or changed object.
    */
   noteVersion({ metadata: { name, resourceVersion } }: KubeObject): void {
     const version = Number(resourceVersion);
@@ -162,8 +175,8 @@ export class DeletionLedger {
   }
 
   /**
-   * Stores the watch's position and the new witness. A list does not replace the witness, because the lists of the
-   * other kinds still need the old one.
+   * Stores the version that the watch has reached, and updates {@link WITNESS_KEY}. That key is not updated right after
+   * a list, because the lists of the other kinds still need its old value to detect a restore of etcd.
    */
   async recordBookmark(version: string): Promise<void> {
     await this.#recordPosition(version);
@@ -193,7 +206,10 @@ export class DeletionLedger {
     }
   }
 
-  /** False if the witness has gone back to an older version, or has vanished without a recorded deletion. */
+  /**
+   * Returns false if etcd seems to have been restored: the Device stored under {@link WITNESS_KEY} has gone back to an
+   * older version, or has vanished without a recorded deletion.
+   */
   async #checkWitness(): Promise<boolean> {
     const entry = await this.#bucket.get(WITNESS_KEY);
     if (entry === null) return true;

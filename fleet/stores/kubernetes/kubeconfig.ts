@@ -226,10 +226,10 @@ async function parseKubeconfig(file: string): Promise<Kubeconfig> {
   // kubectl reads only the first document, and takes the last value of a repeated key.
   const [document] = parseAllDocuments(await readKubeconfigText(file), { merge: true, uniqueKeys: false });
   const [error] = document?.errors ?? [];
-  // The parser's message quotes the line, which may contain a key.
+  // The parser's own message is not shown, because it quotes the line, which may contain a private key.
   if (error !== undefined) throw new Error(`line ${error.linePos?.[0].line} of ${file} is not valid YAML`);
   if (document !== undefined) new AliasExpander(KUBECONFIG_MAX_BYTES).expand(document);
-  // kubectl writes null for an empty list.
+  // kubectl writes null for an empty list, so nulls are treated as missing fields.
   return { file, ...kubeconfig(document?.toJS({ reviver: (_, value) => value ?? undefined }) ?? {}, "") };
 }
 

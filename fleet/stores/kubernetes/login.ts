@@ -71,7 +71,7 @@ export class KubernetesLogin {
     try {
       const ca = await readMaterial(authority);
       const { cert, expiresAtMs, key, token } = await this.#loadCredential(ca);
-      // The runtime's error for an invalid header would quote the token.
+      // Check the token here, because the runtime's error for an invalid HTTP header would reveal it.
       if (token && !/^[\x20-\x7e]+$/.test(token)) throw new Error("the token is not one line of ASCII text");
       this.#closed.throwIfAborted();
       const caCerts = ca === undefined ? readTrustedAuthorities(undefined) : [ca];

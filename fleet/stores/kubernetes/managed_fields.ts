@@ -53,10 +53,11 @@ export function claimOf(object: KubeObject, manager: string, added: Claim): Clai
 }
 
 /**
- * The object's `managedFields`, in which the manager owns no more than it claims. Undefined if that is so already.
+ * Returns the object's `managedFields`, reduced so that `manager` owns only the fields in `claim`. Undefined if there
+ * is nothing to remove.
  *
- * The spec itself and the forced labels stay, because they never conflict. If no manager were left, the next server-side
- * apply would invent one that owns everything.
+ * The manager also keeps `spec` itself and enforced labels such as `device-id`, which never conflict. If no manager
+ * were left, the next server-side apply would invent one that owns everything.
  */
 export function trimManagedFields(
   kind: ResourceKind,

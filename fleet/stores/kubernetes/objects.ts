@@ -39,7 +39,7 @@ export function resourceOf<K extends ResourceKind>(kind: K, object: KubeObject):
   const { metadata: { creationTimestamp, labels, name, resourceVersion }, spec = IMPLIED_SPECS[kind] } = object;
   const metadata = {
     ...object.metadata,
-    // kubectl can omit or change a forced label.
+    // Set enforced labels such as `device-id` on every read, because a user can omit or change them with kubectl.
     labels: { ...labels, ...KINDS[kind].forcedLabels?.(name) },
     creationTimestamp: new Date(creationTimestamp).toISOString(),
   };

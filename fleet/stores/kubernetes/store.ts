@@ -195,7 +195,10 @@ export class KubernetesStore implements ResourceStore {
     }, claimOf(object, this.#options.fieldManager, claim));
   }
 
-  /** Writes an object. With `yieldsFields`, then gives up the fields outside `claim`. A status write has no claim. */
+  /**
+   * Writes an object. With the option `yieldsFields`, it then gives up its `managedFields` ownership of the fields that
+   * `claim` does not list. Writes of a status pass no `claim`.
+   */
   async #write<K extends ResourceKind>(
     kind: K,
     method: "POST" | "PUT",
@@ -210,7 +213,8 @@ export class KubernetesStore implements ResourceStore {
   }
 
   /**
-   * Gives up the fields that are not claimed, which only a second write can do. If that fails, the first write still stands.
+   * Gives up the `managedFields` ownership of the fields that `claim` does not list. That takes an additional write. If
+   * it fails, the object's content has still been stored.
    *
    * @returns the object as it was written, never with another writer's changes
    */
@@ -227,7 +231,7 @@ export class KubernetesStore implements ResourceStore {
         return attempt === 0 ? trimmed : written;
       } catch (error) {
         if (!isFleetError(error)) throw error;
-        // The operator often writes the status in between.
+        // Retry only after a conflict, which is common because the operator updates the status right after a write.
         if (error.code !== "E_STORE_CONFLICT") break;
       }
     }

@@ -1,5 +1,5 @@
 /**
- * Lists and watches one kind, as the events that an informer expects of a store.
+ * Lists and then watches the Kubernetes resources of one kind, and yields them as {@link StoreEvent}s.
  *
  * @module
  */
@@ -11,18 +11,19 @@ import type { KubeClient, KubeEvent, KubeObject, KubePage } from "./client.ts";
 import { DeletionLedger, isContinuous, LEDGER_KINDS, type LedgerOptions } from "./deletion_ledger.ts";
 import { collectionPath, pluralOf, storeChangeOf } from "./objects.ts";
 
-/** How often the API server sends a bookmark to a watch that lasts, in ms. */
+/** How often the API server sends an open watch a bookmark (an event with only the current version), in ms. */
 const BOOKMARK_INTERVAL_MS = 60_000;
 
 /**
- * The timeout of each check before a cut watch resumes, in ms. Meanwhile the watch's reader still counts as current.
+ * The timeout of each request that checks whether a disconnected watch may resume, in ms. During these checks, the
+ * watch's consumer still treats its cache as up to date.
  */
 const CHECK_TIMEOUT_MS = 10_000;
 
 export interface WatchOptions {
   /**
-   * The deletion ledger, which any reader that acts on deletions needs. Without it, a watch misses some deletions, and
-   * mistakes some lost resources for deleted ones.
+   * Enables the {@link DeletionLedger}, which a caller needs if it acts on deletions. Without it, a watch misses some
+   * deletions, and reports some resources as deleted that were only lost, for example in a restore of etcd.
    */
   readonly ledger?: LedgerOptions;
   /** Called with the error each time a running watch fails, and without one when it has recovered. */
@@ -56,14 +57,15 @@ export async function* watchKind<K extends ResourceKind>(
     } catch (error) {
       if (signal.aborted) return;
       if (!hasListed || !isFleetError(error)) throw error;
-      // An expired version is routine.
+      // Kubernetes routinely expires old resource versions. That only calls for a new list, so it is not reported.
       if (error.code !== "E_STORE_EXPIRED") {
         isFailing = true;
         options.onWatchState?.(kind, error);
       }
     }
     yield { kind: "restarted" };
-    // A successful list is not enough: if only watches failed, the whole fleet would be listed in a tight loop.
+    // Reset the backoff only after the watch has run for a while. If a successful list reset it, and every watch
+    // failed, the whole fleet would be listed in a tight loop.
     if (clock.monotonicMs() - currentSinceMs > retry.maxMs) backoff.reset();
     await backoff.pause(signal);
   }
@@ -97,14 +99,16 @@ async function* listAndWatch<K extends ResourceKind>(
   let bookmarkedMs = client.clock.monotonicMs();
   const recordBookmark = async (at: string) => {
     bookmarkedMs = client.clock.monotonicMs();
-    // The next bookmark makes up for a failure, so an outage of NATS costs no new list.
+    // Ignore a failed write, because the next bookmark event writes again. Throwing would make every outage of NATS
+    // restart the watch and list all resources.
     await ledger?.recordBookmark(at).catch(() => {});
   };
   const mayResume = async (from: string) => {
     const reached = await trail.confirm(what, from, signal);
     if (reached === undefined) return false;
     await ledger?.requireSameCollection();
-    // If the watch were always cut before its first bookmark, the ledger's position and witness would go stale.
+    // Record the watch's progress here too. If the connection always broke before the server's first bookmark event,
+    // the versions that are stored to detect a restore of etcd would never be updated.
     if (client.clock.monotonicMs() - bookmarkedMs >= BOOKMARK_INTERVAL_MS) await recordBookmark(reached);
     return true;
   };
@@ -176,7 +180,8 @@ class WatchTrail {
     const signal = AbortSignal.any([outer, AbortSignal.timeout(CHECK_TIMEOUT_MS)]);
     const query = { fieldSelector: `metadata.name=${name}` };
     const send = () => this.#client.request<KubePage>({ what, path: this.#path, query, signal });
-    // The balancer may close a pooled connection at the same moment as the watch's.
+    // Retry once. A load balancer that has just closed the watch's connection may also have closed the pooled
+    // connection that this request uses.
     return await send().catch((error) => isFleetError(error, "E_STORE_UNREACHABLE") ? send() : Promise.reject(error));
   }
 }

@@ -65,7 +65,7 @@ export class AliasExpander {
       } else items[index] = expandChild(item);
     }
     const expanded = { node, sizeBytes, levels };
-    // An anchor of the same name inside the node is the later one, and stays in force.
+    // If a child node has redefined the same anchor, keep the child's definition, because in YAML the later one wins.
     if (anchor !== undefined && this.#anchors.get(anchor) === null) this.#anchors.set(anchor, expanded);
     return expanded;
   }
