@@ -1,6 +1,6 @@
 /**
- * Makes a device's entry. It is the device's *turn* in a rollout if the record lets it start (`gateOf`). The first of
- * these *moves* that applies gives the entry:
+ * Builds a device's *entry*, the document that tells the device what to run for one deployment. It is the device's
+ * *turn* when the rollout allows it to start (see `gateOf`). The first of these *moves* that applies builds the entry:
  *
  * 1. `withdrawChange` withdraws a change from an offline device that has lost its turn.
  * 2. `presentWorkload` sends the spec's workload on the device's turn.
@@ -48,17 +48,26 @@ import { namesHeldSecret, valuesFor, valuesWith } from "./values.ts";
 /** Whether a rollout lets a device start. While that is `undecided`, the device's entry stays as it is. */
 type Turn = "open" | "closed" | "undecided";
 
-/** What becomes of a device's entry. Without `put` or `withdraw` it stays as it is, or stays absent. */
+/**
+ * What to do with a device's entry, the stored document that tells the device what to run for one deployment. If
+ * neither `put` nor `withdraw` is set, nothing is written or deleted.
+ */
 export interface Assignment {
   readonly put?: StagedEntry;
   readonly withdraw?: true;
   /** Set if the device may run the deployment without an entry, so that it must not be told to remove anything. */
   readonly mayRun?: true;
-  /** The turn that a rollout's record must still give the device. The operator checks this before it writes. */
+  /**
+   * The rollout decision on which this assignment is based, such as `["version", "open"]` for "may start the new
+   * workload". The operator checks that the decision still holds before it writes the entry.
+   */
   readonly reliesOn?: readonly [Part, Turn];
 }
 
-/** A device's documents, with its state and its turn in each of the two rollouts. */
+/**
+ * What is known about a device, including its progress and whether it may start, in both the rollout of the workload
+ * and the rollout of secrets and labels.
+ */
 interface Assignee extends WorkloadView {
   readonly standing: DeploymentStanding;
   readonly turns: Readonly<Record<Part, Turn>>;
@@ -82,8 +91,9 @@ export function assignEntry(
   };
   const turns = { version: turnOf("version"), values: turnOf("values") };
   const assignee = { ...view, standing, turns, isOnline: status?.liveness === "Online" };
-  // If a restore has lost the record of what a device runs, the device stays as it is until its wave. Edited values
-  // wait until their round has begun, because the entry names that round.
+  // In two cases, skip the updates that do not wait for a wave. If a restore has lost track of what the device runs, it
+  // must stay as it is until its wave. And an edited secret or label cannot be sent before its rollout has begun,
+  // because the device's entry must name that rollout.
   const moves = unknown !== undefined || standing.edit !== undefined
     ? [withdrawChange, presentWorkload, latestValues]
     : [withdrawChange, presentWorkload, stableWorkload, latestValues, stableValues, presentSettings];
@@ -91,10 +101,11 @@ export function assignEntry(
   const { put } = assignment;
   if (put === undefined) return assignment;
 
-  // Until the device reports, nobody knows whether its agent supports secrets.
+  // Send no workload with secrets to a device that has never reported, because its agent may not support secrets.
   const isSet = (name: string) => source !== undefined && source.catalog.candidates("secret", name, source).length > 0;
   if (status?.agentVersion === undefined && namedBy(put.podmanV0).secrets.some(isSet)) return {};
-  // A new device gets a stable workload without waiting for a wave, so it would get a secret whose rollout is held.
+  // A new device gets the stable workload without waiting for a wave. Send it nothing if that would also give it a
+  // secret whose rollout has been stopped.
   if (entry === undefined && view.report === undefined && namesHeldSecret(deployment, put.values)) return {};
   const schema = schemaNeededBy(put);
   const logins = source && latestLogins(put.podmanV0, source, entry?.document);
@@ -112,7 +123,7 @@ function withdrawChange(deployment: StagedDeployment, view: Assignee): Move {
   if (!(isBeingRolledOut || isUnstableWorkload) || turns[part] !== "closed") return undefined;
   const reliesOn = [part, "closed"] as const;
   const running = report && reportedEntry(deployment, view, report);
-  // The entry that a failing device never received has inherited the suspect of the failure, so that suspect is kept.
+  // If the device is failing, the entry being withdrawn records what is blamed for that failure. Carry that over.
   const suspect = isFailing(deployment, view) ? suspectOf(deployment, entry) : "version";
   if (running) return { put: withDeviceHistory(deployment, view, running, suspect), reliesOn };
   const stable = stableEntry(deployment);
@@ -123,8 +134,8 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   const { resource, workloadGeneration } = deployment;
   const { entry, isOnline, report, turns } = view;
   if (turns.version !== "open" || entry?.identity === deploymentChange(resource).identity) return undefined;
-  // After a restore, even a device's liveness is the backup's. If this entry were sent to a device that is away, a hold
-  // would replace the entry with what the backup shows.
+  // After a restore, "online" may be stale data from the backup, so a heartbeat is required too. If the change were
+  // sent to an offline device and later withdrawn, the device would be reset to the outdated workload in the backup.
   if (view.unknown !== undefined && (!isOnline || view.heartbeatAtMs === undefined)) return undefined;
   const present = workloadEntry(resource, resource.spec, workloadGeneration);
   // A retry would change nothing on an offline device that has the workload.
@@ -134,9 +145,9 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   return isSafe ? { put, reliesOn: ["version", "open"] } : undefined;
 }
 
-/** Whether a hold could still withdraw this entry from an offline device, once it has replaced the present entry. */
+/** Whether `put`, once written for an offline device, could still be withdrawn if the rollout were stopped. */
 function couldWithdraw(deployment: StagedDeployment, view: WorkloadView, put: StagedEntry): boolean {
-  // Without a report, only the present entry tells what the device may run.
+  // The device has never reported, so only its stored entry, and not the new one, shows what it may be running.
   if (view.report === undefined) return canWithdraw(deployment, view);
   return canWithdraw(deployment, { ...view, entry: { ...entryContent(put), receivedAtMs: view.report.receivedAtMs } });
 }
@@ -160,10 +171,12 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
   const { latest: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const round = deployment.records.values?.round?.id;
   const next = defined({ ...withValues(entry, values), round });
-  // The new value may be the fix, and can do no more harm here.
+  // A device that is failing on an unproven change gets the edited secrets and labels without waiting for a wave. They
+  // may fix the device, and cannot make it worse.
   if (valuesMayFix(report) && isSuspectUnstable(deployment, view)) {
     const suspect = suspectOf(deployment, entry);
-    // The device joins the round only if values broke it. A workload's failure must not count against the round.
+    // Count the device in the current rollout of secrets and labels (`round`) only if those broke it. If the workload
+    // broke it, its failure must not stop that rollout.
     const fixed = defined({ ...next, round: suspect === "values" ? round : entry.round });
     return { put: withDeviceHistory(deployment, view, fixed, suspect) };
   }
@@ -182,14 +195,15 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
   // An offline device keeps an unstable change in its entry, so that its silence still counts against that change.
   if (!isOnline && isSuspectUnstable(deployment, view)) return undefined;
   const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
-  // This needs no turn. `reliesOn` only makes the operator check that the record which calls the values stable is
-  // current.
+  // Stable secrets and labels do not wait for a wave. `reliesOn` is set only so that the operator checks, before it
+  // writes, that its copy of the rollout's record is current, and so that the values are still stable.
   return { put: withDeviceHistory(deployment, view, withValues(entry, values), suspect), reliesOn: ["values", "open"] };
 }
 
 /** Updates `rollBack` and the registry logins. They restart nothing, so they do not wait for a wave. */
 function presentSettings({ resource }: StagedDeployment, { entry, isOnline, report }: Assignee): Move {
-  // If an offline device's unanswered entry were rewritten, the device would seem to have left before it was sent.
+  // Leave the entry alone if the device is offline and has not reported on it. A rewrite gives the entry a newer
+  // timestamp, so the device would seem to have gone offline too early to have received the change.
   if (entry === undefined || !(isOnline || hasAnswered(entry, report))) return undefined;
   const { metadata: { name }, spec: { rollBack } } = resource;
   const isPresent = entry.version === deploymentChange(resource).content;
@@ -197,8 +211,8 @@ function presentSettings({ resource }: StagedDeployment, { entry, isOnline, repo
 }
 
 /**
- * The entry with the newest stable workload, for devices that wait for their wave. Undefined while the spec itself is
- * stable, because new devices would then skip the waves.
+ * Builds an entry with the newest stable workload, which devices run while they wait for their wave. Undefined if the
+ * spec's own workload is stable, because new devices would otherwise get that workload without going through waves.
  */
 function stableEntry(deployment: StagedDeployment): DesiredDeployment | undefined {
   const [stable] = deployment.stable;
@@ -213,8 +227,8 @@ function withValues(entry: EntryContent, values: DeviceValues | undefined): Stag
 /** The entry with another workload. The device keeps its values. */
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
   const { entry, report } = view;
-  // After a restore, two workloads can have the same generation. An older agent reports only the generation, so its
-  // report on one workload would be mistaken for a report on the other.
+  // Never send the same generation number twice in a row, which could happen after a restore. An older agent reports
+  // only that number, so its report on the previous workload would be mistaken for a report on the new one.
   const lastGeneration = entry?.generation ?? report?.generation;
   const isNumberUsed = document.generation === lastGeneration;
   const generation = isNumberUsed ? document.generation + 1 : document.generation;
@@ -222,22 +236,23 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   const values = valuesWith(deployment, view, document.podmanV0);
   const retried = isRetry ? report.generation : undefined;
   const next = defined({ ...document, generation, values, retried, round: entry?.round });
-  // A retry changes nothing on a device that has not failed, so it is not that device's latest change.
+  // A retry restarts nothing on a device that has not failed. So keep the time of the device's last real change and
+  // what is blamed for a failure, instead of treating the retry as a new change.
   const isSame = entry?.version === document.version && sameJson(values, entry?.document.values);
   if (isRetry && isSame && entry !== undefined && report.phase !== "failed") {
     const atMs = hasAnswered(entry, report) ? changedAtMs(entry, report) : entry.changedAtMs ?? entry.receivedAtMs;
     return withDeviceHistory(deployment, view, defined({ ...next, changedAtMs: atMs }), suspectOf(deployment, entry));
   }
   const suspect = nextSuspect(deployment, view, "version");
-  // If a failing device gets a stable version and still fails, the fault is the device's.
+  // A failing device is being sent a version that is known to work. If it keeps failing, blame the device itself.
   const isCleared = suspect === "version" && isFailing(deployment, view) &&
     isStableVersion(deployment, document.version);
   return withDeviceHistory(deployment, view, next, isCleared ? "device" : suspect);
 }
 
 /**
- * Adds the device's history to an entry: what it has run well, the suspect, and whether it is unhealthy. Defaults are
- * left out, so that the devices of a fleet without secrets get the same bytes.
+ * Adds the device's history to an entry: what it has run successfully, what to blame if it fails (`suspect`), and
+ * whether it is unhealthy. Default values are omitted, so that devices without secrets get byte-identical entries.
  */
 function withDeviceHistory(
   deployment: StagedDeployment,

@@ -1,9 +1,10 @@
 /**
  * Whose fault it is if a device's containers fail: the workload's, its values', or the device's own.
  *
- * Each entry names a *suspect*. That is the part that changed last while the device was well, or `device` if the device
- * was failing on something stable. The operator decides this when it writes the entry, because the device's next report
- * no longer says how it was before.
+ * Each entry (the document that tells a device what to run) names a *suspect*. That is the workload or its values
+ * (secrets and labels), whichever changed last while the device was healthy, or `device` if the device was failing on
+ * something stable. The operator decides this when it writes the entry, because the device's next report no longer says
+ * how it was before.
  *
  * @module
  */
@@ -45,8 +46,9 @@ export function isBrokenByChange(deployment: StagedDeployment, view: WorkloadVie
 }
 
 /**
- * The suspect for a device's next entry. For a healthy device, that is the changed part. A failing device keeps its
- * suspect if that part is not stable, and is otherwise the suspect itself.
+ * What to blame if the device fails after its next update. For a healthy device, that is what the update changes. If
+ * the device is already failing on an unproven change, that change keeps the blame. If it is failing on something
+ * stable, the device itself is blamed.
  */
 export function nextSuspect(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Suspect {
   if (view.entry === undefined || !isFailing(deployment, view)) return changed;

@@ -9,7 +9,7 @@ import { bytesOf, filesOf } from "../../lib/packed_files.ts";
 import { type Block, type Field, section } from "../display/blocks.ts";
 import { byteSize, joined, partialList } from "../display/format.ts";
 
-/** How many files of a container are named. */
+/** The maximum number of file names shown for one container. */
 const FILES_NAMED_MAX = 5;
 
 /** One section for each container that has any of these settings. */

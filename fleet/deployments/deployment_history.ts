@@ -15,8 +15,8 @@ export function versionedDeployment({ metadata, spec: { podmanV0, revision = 1 }
 }
 
 /**
- * The key and the history record for one rollout of edited values. These records have keys of their own, because an
- * earlier client would mistake them for deletions.
+ * The key and the history record for one rollout of edited secrets or labels. These records are stored apart from the
+ * deployment's other history, where older client versions would mistake them for deletions.
  */
 export function roundRecord(
   { metadata: { generation, name, uid } }: FleetDeployment,

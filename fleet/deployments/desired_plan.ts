@@ -44,7 +44,7 @@ export interface EntryFacts {
   readonly name: string | null;
 }
 
-/** A stored generation. */
+/** A device's stored generation marker, which is written after its entries and tells the device how many there are. */
 export interface GenerationFacts {
   readonly revision: number;
   /** The generation's content. Null if it cannot be read. */
@@ -119,7 +119,8 @@ export function planEntries<D extends PlacedDeployment>(
     if (mayRun && put === undefined) mayRunWithheld = true;
     if (withdraw) stays.delete(deployment.uid);
   }
-  // A deployment that was lost and applied again has a new UID. The old entry stays until the device gets the new one.
+  // A deployment that is applied again after a data loss has the same name but a new UID. Keep the entry with the old
+  // UID until the device gets the new entry, so that its containers keep running in between.
   const awaited = new Set<string | null>(withheld.map(({ name }) => name));
   for (const [token, { name }] of stored.entries) if (!known.has(token) && awaited.has(name)) stays.add(token);
   const deletes = [...stored.entries].flatMap(([token, { name, revision }]) =>
@@ -139,22 +140,23 @@ function byAge(a: PlacedDeployment, b: PlacedDeployment): number {
 }
 
 /**
- * Whether a device's generation must be deleted before its entries are written. If an entry is withdrawn from a device
- * that has never reported, the device may still run that deployment from before a data loss, and a generation would
- * make it remove the containers.
+ * Whether a device's generation marker must be deleted before its entries are updated. While the marker exists, the
+ * device removes any deployment that has no entry. That is unsafe when an entry is withdrawn from a device that has
+ * never reported, because the device may still be running that deployment from before a data loss.
  */
 export function losesGeneration({ deletes, withheld }: DesiredPlan, reports: ReportedNames): boolean {
   return reports.size === 0 && withheld.some(({ uid }) => deletes.some(({ token }) => token === uid));
 }
 
-/** The content of a device's next generation. */
+/** The content of a generation marker: a number that grows with each update, and how many entries the device has. */
 export interface NextGeneration {
   readonly generation: number;
   readonly entries: number;
 }
 
 /**
- * The generation to write, or null if the stored one counts the entries and was written after all of them.
+ * The generation marker to write for a device. Null if the stored marker is up to date: it has the right number of
+ * entries, and was written after all of them.
  *
  * A new generation is at least the broker's time in ms, so even after the bucket is lost it exceeds what devices have
  * seen.
@@ -172,8 +174,9 @@ export function nextGeneration(stored: StoredDesiredState, hasChanged: boolean, 
 }
 
 /**
- * Whether a device gets its first generation: `wait` while it reports unknown deployments, as it does after all buckets
- * were lost, or while it may run one that is `withheld`; `needless` while it has nothing to run or remove.
+ * Whether to write a device's first generation marker, which allows the device to remove any deployment for which it
+ * has no entry. Returns `wait` while the device reports unknown deployments, as after a total data loss, or may be
+ * running one of the `withheld` deployments. Returns `needless` while it has nothing to run or remove.
  */
 export function firstGeneration(
   stored: StoredDesiredState,

@@ -20,10 +20,10 @@ export const DEPLOYMENT_PHASE_NAMES = ["targets", ...DEPLOYMENT_TARGET_STATES, "
 const ABSENT = { kind: "absent" } as const;
 
 /**
- * Lists a deployment's targets by id, each with the state in which it is counted.
+ * Lists a deployment's targets, sorted by id, each with its state: ready, failed or pending.
  *
- * @param devices All devices, because one that waits for its first workload has no entry
- * @param catalog Without it, a device that waits for a secret is taken to have it
+ * @param devices All devices of the fleet, because `found` lacks those that have not been sent a workload yet
+ * @param catalog The stored secrets. If omitted, a device that waits for an edited secret is assumed to have it
  */
 export function targetsOfDeployment(
   deployment: FleetDeployment,

@@ -85,12 +85,14 @@ export function reportedEntry(
   if (found?.podmanV0 === undefined) return undefined;
   const revision = report.version === undefined ? found.revision : specRevision;
   const document = workloadEntry(resource, defined({ ...found, podmanV0: found.podmanV0, revision }), generation);
-  // The report may have been published again, so only the entry or the device's clock tells when the device changed.
+  // A report can be published again long after the containers changed. So prefer the time in the stored entry, or else
+  // the time by the device's own clock (`spell`), to the time at which the report arrived.
   const changedAtMs = existing?.changedAtMs ?? Math.min(report.receivedAtMs, report.spell ?? Infinity);
   const entry = { ...document, changedAtMs };
 
   if (report.values === undefined) return entry;
-  // The device's entry may still name its values, although they have been edited since.
+  // The report has only a digest of the device's secrets and labels. Try to match it with the stored entry first, which
+  // may still list those values even if they have been edited since.
   const { round, values: named } = existing?.stored ?? {};
   if (valuesDigest(named) === report.values) return defined({ ...entry, values: named, round });
   const { latest, stable: values } = valuesFor(deployment, source, entry.podmanV0, undefined);
@@ -100,8 +102,9 @@ export function reportedEntry(
 }
 
 /**
- * Whether the generation in an older agent's report can be taken to mean the present workload. After a restore, a new
- * change can reuse a generation that devices already run, so the rollout's record must have admitted the device.
+ * Whether a report may be about the spec's current workload, if it comes from an older agent that names only a
+ * generation number. After a restore from backup, a new workload can reuse the number of one that devices already run,
+ * so the rollout must also have allowed this device to start.
  */
 function mayHavePresent(deployment: StagedDeployment, { device, entry }: WorkloadView, generation: number): boolean {
   const { records: { version: record }, resource, workloadGeneration } = deployment;
@@ -109,7 +112,8 @@ function mayHavePresent(deployment: StagedDeployment, { device, entry }: Workloa
   if (isStableVersion(deployment) || generation === entry?.generation) return true;
   if (record === undefined) return false;
   const { admitted, taken } = listedIn(record);
-  // A device that falls silent before it is sent the change again may have it already, so it stays in its wave.
+  // An online device must be recorded as having started. For an offline device, being admitted to the wave is enough:
+  // it may have the change from before the restore, and must keep counting towards that wave.
   const listed = device.status?.liveness === "Online" ? taken : admitted;
   return listed.has(device.metadata.name) || isPastWaves(record, cohortName(device.status?.arch));
 }

@@ -1,10 +1,11 @@
 /**
- * Rebuilds a device's entry from its report, after a restore or a lost bucket. It runs before the rules, which treat a
- * rebuilt entry like a stored one. What it cannot rebuild, it marks as `unknown`.
+ * Rebuilds a device's entry (the document that tells it what to run) from its last report, after a restore from backup
+ * or the loss of a bucket. The rollout logic then treats the rebuilt entry like a stored one. Whatever cannot be
+ * rebuilt is marked as `unknown`.
  *
- * A report may be as old as the backup, and nothing shows that: an agent corrects its reports later than it sends its
- * heartbeat, and an agent that has restarted reports nothing until it has an entry. So an entry is written back only if
- * it has the present workload and the latest values. Any other entry could take the device back.
+ * A report may be as old as the backup, even if the device is online: an agent sends its heartbeat before it corrects
+ * its reports, and a restarted agent reports nothing until it has an entry. So a rebuilt entry is stored only if it has
+ * the current workload and the latest secrets and labels. Any other entry could downgrade the device.
  *
  * @module
  */
@@ -17,7 +18,8 @@ import { entryContent, reportedEntry } from "./entries.ts";
 import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 
 /**
- * For this long after operators resume from a restore, a new rollout may repeat a change that the backup lacks, in ms.
+ * For how long after a restore from backup a new rollout is suspected of repeating a change that was made after the
+ * backup, in ms. Devices may already run such a change, although no record says so.
  */
 const REPEATED_WITHIN_MS = 24 * 3_600_000;
 
@@ -29,7 +31,8 @@ export function recover(deployment: StagedDeployment, view: WorkloadView): Workl
   }
   const running = reportedEntry(deployment, view, report);
   if (running?.version !== deploymentChange(deployment.resource).content) {
-    // If the device has a generation, its report is left over from a time when it was a target before.
+    // The device reports a workload other than the spec's. If its desired state was lost (`isUncounted`), it may still
+    // run that workload. Otherwise the report is left over from when the device was last a target, and is ignored.
     return isUncounted ? { ...view, unknown: "version" } : view;
   }
   const content = entryContent(running);
@@ -46,8 +49,9 @@ export function areLatestValues(digest: string | undefined, workload: PodmanV0, 
 }
 
 /**
- * Whether a device without a report may run the deployment all the same: its report was lost, or it joined after the
- * backup. The latter looks like a new device, so new devices wait for their wave too in the rollouts after a restore.
+ * Whether a device may be running the deployment although there is no report from it: the report was lost, or the
+ * device joined after the restored backup was made. Such a late joiner cannot be told from a new device, so in the
+ * rollouts just after a restore, new devices must wait for their wave too.
  */
 function mayRunUnreported(deployment: StagedDeployment, deviceId: string): boolean {
   const { records: { version: record }, resumedAtMs } = deployment;

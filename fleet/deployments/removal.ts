@@ -23,8 +23,8 @@ export const REMOVAL_DELAY_MS = 3_600_000;
 
 export interface RemovalVerdict {
   /**
-   * The placement in force. Undefined if none is on record, as when the spec was edited before this release's operator
-   * first saw it.
+   * The groups and selector that currently decide which devices run the deployment. Undefined if none are recorded, as
+   * when the spec was last applied by an older operator version and has been edited since.
    */
   readonly placement: AppliedPlacement | undefined;
   readonly retained?: RetainedDevices | undefined;
@@ -62,12 +62,13 @@ export function decideRemoval(deployment: FleetDeployment, facts: RemovalFacts):
   const inForce = { placement: placementOf(deployment) };
   if (placement !== undefined && isSamePlacement(ruleOf(placement), spec)) return inForce;
   if (isConfirmed(deployment, placement)) return inForce;
-  // If the spec was unreadable in between, the wait starts over.
+  // Keep the removal time that the status already has. If the operator has refused the spec as unreadable since then,
+  // the delay starts over.
   const waiting = status && !isRefusal(status) && status.retained?.removeAt ? status.retained : undefined;
   const removeAtMs = waiting?.removeAt ? Date.parse(waiting.removeAt) : nowMs + REMOVAL_DELAY_MS;
-  // No device has the new group or label yet, and devices get it one by one. The first device that matches must not
-  // remove the deployment from all other devices, even if somebody then pauses the deployment or edits another field.
-  // Only another edit of the targets ends the wait.
+  // Once a removal has been delayed, it stays delayed while the spec's groups and selector are unchanged, even if the
+  // edit no longer looks like a typo. Devices get a new group or label one by one, and the first that matches must not
+  // trigger the removal from all the others. Pausing the deployment or editing another field does not end the delay.
   const digest = placementDigest(spec);
   const hasSameTargets = (facts.unwritten ?? waiting)?.placementDigest === digest;
   if (nowMs >= removeAtMs) return inForce;
@@ -107,8 +108,8 @@ export function retains({ placement, reason }: RemovalVerdict, { groups, labels 
 export function recordedPlacement(deployment: FleetDeployment): AppliedPlacement | undefined {
   const { metadata: { generation }, spec, status } = deployment;
   if (status?.placement !== undefined) return status.placement;
-  // An earlier operator records no placement. If it has finished placing this generation, the spec's placement is in
-  // force.
+  // Older operator versions do not write `status.placement`. If such an operator has finished applying this spec to the
+  // devices, the groups and selector in the spec are the ones in force.
   const isInForce = wasPlaced(deployment) && status?.retained === undefined;
   return isAccepted(spec) && (generation === 1 || isInForce) ? placementOf(deployment) : undefined;
 }

@@ -51,7 +51,8 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
 
 function isStarting({ containers, missed, phase }: DeploymentStatus): boolean {
   if (phase === "ready" || phase === "failed" || missed !== undefined) return false;
-  // While a change is prepared, `state` describes the new container and `startedAt` the old one.
+  // `state` alone is not enough: while the agent prepares a change, `state` describes the new container, but the old
+  // one may still be serving. `startedAt` is then set, because it describes the old container.
   return containers.some(({ reason, startedAt, state }) =>
     reason === "ContainerStarting" || (startedAt === undefined && state !== "running" && state !== "completed")
   );
@@ -138,8 +139,8 @@ export function hasCrashed(report: Report | undefined): boolean {
 }
 
 /**
- * When a device's failure began. Zero if the device was failing before its entry and fails again soon after, as after a
- * retry: it has then been failing for longer than its report shows.
+ * When a device's failure began. Returns zero, meaning "long ago", if the device was already failing when it was sent
+ * its latest change or retry, and failed again soon after. Its report then shows only the most recent failure.
  */
 export function failingSinceMs(entry: DeviceEntry | undefined, { failedForMs = 0, receivedAtMs }: Report): number {
   const sinceMs = receivedAtMs - failedForMs;
@@ -156,8 +157,10 @@ export function failingSinceMs(entry: DeviceEntry | undefined, { failedForMs = 0
 export function changedAtMs(entry: DeviceEntry | undefined, report: Report): number | undefined {
   const { missed, phase, reason, receivedAtMs } = report;
   if (missed !== undefined || (phase === "failed" && !isBroken(report))) return undefined;
-  // A container can take the network down before the device has reported that its download is over.
+  // A device that last reported `Pulling` is assumed to have switched already: a new container can take the network
+  // down before the device reports that its download has finished.
   if (reason === "Pulling") return receivedAtMs;
-  // A device publishes its report again after a retry, so the entry records when the containers really changed.
+  // A retry makes the device publish its report again without touching its containers. The report's time is then too
+  // late, so the time stored in the device's entry is used if it is earlier.
   return Math.min(receivedAtMs, entry?.changedAtMs ?? entry?.receivedAtMs ?? Infinity);
 }

@@ -20,7 +20,8 @@ export type Failure = {
  */
 export function serviceOf({ error = "", healthy, reason, serving }: Failure): Pick<Failure, "healthy" | "serving"> {
   if (serving !== undefined) return { serving, healthy };
-  // A rollback that fails is itself rolled back, so this error also contains the phrase of a successful rollback.
+  // This check must come first. The agent also undoes a failed rollback, so such an error contains "rolled back to the
+  // previous" as well, and would be mistaken for a successful rollback below.
   if (error.includes("cannot roll back")) return { serving: "desired", healthy };
   if (error.includes("also failed to start")) return { serving: "none", healthy: false };
   if (error.includes("previous workload, where")) return { serving: "restored", healthy: healthy ?? false };

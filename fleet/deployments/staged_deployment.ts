@@ -18,9 +18,9 @@ import type { Report } from "./reports.ts";
 import { workloadTitle } from "../display/images.ts";
 
 /**
- * A deployment's default soak is this many times a release's. An agent checks its containers 5 s after a change, and
- * then once a minute. A release's soak could end before the second check, which is the first to show a crash after 20
- * s.
+ * The default soak (trial period) of a deployment is this many times that of an agent release. An agent checks its
+ * containers 5 seconds after a change, and then once a minute. A crash after 20 seconds thus shows only at the second
+ * check, and the shorter soak could end before that.
  */
 const DEFAULT_SOAK_FACTOR = 2;
 
@@ -30,7 +30,10 @@ export type Part = "version" | "values";
 /** A deployment, together with its stable versions and the records of its rollouts. */
 export interface StagedDeployment {
   readonly resource: FleetDeployment;
-  /** The generation that brought the present workload and revision. A pause or a new selector rewrites no entry. */
+  /**
+   * The generation of the spec that introduced the current workload and revision. Devices are sent this number rather
+   * than the latest generation, so that pausing or editing the selector does not rewrite every device's entry.
+   */
   readonly workloadGeneration: number;
   readonly stable: readonly StableVersion[];
   readonly records: Readonly<Partial<Record<Part, RolloutRecord | undefined>>>;
@@ -47,15 +50,19 @@ export interface WorkloadView {
   /** The device's entry. Undefined if it is missing or unreadable. */
   readonly entry: DeviceEntry | undefined;
   /**
-   * The part that the device runs, or may run, although no record says what it contains. Only `recovery.ts` sets it.
+   * Set if, after a data loss, it is unknown which workload (`version`) or which secrets and labels (`values`) the
+   * device runs. Only `recovery.ts` sets it.
    */
   readonly unknown?: Part | undefined;
   readonly report: (Report & { readonly revision?: number }) | undefined;
-  /** Whether the device has no generation: it is new, or its desired state was lost or restored. */
+  /**
+   * Whether the device lacks the generation marker that says how many entries it has. That means that the device is
+   * new, or that its desired state was lost or restored from a backup.
+   */
   readonly isUncounted: boolean;
   /**
-   * Where the device's secrets and labels come from. Undefined for a reader without access to secrets, for whom the
-   * values in the entry count as the latest.
+   * Where to look up the device's latest secrets and labels. Undefined if the caller may not read secrets, in which
+   * case the secrets and labels last sent to the device are assumed to be the latest.
    */
   readonly source: ValueSource | undefined;
   readonly heartbeatAtMs: number | undefined;
@@ -66,7 +73,7 @@ export interface WorkloadView {
 /**
  * The generation that introduced a deployment's present workload and revision.
  *
- * @param before The deployment as it was last seen, which tells more than a status that is yet to be written
+ * @param before The deployment as the caller last saw it, which is used while the status lags behind the spec
  */
 export function workloadGenerationOf(
   { metadata, spec, status }: FleetDeployment,
@@ -76,7 +83,8 @@ export function workloadGenerationOf(
   const identity = workloadIdentity(spec);
   if (before !== undefined && resourceIdentity(before.resource.metadata).uid === uid) {
     if (workloadIdentity(before.resource.spec) !== identity) return generation;
-    // Operators may have missed different generations. The status makes them agree.
+    // Use the value in memory only until the status has caught up with the spec. Operator processes may have missed
+    // different edits and so remember different generations, whereas they all read the same one from the status.
     if (status?.observedGeneration !== metadata.generation) return before.workloadGeneration;
   }
   return status?.rollout?.identity === identity ? status.workloadGeneration ?? generation : generation;
@@ -87,7 +95,10 @@ export function subjectOf(uid: string, part: Part): string {
   return `${part} of ${uid}`;
 }
 
-/** Describes a deployment to the rollout rules. It is cached, because every device's plan needs its costly digests. */
+/**
+ * Converts a deployment into the `Change` that `fleet/rollout` works with. The result is cached, because it is needed
+ * for every device and its digests are costly to compute.
+ */
 export const deploymentChange = memoize(({ metadata, spec, status }: FleetDeployment): Change => ({
   noun: "deployment",
   attemptNoun: "change",
@@ -99,7 +110,7 @@ export const deploymentChange = memoize(({ metadata, spec, status }: FleetDeploy
   content: workloadVersion(spec.podmanV0),
   settings: spec,
   defaultSoakFactor: DEFAULT_SOAK_FACTOR,
-  // The status may show the rollout of values instead.
+  // If `valueChange` is set, `status.rollout` describes the rollout of a secret or label, and not of the workload.
   summary: status?.valueChange === undefined ? summaryIn({ metadata, status }) : undefined,
 }));
 

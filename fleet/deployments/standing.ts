@@ -1,5 +1,6 @@
 /**
- * Where a device stands with a deployment. Gates, counts, device lists and previews all read it from here.
+ * Works out a device's progress and health for one deployment. Rollout decisions, status counts, device lists and
+ * previews all use the result.
  *
  * The operator writes an *entry* for each device, and the device answers with a *report*. An entry has two *parts*, each
  * with a rollout of its own: the version of the workload, and the device's values, which are its secrets and labels.
@@ -88,7 +89,10 @@ interface Progress {
   readonly cohort: string;
 }
 
-/** A time before any rollout, so that the analysis counts the device neither as changed nor as unchanged. */
+/**
+ * An install time that precedes every rollout. When the analysis compares devices with and without a change, a device
+ * with this time is in neither group.
+ */
 const LONG_AGO_MS = 1;
 const OTHER_PART = { version: "values", values: "version" } as const;
 const SLOTS: Partial<Record<Target["stage"], Target["slot"]>> = { due: "wants", underWay: "uses" };
@@ -104,7 +108,7 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
 
   const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const hasLatest = !unknown && sameJson(latest, entry.document.values);
-  // Values that are already stable are sent without waiting for a wave.
+  // The device must wait for a wave to get its latest secrets and labels, unless they have already proved stable.
   const needsTurn = !hasLatest && (unknown !== undefined || !sameJson(latest, stable));
   const edit = version.isOnline && !isOnHold ? unstagedEdit(deployment, source, entry, latest, needsTurn) : undefined;
   const isSent = hasLatest && isInRound(deployment, entry);
@@ -133,7 +137,7 @@ function versionProgress(deployment: StagedDeployment, view: WorkloadView): Prog
   };
 }
 
-/** A device's latest values. `edit` is set until a round has begun for them. */
+/** A device's latest secrets and labels. `edit` is set if they have been edited and no rollout covers that yet. */
 interface LatestValues {
   readonly isSent: boolean;
   readonly digest: string | undefined;
@@ -151,8 +155,9 @@ function valuesProgress(
   const isChangingWorkload = status?.liveness === "Online" && entryState(entry, report) === "pending" &&
     suspectOf(deployment, entry) === "version";
   const isPaused = deployment.resource.spec.paused === true;
-  // A second edit may begin a round before the first is stable. The devices of the first round count towards the ten of
-  // the first wave, but their passes say nothing about the second edit. So they form a cohort of their own.
+  // A secret or label may be edited again while the previous edit is still rolling out. Devices that got the previous
+  // edit count towards the first wave's limit of ten, but their success says nothing about the new edit. So they are
+  // tracked in a separate cohort, marked `earlier`.
   const isOfEarlierRound = isSent && entry.round !== deployment.records.values?.round?.id;
   return {
     part: "values",
@@ -187,10 +192,11 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   const silence = silenceOf(metadata, status);
   const tookAtMs = isRunning ? installTimeOf(deployment, view, part, silence.silentSinceMs) : undefined;
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
-  // A crash that no unstable change explains may be part of an outage, which the analysis looks for.
+  // A crash that cannot be blamed on an unproven change may point to a general outage. It is passed on as
+  // `failingSinceMs`, from which `rollout/analysis.ts` detects such outages.
   const crashesOnStable = hasCrashed(report) && !isSuspectUnstable(deployment, view);
-  // A device may be at work on the same entry again long after it got it, as after a reboot. A failed device only
-  // repeats its report.
+  // A new report counts as progress, because a device may have to start the same containers again much later, as after
+  // a reboot. Reports from a failed device do not count, because they only repeat the failure.
   const workedAtMs = stage === "failed" ? 0 : report?.receivedAtMs ?? 0;
   return {
     stage,
@@ -199,7 +205,8 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
     hasRestarted: report?.reason === "ContainerRestarts",
     prior: priorStateOf(deployment, view, progress),
     cohort,
-    // Each group may have another secret, so the first wave of values must try each.
+    // A secret can have a different value for each device group. The first wave tries to cover every label value, so
+    // adding the groups as a label makes it test each group's secret.
     labels: part === "values" ? { ...labels, groups: view.source?.groups.join("+") ?? "" } : labels,
     isOnline,
     isOnHold,
@@ -221,7 +228,8 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
 /** The containers that have to survive the soak. */
 function processOf({ device: { status }, entry, info, report }: WorkloadView): Process | undefined {
   return report && {
-    // The start of the `ready` phase identifies the containers: agents report a restart as a failure, which resets it.
+    // `spell` is the time at which the device entered its current phase. A container restart is reported as a failure
+    // and so changes that time, which therefore identifies one uninterrupted run of the containers.
     id: report.spell ?? 0,
     // A boot starts the containers anew too, but may leave the report as it is.
     boot: info?.boot,
@@ -237,8 +245,8 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
   const state = entryState(entry, report);
   if (state !== "pending") return state === "ready" ? "done" : "failed";
   if (progress.isAnswered) return "underWay";
-  // An online device reports when it starts. An offline device may have started, unless its entry can still be
-  // withdrawn.
+  // The device has not reported on the change yet. If it is online, that means it has not started. If it is offline, it
+  // may have started unnoticed, unless it never received the change and the change can still be withdrawn.
   if (device.status?.liveness === "Online") return "due";
   return isEntryUndelivered(view) && canWithdraw(deployment, view) ? "due" : "underWay";
 }
@@ -255,7 +263,8 @@ function installTimeOf(
   silentSinceMs = Infinity,
 ) {
   if (entry === undefined || report === undefined) return undefined;
-  // A device that comes back reports its download before its status shows that it is online.
+  // A `Pulling` report that is newer than the device's silence means that the device is back and still downloading,
+  // although its status does not show it online yet. So it has not installed the change.
   if (report.reason === "Pulling" && report.receivedAtMs > silentSinceMs) return undefined;
   const isLongAgo = hasSucceeded(deployment.records[part]) && suspectOf(deployment, entry) === OTHER_PART[part];
   return isLongAgo ? LONG_AGO_MS : changedAtMs(entry, report);
@@ -272,12 +281,14 @@ function priorStateOf(
   // workload from an earlier rollout, if the spec was changed and changed back. Its entry then has an older generation.
   const isReached = isSent && (part === "values" || (entry?.generation ?? 0) >= deployment.workloadGeneration);
   const past = (isReached ? entry?.ranWell : ranWell(deployment, view)) ?? [];
-  // Unstable values have waves of their own, and must not delay the rollback of a workload.
+  // If the device's secrets or labels are still being rolled out, it is enough that it has run this workload well with
+  // any values. They are tested in their own waves, and must not delay a rollback of the workload.
   const takesAnyValues = part === "version" && isUnstable(deployment, view, "values");
   const { content: version } = deploymentChange(deployment.resource);
   if (past.some((name) => takesAnyValues ? name.startsWith(version) : name === content)) return "ranWell";
   if (part === "version" && whyUnfit(status?.workloads, deployment.resource.spec.podmanV0)) return "unfit";
-  // After a restore, the unknown workload may be this very change, so the device goes first, like a broken one.
+  // If a restore has lost track of what the device runs, the device may already have this change. Choosing it then adds
+  // no risk, so it is ranked as `broken`, which waves choose first.
   if (entry === undefined) return unknown && !reportsKnownVersion(deployment, view) ? "broken" : "healthy";
   const suspect = suspectOf(deployment, entry);
   if (isReached) return suspect === "device" ? "failing" : "healthy";
@@ -318,12 +329,16 @@ export function isEntryUndelivered({ device: { status }, entry, heartbeatAtMs, r
   return (heartbeatAtMs ?? 0) <= Math.min(goneSinceMs, entry.receivedAtMs);
 }
 
-/** Whether an entry could be written that leaves the device as it is: it runs nothing, or something stable. */
+/**
+ * Whether a change that was sent to the device can be cancelled without affecting its containers. That requires the
+ * device to run nothing, or something stable whose entry can be rebuilt and written back.
+ */
 export function canWithdraw(deployment: StagedDeployment, view: WorkloadView): boolean {
   const { entry, report } = view;
   if (report === undefined) return entry === undefined || (isEntryUndelivered(view) && entry.ranWell.length === 0);
   const running = reportedEntry(deployment, view, report);
-  // `reportedEntry` names a suspect if the device runs values that are not stable, or not known any more.
+  // `running.suspect` is set if the device's secrets or labels are unproven or no longer stored. In that case there is
+  // no known good state to write back.
   const isKnown = running !== undefined && running.suspect === undefined;
   return isKnown && (isStableVersion(deployment, running.version) || running.generation === entry?.generation);
 }

@@ -43,8 +43,9 @@ export function valuesFor(
 }
 
 /**
- * The values that a device would get with a workload: its own, or else the stable ones. If a restore has made its own
- * values unknown, the stable ones may be older than those, so it gets the latest values unless their round is held.
+ * The secrets and labels to send to a device with a workload: those that it already has, or else the stable ones. If a
+ * restore has lost track of what it has, the stable values could be a step back. The device then gets the latest
+ * values, unless their rollout has been stopped.
  */
 export function valuesWith(
   deployment: StagedDeployment,
@@ -62,7 +63,7 @@ export function valuesWith(
   return valuesBeforeWave(workload, source, setOf(stableSecrets(records.values)), entry?.document, isSecretInUse);
 }
 
-/** Whether the values include a secret's version that is not stable, and whose round is held. */
+/** Whether `values` include a version of a secret that has not proved stable, and whose rollout has been stopped. */
 export function namesHeldSecret(
   { records: { values: record } }: StagedDeployment,
   values: DeviceValues | undefined,
@@ -72,13 +73,16 @@ export function namesHeldSecret(
   return Object.values(values?.secrets ?? {}).some((version) => rolledOut.has(version) && !stable.has(version));
 }
 
-/** Whether a device got its values in the present round, or in one that it continues. */
+/**
+ * Whether a device got its secrets and labels in their current rollout (round), or in an earlier round that was not yet
+ * stable when the current one took over.
+ */
 export function isInRound({ records }: StagedDeployment, { round = 0 }: Pick<DeviceEntry, "round">): boolean {
   return round >= (records.values?.round?.since ?? Infinity);
 }
 
 /**
- * Finds an edit of a device's values that no round covers yet, so that a new round must begin.
+ * Finds an edit of a device's secrets or labels that no rollout (round) covers yet, and that needs a new one.
  *
  * @param isDue Whether the device must wait for a wave to get its latest values
  */
@@ -90,21 +94,24 @@ export function unstagedEdit(
   isDue: boolean,
 ): ValueChange | undefined {
   const changes = changesBetween(entry.document.values, latest, source);
-  // Even a secret's version that the device has already must be listed in a round, or it could not become a stable
-  // value.
+  // Look for a group secret whose newest version is missing from the current rollout's list. Secrets that the device
+  // already has are searched too, because only listed versions can ever become stable.
   const unlisted = [...changes, ...changesBetween(undefined, latest, source)].find(({ group, version = "" }) =>
     group !== undefined && !setOf(record?.round?.versions ?? []).has(version) &&
     source.catalog.ofVersion(version)?.versions[0]?.version === version
   );
-  // If the device has taken part in this round, it needs a new one. Otherwise its pass would count for values that it
-  // has never run.
+  // An edit can join the running rollout of secrets and labels only if that rollout has not reached the device yet.
+  // Otherwise the device's earlier success would count for values that it has never run.
   const mayJoin = record !== undefined && !isStable(record) && entry.round !== record.round?.id &&
     !listedIn(record).taken.has(source.id);
   const edit = unlisted ?? (isDue && !mayJoin ? changes[0] ?? lostValue(entry, source) : undefined);
   return edit && defined({ ...edit, version: undefined });
 }
 
-/** A placeholder edit for a device whose report names values that are no longer stored anywhere. */
+/**
+ * Makes up an edit for a device that runs secrets or labels which are no longer stored. The real edit is unknown, but a
+ * rollout of the latest values needs an edit to name.
+ */
 function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): ValueChange {
   const { labels: [label = ""], secrets: [secret] } = namedBy(document.podmanV0);
   if (secret === undefined) return { type: "label", name: label, device };
@@ -137,7 +144,8 @@ export function nextRound(
   });
   return {
     id,
-    // If the record of the last round is lost, any device that has ever been in a round may have a bad value.
+    // `since` is the id of the oldest round (rollout of values) that has not proved stable. If the previous round's
+    // record is lost, 1 covers all rounds, because any of them may have sent a bad value.
     since: isStable(record) ? id : round?.since ?? 1,
     revision: spec.revision ?? 1,
     change,
@@ -156,7 +164,8 @@ export function valuesChange(deployment: StagedDeployment, round: ValueRound): C
     identity: sha256Hex(`values ${round.id}`),
     content: `values.${round.since}`,
     summary: undefined,
-    // Values that devices got together with a new workload are tested by that workload's rollout.
+    // Devices may have received these secrets and labels together with a new workload, leaving none to update. If that
+    // workload has worked, it has tested them too, so this rollout may succeed without any devices.
     needsNoTargets: hasWorked || isStableVersion(deployment),
   };
 }

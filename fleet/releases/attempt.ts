@@ -19,8 +19,8 @@ import type { ClosedGate } from "../rollout/gate.ts";
 import { type DesiredRelease, releaseTarget } from "./desired_release.ts";
 
 /**
- * How long after `complete` outdated device info is assumed to be merely late, in ms: the agent publishes both within a
- * second, but on different streams.
+ * How long to wait for a device to report its new agent version after it has reported its upgrade as `complete`, in ms.
+ * The agent sends both messages within one second, but on different streams, so they may arrive out of order.
  */
 export const DEVICE_INFO_SETTLE_MS = 60_000;
 
@@ -88,7 +88,7 @@ export interface InfoFacts {
   readonly receivedAtMs: number;
 }
 
-/** The intent key of a device; every write of it is a compare-and-set on `revision`. */
+/** A device's stored intent: the request to upgrade its agent. Every write is a compare-and-set on `revision`. */
 export interface IntentFacts {
   readonly revision: number;
   /** The attempt that the intent asks for. Null if the intent is malformed. */
@@ -134,7 +134,7 @@ export interface AttemptFacts {
   readonly quarantined: boolean;
   readonly hasSharedId: boolean;
   readonly leftAlone?: "OnHold" | "Retired" | undefined;
-  /** The attempt that the agent is putting off, although it may have announced it. */
+  /** The id of the upgrade attempt that the agent is postponing. The agent may already report it as `preparing`. */
   readonly deferredId?: string | undefined;
   readonly desired: DesiredRelease;
 }
@@ -162,8 +162,8 @@ export interface AttemptDecision {
 
 /** Blocks a decision's attempt. Like a pause, it withdraws an intent that the device has not picked up. */
 export function blockAtGate(decision: AttemptDecision, facts: AttemptFacts, gate: ClosedGate): AttemptDecision {
-  // A device that has lost its place in a wave while it deferred the attempt must not start later, so its intent is
-  // withdrawn.
+  // The device was removed from the wave while it was postponing its upgrade. Withdraw the upgrade request, or the
+  // device would start later, outside any wave.
   if (gate === "WaitingForWave" && isStalled(facts)) return { ...noWrite(gate), withdraw: true };
   const withdraw = isIntentPending(facts);
   return decision.write !== null || (decision.reason === "Pending" && withdraw)
@@ -171,7 +171,10 @@ export function blockAtGate(decision: AttemptDecision, facts: AttemptFacts, gate
     : decision;
 }
 
-/** Decides for one device, as if its release had no canaries, waves, brake or `maxInFlight`. */
+/**
+ * Decides whether to ask a device to upgrade its agent. It ignores the limits that the rollout adds: canaries, waves,
+ * automatic stops and `maxInFlight`.
+ */
 export function decideAttempt(facts: AttemptFacts): AttemptDecision {
   const decision = decideByRelease(facts);
   const { leftAlone } = facts;
@@ -183,7 +186,7 @@ export function decideAttempt(facts: AttemptFacts): AttemptDecision {
   return { ...decision, reason, write: null, withdraw: isStalled(facts) || isIntentPending(facts) };
 }
 
-/** Whether the agent has announced an operator's attempt, and is putting it off. */
+/** Whether the agent has reported `preparing` for an upgrade that the operator requested, but is postponing it. */
 function isStalled({ deferredId, intent, upgrade }: AttemptFacts): boolean {
   return upgrade?.phase === "preparing" && intent?.attempt?.releaseIdentity !== undefined &&
     intent.attempt.attemptId === deferredId;
@@ -266,7 +269,8 @@ function wasRolledBack({ past }: AttemptFacts, target: Target): boolean {
 }
 
 /**
- * Whether the binary has run successfully since it last failed. A success removes the binary from the earlier failures.
+ * Whether the release's binary has run successfully on the device since it last failed there. A success deletes that
+ * binary's failures from `past`, so any failure still listed there is more recent.
  */
 function hasRunSince({ goodBinaries = [], past = [] }: AttemptFacts, target: Target): boolean {
   const isFailure = ({ phase = "failed", reason }: PastAttempt) => phase === "failed" && countsAsFailure(reason);
@@ -274,7 +278,10 @@ function hasRunSince({ goodBinaries = [], past = [] }: AttemptFacts, target: Tar
     !past.some((attempt) => isOfSameBytes(attempt, target) && isFailure(attempt));
 }
 
-/** Whether the device reports that root has replaced the release's agent, and nobody has retried the release since. */
+/**
+ * Whether an administrator has replaced this release's agent by a repair on the device, and nobody has retried the
+ * release since.
+ */
 function isReplacedByRoot({ notRetried, upgrade }: AttemptFacts, target: Target): boolean {
   return upgrade?.reason === "RepairRequested" && isOfSameBytes(upgrade, target) &&
     notRetried.includes(target.candidate ?? "");
@@ -289,20 +296,25 @@ function isIntentPending({ intent, upgrade }: AttemptFacts): boolean {
   return intent !== null && intent.attempt?.releaseIdentity !== undefined && !answersIntent(upgrade, intent);
 }
 
-/** Keeps a pending or running intent that carries the desired release. Null leaves it to the later checks. */
+/**
+ * Decides for a device that has already been asked to install the desired release, or is installing it. Returns null if
+ * that is not the case, so that the caller goes on to its next check.
+ */
 function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): AttemptDecision | null {
   const { intent, upgrade } = facts;
   const running = upgrade !== null && !isTerminalPhase(upgrade.phase);
   if (intent !== null && hasIntentFor(facts, target)) {
     if (answersIntent(upgrade, intent)) return running ? noWrite("Upgrading") : null;
-    // The intent has not been picked up and no other attempt is running, so the reported version is final.
+    // The device has not started the requested upgrade, and no other upgrade is about to change its version. So if it
+    // already reports the desired version, there is nothing to do.
     if (!running && info.agentVersion === target.spec.version) return noWrite("UpToDate");
-    // Root replaced the agent, but the report came so late that the operator assumed a reflash and wrote an intent.
+    // An administrator replaced this agent by a repair on the device. The report of that came late, so the operator
+    // assumed a reflash and requested the upgrade again. Withdraw that request, which would undo the repair.
     if (isIntentPending(facts) && isReplacedByRoot(facts, target)) return { ...noWrite("RolledBack"), withdraw: true };
     // Pausing stops only attempts that have not started.
     return target.spec.paused && isIntentPending(facts) ? { ...noWrite("Paused"), withdraw: true } : noWrite("Pending");
   }
-  // Only the URL differs, so the running attempt may be all the device needs.
+  // If the device is already installing the same binary and revision from another URL, let that upgrade finish.
   const sameRevision = intent !== null && intent.attempt?.releaseRevision === target.spec.revision;
   if (running && sameRevision && answersIntent(upgrade, intent) && isOfSameBytes(upgrade, target)) {
     return noWrite("Upgrading");
@@ -318,13 +330,14 @@ function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): A
 function decideSettled(facts: AttemptFacts, info: InfoFacts, { spec }: Target): AttemptDecision | null {
   const { intent, upgrade } = facts;
   const running = upgrade !== null && !isTerminalPhase(upgrade.phase);
-  // The device refuses a malformed intent, so that intent can stay until there is an attempt to write.
+  // A malformed upgrade request (`attempt` is null) does not count as waiting. The device refuses it, so it is harmless
+  // and can stay until a real request replaces it.
   const waiting = intent !== null && intent.attempt !== null && !answersIntent(upgrade, intent);
   if (running || waiting) return null;
   if (info.agentVersion === spec.version) return noWrite("UpToDate");
   if (upgrade?.phase !== "complete" || upgrade.targetVersion !== spec.version) return null;
-  // The device reports another version after a completed upgrade. It was reflashed, unless the new version's info is
-  // still on its way.
+  // The upgrade completed, but the device reports a different agent version. Either the device was reflashed, or the
+  // new agent's version report has not arrived yet, so wait a while before upgrading again.
   const settlesAtMs = upgrade.receivedAtMs + DEVICE_INFO_SETTLE_MS;
   // The report's time is in the future if the broker's clock has been set back.
   const isRecent = Math.abs(facts.nowMs - upgrade.receivedAtMs) < DEVICE_INFO_SETTLE_MS;

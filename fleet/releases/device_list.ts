@@ -66,7 +66,10 @@ const STATE_TONES: Readonly<Record<string, Tone>> = {
   NoRelease: "faint",
 };
 
-/** The phase of a running upgrade, or else the state relative to the release. Both are searchable wire values. */
+/**
+ * The table cell for a device's state: the phase of its running upgrade, or else its `desiredReason`. Both are shown
+ * exactly as the status spells them, so that users can search for them.
+ */
 export function deviceState({ status }: Device): Cell | undefined {
   const { quarantined, upgrade, desiredReason } = status ?? {};
   if (quarantined) return toned("Quarantined", "bad");
@@ -80,7 +83,7 @@ export function deviceReason({ status }: Device): string | undefined {
   if (desiredReason === "Conflict") return joined(tiedReleases);
   const hasFailed = quarantined || desiredReason === "Failed" || desiredReason === "RolledBack";
   if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) {
-    // This reason only names who stopped the agent, which tells a reader nothing by itself.
+    // The bare reason `Updater` (it names who stopped the agent) would mean nothing to a user, so spell it out.
     return upgrade.reason === "Updater" ? "Updater is replacing the agent" : upgrade.reason;
   }
   return status !== undefined && hasFailed ? failureOf(status)?.reason : undefined;

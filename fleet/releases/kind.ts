@@ -136,7 +136,8 @@ export function releaseState(release: AgentRelease) {
 export function releaseProgress(release: AgentRelease): Progress {
   const state = releaseState(release);
   if (state === "Complete") return "done";
-  // A tie that was just resolved is still counted on the devices that the operator has not reached.
+  // After a priority conflict between releases is fixed, the state stays `Conflict` until the operator has updated
+  // every device. So a conflict does not count as blocking while the release is progressing.
   const isProgressing = release.status?.conditions?.some(({ type, status }) =>
     type === "Progressing" && status === "True"
   );

@@ -10,7 +10,9 @@ import { type Outcome, type Standing, Tally } from "../rollout/tally.ts";
 import { sameJson } from "../resources/same_json.ts";
 import { DESIRED_REASONS, type DesiredReason } from "./attempt.ts";
 
-/** Most bytes that one device adds to its release's total, so that a false report cannot overflow it. */
+/**
+ * The maximum number of downloaded bytes counted per device, so that a false report cannot overflow a release's total.
+ */
 export const DOWNLOAD_COUNTED_MAX_BYTES = 4_096 * 1_024 * 1_024;
 
 /** States of a target; each target is in exactly one. `pending` has no count of its own in a release's status. */
@@ -185,7 +187,11 @@ export class ReleaseCounts {
   /** Each device as it was last counted, so that the count can be reversed. */
   readonly #devices = new Map<string, Device>();
 
-  /** Replaces a device; undefined removes it. @returns the releases whose counts changed */
+  /**
+   * Updates the counts after a device has changed. `after` is undefined if the device was deleted.
+   *
+   * @returns the releases whose counts changed
+   */
   set(id: string, after: Device | undefined): string[] {
     const before = this.#devices.get(id);
     if (after === undefined) this.#devices.delete(id);

@@ -44,7 +44,10 @@ export function releaseVersion(
   return { digest, generation, revision, release: { version, artifacts } };
 }
 
-/** Describes a release to the rollout rules. It is cached, because every device's plan needs its costly digests. */
+/**
+ * Converts a release into the `Change` that `fleet/rollout` works with. The result is cached, because it is needed for
+ * every device and its digests are costly to compute.
+ */
 export const releaseChange = memoize(({ metadata, spec, spec: { version }, status }: AgentRelease): Change => ({
   noun: "release",
   attemptNoun: "upgrade",
@@ -143,7 +146,8 @@ function stageOf(
     const { error, reason } = failureOf(status) ?? {};
     return { stage: "failed", problem: joined([what, error ?? reason], ": ") ?? what };
   }
-  // A starting agent has not asked its updater yet, and only looks incapable.
+  // `step` is set while the agent is starting up. It may not have contacted its updater yet, so it counts as waiting
+  // rather than as unable to upgrade.
   if (desiredReason === "Paused" || step !== undefined) return { stage: "waiting" };
   return { stage: "incapable", problem: `cannot be upgraded: ${desiredReason}` };
 }
@@ -160,8 +164,9 @@ function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
 }
 
 /**
- * When the device's attempt at this release last made progress, if it has been sent one. Without a matching intent, the
- * status decides: a restore loses the intent, and a renewed URL changes the release's identity.
+ * When the device's upgrade to this release last made progress. Undefined if it has not been asked to upgrade. If no
+ * stored upgrade request (intent) matches the release, the time comes from the device's status. That happens when a
+ * restore has lost the request, or when a renewed download URL has changed the release's identity.
  */
 function lastProgressTimeOf(
   release: AgentRelease,
@@ -188,7 +193,8 @@ function installTimeOf({ spec }: AgentRelease, status: DeviceStatus, stage: Targ
       ? agentChangedAtMs(status)
       : undefined;
   }
-  // If the device has tried another version since, its status shows only whether this one was rolled back.
+  // `failureClass` says whether the version caused the failure, but is known only for the device's latest upgrade.
+  // Without it, the version is blamed if it was rolled back.
   const isToBlame = isOwn && upgrade.failureClass !== undefined
     ? upgrade.failureClass === "version"
     : desiredReason === "RolledBack";
@@ -222,7 +228,7 @@ function priorStateOf({ spec }: AgentRelease, stable: readonly StableVersion[], 
     if (!isUnstable || !restartsSince(view, changedAtMs)) return "failing";
     return agentVersion === spec.version ? "healthy" : "broken";
   }
-  // A device that has rolled back the last stable version fails for a reason of its own.
+  // If the device rolled back even the last stable version, which works elsewhere, the device itself is faulty.
   const last = stable.find(({ release }) => release?.version !== spec.version)?.release?.version;
   const failures = [...earlierFailures, ...upgrade ? [upgrade] : []];
   const isChronic = failures.some(({ rolledBack, targetVersion }) => rolledBack && targetVersion === last);

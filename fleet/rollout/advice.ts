@@ -34,13 +34,14 @@ export function rolloutFields(
 ): Field[] {
   const { rule, canaries, canariesPassed, waves = [] } = rollout ?? {};
   const soak = `soak: ${soakSeconds === undefined ? defaultSoak : `${soakSeconds} s`}`;
-  // A wave may never begin: no device needs one after an undo, or its devices have since reported their architecture
-  // and moved to another cohort.
+  // Hide the waves in which no device has started, because they may stay empty forever: an undo needs no waves, and
+  // devices of unknown architecture move to another wave once they report their architecture.
   const begun = waves.filter(({ started }) => started !== 0);
   const texts = {
     Undecided: "not chosen yet",
     CanariesFirst: `${canariesPassed} of ${canaries} passed (${soak})`,
-    // The status does not record why no canaries were used, and some devices may well have the canary label.
+    // These texts avoid saying that no device has the canary label. Labeled devices may have been skipped, and the
+    // status does not record why no canaries were used.
     AllAtOnce: begun.length === 0
       ? "skipped: they have run this successfully before, or there are none to use"
       : `none, so the first wave acts as the canaries (${soak})`,

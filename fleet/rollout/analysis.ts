@@ -24,12 +24,18 @@ import { fellSilent, hasFailedByChange, isOffAsUsual, isOnProbation, type Silenc
 
 /** The change is to blame if the share of its devices in trouble is more than this many times that of the baseline. */
 const UNLIKE_FACTOR = 2;
-/** How far back attempts are judged, in ms, if the record gives no start time or the rollout has succeeded. */
+/**
+ * The maximum age of the install attempts that the analysis considers, in ms. It applies if the rollout has succeeded,
+ * or if its record does not say from when attempts count.
+ */
 export const LOOK_BACK_MS = 86_400_000;
 
 export interface Analysis {
   readonly problem?: Problem | undefined;
-  /** The next value of `RolloutRecord.dying`. The three fields below also go into the record under their names. */
+  /**
+   * How many devices went silent or keep crashing after the change. This field and the next three are copied into the
+   * `RolloutRecord` fields of the same names.
+   */
   readonly dying?: number | undefined;
   readonly doubtedAt?: string | undefined;
   readonly crashes?: Crashes | undefined;
@@ -44,7 +50,10 @@ type Verdict = Pick<Analysis, "doubtedAt" | "dying" | "problem">;
 interface Comparison {
   readonly changed: readonly Member[];
   readonly baseline: readonly Target[];
-  /** The devices of the baseline that were well when the first device took the change, and those that crash now. */
+  /**
+   * Among the devices without the change: how many were healthy when the first device installed the change (`size`),
+   * and how many of those are crashing now (`hit`).
+   */
   readonly baselineCrashes: Share & { readonly sinceMs: number };
 }
 
@@ -59,8 +68,8 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const comparison = compare(record, facts);
   const { baselineCrashes, changed } = comparison;
   if (record.phase === "Succeeded") {
-    // After success, a hold protects only devices that join later. Many of those are switched off for shipping once
-    // they are ready, so silence counts only in the middle of an attempt.
+    // Once the rollout has succeeded, stopping it protects only newly added devices. Those are often switched off for
+    // shipping right after they are set up, so a silent device counts only if it was still installing the change.
     const lost = silentAmong(changed, record, facts).filter(([, { stage }]) => stage === "underWay");
     const { doubtedAt, problem } = judgeSilence(lost, comparison, record, facts) ?? {};
     return { problem: problem ?? brakeProblem(changed, record, facts), doubtedAt, isOutage: false };
@@ -153,10 +162,12 @@ function judgeSilence(
   const { change: { title }, nowMs, overdueMs } = facts;
   const counted = new Set(silent);
   const expected = changed.filter((member) => counted.has(member) || !isOffAsUsual(member[1], nowMs));
-  // Once nearly all devices have the change, no baseline shows how many come and go anyway.
+  // In the `Observing` phase, too few devices lack the change to show how many would go offline anyway. So the change
+  // is blamed only if most devices are silent, rather than a tenth.
   const limit = record.phase === "Observing" ? areMost : areMany;
   for (const group of blamedGroups(expected, silent, facts, limit)) {
-    // An outage excuses only silence that began at the same time. Otherwise shops that close later would lift a hold.
+    // Compare only with devices that went silent at about the same time as this group. Otherwise shops that close later
+    // in the day would look like a general outage, and the stopped rollout would resume.
     const times = group.hit.map(([, { comeback, silentSinceMs }]) => silentSinceMs ?? comeback?.leftAtMs ?? 0);
     times.sort((a, b) => a - b);
     const [fromMs, toMs] = [(times[0] ?? 0) - overdueMs, (times.at(-1) ?? 0) + overdueMs];
@@ -164,7 +175,8 @@ function judgeSilence(
     const targets = measureSilence(baseline);
     const baselines = [targets, measureSilence(baseline.filter(group.includes)), measureSilence(facts.others())];
     if (baselines.some((one) => shareOf(countOf(group)) <= UNLIKE_FACTOR * shareOf(one))) continue;
-    // An outage may show on these devices before the baseline or the rest of their site, so the rollout first pauses.
+    // In a network or power outage, these devices may just be the first to be marked offline. So before blaming the
+    // change, pause the rollout for `overdueMs` to see whether other devices go silent too.
     const { doubtedAt = instantAt(nowMs) } = record;
     const mayBeOutage = !holdRule(record.hold)?.isUrgent;
     if (mayBeOutage && nowMs - Date.parse(doubtedAt) < overdueMs) return { dying: group.hit.length, doubtedAt };
@@ -216,8 +228,10 @@ function silenceAmong(devices: Iterable<Silence>, fromMs: number, toMs: number, 
 }
 
 /**
- * Counts the online devices that were healthy at `fromMs`, and how many of them crash now. If a device crashes in an
- * outage and its clock then jumps forward, it seems to have been failing before, so the change may get the blame.
+ * Counts the online devices without the change that were healthy at `fromMs`, and how many of them are crashing now.
+ *
+ * Known limitation: if a device's clock jumps forward after a crash, the crash seems older than `fromMs` and is not
+ * counted. A general outage can then be blamed on the change.
  */
 function crashesAmong(baseline: readonly Target[], fromMs: number): Comparison["baselineCrashes"] {
   const crashes = { size: 0, hit: 0, sinceMs: Infinity };

@@ -22,7 +22,7 @@ export interface Change {
   readonly title: string;
   readonly processText: string;
   readonly uid: string;
-  /** Names what changes: the agent, a deployment's workload, or its values. See {@link TakenChange}. */
+  /** Names what changes: the agent, a deployment's workload, or its secrets and labels. See {@link TakenChange}. */
   readonly subject: string;
   /** A digest of the version and the revision. A new identity starts a new rollout. */
   readonly identity: string;
@@ -35,7 +35,7 @@ export interface Change {
   readonly summary: RolloutStatus | "unguarded" | undefined;
   /** Whether the version is among the resource's stable ones. */
   readonly isStable?: boolean;
-  /** Whether the change can succeed without targets, as when every device already has the new values. */
+  /** Whether the rollout can succeed with no device to update, as when all devices already have an edited secret. */
   readonly needsNoTargets?: boolean;
 }
 
@@ -54,19 +54,25 @@ export interface RolloutFacts {
   readonly change: Change;
   readonly targets: Targets;
   /**
-   * The silence of the devices that are not targets, except former targets that installed the change. These devices
-   * reveal an outage even if every target has the change.
+   * Lists the devices that are not targets, and since when each has been silent, if it is. They reveal a general outage
+   * even when every target has the change. Former targets that installed the change are left out.
    */
   readonly others: () => Iterable<Silence>;
   /** Lists the changes that a device has installed. The analysis calls this only while devices are in trouble. */
   readonly changesOn: (deviceId: string) => readonly TakenChange[];
-  /** A heartbeat and a half: the default soak, and how far apart two devices can turn silent in one outage. */
+  /**
+   * One and a half heartbeat intervals, in ms. This is the default soak (trial period), and also the longest gap
+   * between the times at which two devices are marked silent in the same outage.
+   */
   readonly overdueMs: number;
   /** Says how a former target was retired, if it was, in words that complete "canary NAME …". */
   readonly retirement: (deviceId: string) => string | undefined;
   /** Canaries whose resource or groups cannot be read. They may be targets, so they count as offline. */
   readonly unreadable?: readonly string[];
-  /** Whether the rollout must wait before it starts, because canary labels may still arrive. */
+  /**
+   * Whether the rollout must wait before choosing its canaries. `kubectl apply` writes one resource at a time, so
+   * devices may get their canary label just after the rollout begins.
+   */
   readonly awaitsLabels?: boolean;
 }
 

@@ -156,6 +156,6 @@ function progressingCondition({ counts, isPlacing, noun, rollout, spec, texts }:
 /** Whether a hold will not end by itself. Helm and Flux fail on such a hold, and wait on any other. */
 function isFinal(hold: RolloutHold, { counts, isPlacing, isUnderWay }: ConditionFacts): boolean {
   const ends = holdRule(hold)?.ends;
-  // If no device has failed, the hold is caused by silent devices, which may return.
+  // A `results` hold is final only if some device has failed. Otherwise its cause is silent devices, which may return.
   return !isPlacing && (ends === "action" || (ends === "results" && counts.failed > 0 && !isUnderWay));
 }

@@ -35,7 +35,7 @@ export function nextOutageAt({ outageAt }: RolloutRecord, isOutage: boolean, now
  * Adds the current crashes to the remembered ones. A crash is forgotten when its device gets another change, such as a
  * corrected secret, or when the crash turns out to be part of an outage.
  *
- * @param outageSinceMs Set while devices crash with and without the change alike, or recover from that
+ * @param outageSinceMs Set during and shortly after an outage, in which devices without the change crash too
  */
 export function nextCrashes(
   remembered: Crashes,

@@ -41,8 +41,8 @@ export function gateOf(
   if (prior === "ranWell") {
     if (stops === "all") return "ReleaseHeld";
   } else {
-    // This is checked before the hold, so that a canary that comes and goes does not rewrite the status of every
-    // device.
+    // This check comes before the check for a held rollout. A canary that keeps going offline starts and ends a hold
+    // each time, which would otherwise flip the status of every waiting device between two reasons.
     if (!isTurnOf(record, deviceId, skipsCanaries)) return "WaitingForCanaries";
     if (stops === "all" || stops === "waves") return "ReleaseHeld";
     if (!isPastWaves(record, cohort) && !admitted.has(deviceId)) return "WaitingForWave";
@@ -56,8 +56,8 @@ export function isPastWaves({ cohorts }: RolloutRecord, cohort: string): boolean
 }
 
 /**
- * Whether a device is free of waiting for the canaries. A device that has started never waits, because the canaries may
- * need its wave to widen.
+ * Whether a device may go ahead without waiting for the canaries any longer. A device that has already started always
+ * may, because further canaries may be unable to start until that device's wave has passed.
  */
 export function isTurnOf(record: RolloutRecord, deviceId: string, skipsCanaries = false): boolean {
   const { members, taken } = listedIn(record);

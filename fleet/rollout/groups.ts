@@ -118,8 +118,9 @@ function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
     (last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs),
     facts.nowMs - UNNOTICED_MS,
   );
-  // If the whole group has both changes, only the other devices can tell them apart. That is weaker evidence, so it
-  // counts only when no device of the group is left that this change could harm.
+  // If every device of the group has both this change and another, only devices outside the group can show which change
+  // is harmful. That evidence is weaker, so it is used only once this change has reached the whole group, and can harm
+  // no more of its devices.
   const isComplete = () => !facts.targets.values().some((one) => group.includes(one) && one.tookAtMs === undefined);
   return otherChanges(group, facts).some((cause) => {
     const compared = group.members.every(cause) && isComplete() ? all : group;
@@ -148,13 +149,14 @@ function otherChanges(group: Group, facts: RolloutFacts): Cause[] {
 type TakenAt = (deviceId: string) => number | undefined;
 
 /**
- * Whether another change runs well on the devices that lack this one: at the group's failure rate at least three of
- * them would be down, but at most a tenth are. Otherwise two changes that do harm only together would each be blamed on
- * the other, and both would spread.
+ * Whether another change is harmless on the devices that have it without the change being rolled out. At most a tenth
+ * of them may be down, and they must be so many that the group's failure rate would predict at least three failures.
+ * Without this check, two changes that do harm only together would each be blamed on the other, and both would spread.
  */
 function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { targets }: RolloutFacts): boolean {
   const hasChange = ([id]: Member) => takenAt(id) !== undefined;
-  // Past crashes are not recorded for devices without the change, so only present trouble can be compared.
+  // Count only the devices that are down right now. They are compared with devices that lack the change, whose past
+  // crashes are not recorded.
   const down = hit.filter(([, { isOnline, stage }]) => !isOnline || stage === "failed").filter(hasChange);
   const tookByMs = down.reduce((last, [id]) => Math.max(last, takenAt(id) ?? 0), 0);
   const alone = targets.entries().filter(([id, target]) =>
@@ -168,9 +170,9 @@ function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { ta
 }
 
 /**
- * Whether another cause explains the trouble, which clears the change of blame. At most a tenth of the unexposed
- * devices may be in trouble. Enough of them must run the change well that, at the rate of the exposed devices, at least
- * one would be in trouble.
+ * Whether another cause, such as a site outage, explains the trouble, so that the change is not to blame. This looks at
+ * the devices that have the change but were not exposed to that cause. At most a tenth of them may be in trouble. The
+ * healthy ones must also be so many that the failure rate of the exposed devices would predict at least one failure.
  *
  * @param tookByMs A device that took the change after this time does not count as running it well
  */

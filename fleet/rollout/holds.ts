@@ -10,17 +10,17 @@ import { isIntermittent } from "../liveness/intermittent.ts";
 import { isOffAsUsual, isTrying, type Target, type Targets } from "./target.ts";
 
 /**
- * How long a hold stays urgent after its devices have recovered, in ms. An agent reports a crash for three minutes, so
- * that makes half an hour since the last crash.
+ * How long a stopped rollout stays urgent after its devices have recovered, in ms. An agent keeps reporting a crash for
+ * three minutes, so 27 more minutes add up to half an hour since the last crash.
  */
 const URGENT_AFTER_RECOVERY_MS = 27 * 60_000;
 
 export interface HoldRule {
   readonly source: "canaries" | "waves" | "analysis";
   /**
-   * Which devices the hold stops. `waves` exempts the devices that go back to a version that they ran successfully.
-   * `next` also exempts the devices that have been sent the change: a device whose attempt is withdrawn is no longer
-   * late, so the hold would come and go.
+   * Which devices the hold keeps from starting. `waves` exempts devices that return to a version that they have run
+   * successfully. `next` also exempts devices that have already been sent the change. It is for holds caused by slow
+   * devices: withdrawing the change from those would end the hold, which would return once the change was sent again.
    */
   readonly stops: "all" | "waves" | "next";
   /**

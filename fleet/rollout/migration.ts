@@ -1,5 +1,5 @@
 /**
- * Converts what earlier operators stored, before rollouts had phases.
+ * Converts the rollout state stored by older operator versions, which predate rollout phases.
  *
  * @module
  */
@@ -11,7 +11,10 @@ import type { StagedResource } from "../ports/resource_store.ts";
 import type { Change, RolloutFacts } from "./change.ts";
 import { wentWell } from "./rollout_history.ts";
 
-/** The summary in a resource's status; `unguarded` if an operator that knew no rollouts has acted on this spec. */
+/**
+ * The rollout summary in a resource's status. Returns `unguarded` if there is none because this spec was applied by an
+ * operator version that predates staged rollouts.
+ */
 export function summaryIn(
   { metadata, status }: { readonly metadata: StagedResource["metadata"]; readonly status: StagedResource["status"] },
 ): Change["summary"] {
@@ -19,14 +22,17 @@ export function summaryIn(
   return status?.rollout ?? (wasHandled ? "unguarded" : undefined);
 }
 
-/** The record for a change that an operator without rollouts began. Such a change stays open to all devices. */
+/**
+ * The record for a change that was begun by an operator version that predates staged rollouts. All devices may install
+ * such a change at once.
+ */
 export function openToAllDevices(fresh: RolloutRecord): RolloutRecord {
   return defined({ ...fresh, phase: "Waves", rule: "Unguarded", openedAt: fresh.startedAt, cohorts: undefined });
 }
 
 /**
- * Adds the phase to an earlier operator's record. A version that the earlier operator found good stays stable, whatever
- * has happened to its devices since.
+ * Adds `phase` to a rollout record from an older operator version, which stored no phases. A change that was already
+ * considered stable stays stable, whatever has happened to its devices since.
  */
 export function withPhase(
   record: RolloutRecord,
@@ -41,8 +47,8 @@ export function withPhase(
 }
 
 /**
- * Derives the stable versions from the history, because earlier operators kept no list of them. Returns the latest good
- * rollout of each version that is still a rollback target, newest first.
+ * Derives the stable versions from the history, because older operator versions kept no list of them. Returns the
+ * latest good rollout of each version that is still a rollback target, newest first.
  *
  * Returning to a version abandons the versions that came after it, however well they seemed to go.
  *
@@ -63,8 +69,9 @@ export function stableFromHistory(records: readonly RolloutHistoryRecord[], pres
 }
 
 /**
- * Whether an operator without phases raised the current hold. That operator did not replace a wave's devices whose
- * attempts were inconclusive. Replacing them under its hold would let the change spread without approval.
+ * Whether the current hold was raised by an operator version that predates rollout phases. That version did not replace
+ * a wave's devices whose results were inconclusive. Replacing them now would let the held change spread without
+ * anybody's approval.
  */
 export function isHoldInherited({ hold, inheritedHold }: RolloutRecord): boolean {
   return hold !== undefined && hold.id === inheritedHold;

@@ -14,8 +14,8 @@ import { isTurnOf, placesOf } from "./gate.ts";
 import { fellSilent, isPresent, type Target, UNNOTICED_MS } from "./target.ts";
 
 /**
- * Devices that already have the change are added to a cohort's lists only up to this total. That leaves room to
- * complete the first wave's sample.
+ * The maximum size to which a cohort's device lists may grow by adding devices that already have the change. The
+ * remaining room is reserved for the devices that the first wave still has to choose.
  */
 const ADOPTED_MAX = WAVE_SIZE_MAX - 2 * FIRST_WAVE_SIZE;
 
@@ -46,11 +46,13 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
   const known = record.cohorts ?? [];
   const listed = new Set(known.flatMap(placesOf));
   const sinceMs = judgedSinceMs(record, facts.nowMs);
-  // After a retry, a restore or a lost record, only the devices show that they have the change.
+  // Collect, for each cohort, the devices that have the change but are missing from the rollout's record. That happens
+  // after a retry, a restore from backup, or the loss of the record.
   const begun = known.filter((cohort) => cohort.wave > 1 || placesOf(cohort).length > 0);
   const unlisted = new Map(begun.map(({ name }) => [name, [] as string[]]));
   for (const [id, target] of facts.targets) {
-    // After a rollback, some devices have never left the old version. They take no part in this rollout.
+    // When this rollout is a rollback, some devices still run its version because they never got the bad one. Skip
+    // them.
     const hasKeptIt = (target.stage === "done" || !target.isOnline) && (target.tookAtMs ?? Infinity) < sinceMs;
     if (target.prior === "ranWell" || hasKeptIt) continue;
     const hasChange = target.toldAtMs !== undefined || fellSilent(target, sinceMs) || isUnsoaked(target, facts);
@@ -67,8 +69,8 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
 }
 
 /**
- * Whether a device has installed the change and not yet soaked. It may be down already, because silence takes minutes
- * to show.
+ * Whether a device has installed the change, but has sent no heartbeat since the end of its soak (trial period). Such a
+ * device may already be down, because it takes minutes until a device is marked offline.
  */
 function isUnsoaked(target: Target, { nowMs, soakMs }: WaveFacts): boolean {
   const { heartbeatAtMs = nowMs - UNNOTICED_MS, isOnline, prior, process, stage, tookAtMs } = target;
@@ -84,8 +86,9 @@ function hasBegun(target: Target | undefined, sinceMs: number): boolean {
 }
 
 /**
- * Moves the devices that have begun to `started`, and takes the places of those that no longer qualify. A device that
- * loses its place could still start, so the place is free only once its attempt has been withdrawn.
+ * Moves the devices that have begun to install into `started`, and removes from the wave those that no longer qualify.
+ * A removed device that was already sent the change could still start, so it is listed as `leaving`, and counts towards
+ * the wave's size, until the change has been withdrawn from it.
  */
 function withStarts(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: WaveFacts): Cohort {
   const sinceMs = judgedSinceMs(record, nowMs);
@@ -122,8 +125,8 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
     ...cohort,
     started: open.map(({ id }) => id),
     succeeded: [...cohort.succeeded, ...passed.map(({ id }) => id)],
-    // The record has room for ten soaks. The latest are kept, because the earliest devices are the likeliest to have
-    // been replaced in the wave.
+    // The rollout's record can store the soak (trial period) of only ten devices per cohort. The last ten to start are
+    // kept, because earlier devices are more likely to have been replaced in the wave by others.
     soaks: soaks.slice(-FIRST_WAVE_SIZE),
   };
 }
@@ -168,7 +171,7 @@ export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): numb
 /**
  * Summarizes a cohort's wave for the resource's status.
  *
- * @param soaking See {@link stillSoaking}. A cohort also keeps the soaks of devices that have failed
+ * @param soaking The result of {@link stillSoaking}. `cohort.soaks` alone would also count devices that have failed
  */
 export function waveStatus(cohort: Cohort, soaking = 0): WaveStatus {
   const { name, size, soaks, started, succeeded, wave } = cohort;

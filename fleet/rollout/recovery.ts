@@ -1,6 +1,6 @@
 /**
- * Finds the record that a step starts from, also if the stored one is lost or was written by an earlier operator. The
- * rules never see either case.
+ * Provides the record from which a rollout continues. A lost record is rebuilt, and a record from an older operator
+ * version is converted, so the rest of the rollout code need not handle either case.
  *
  * @module
  */

@@ -28,7 +28,8 @@ export function isRolloutOf({ identity, uid }: Change, record: RolloutRecord): b
 export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts): RolloutRecord {
   const { change, nowMs } = facts;
   const isRetry = earlier !== undefined && earlier.content?.name === change.content;
-  // A rollback ignores earlier attempts: the few devices that still run its version are those that were switched off.
+  // A rollback judges only attempts from now on. The few devices that still have the old version from before are those
+  // that were switched off, and their silence would be blamed on that version.
   const ownSinceMs = isRollback(facts) ? nowMs : nowMs - LOOK_BACK_MS;
   const sinceMs = isRetry ? judgedSinceMs(earlier, nowMs) : ownSinceMs;
   return {
@@ -41,7 +42,7 @@ export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts
     canaries: 0,
     canariesPassed: 0,
     members: [],
-    // Devices that are busy with the earlier rollout still load the network.
+    // Devices that are still installing the previous change use the network, so they keep their `maxInFlight` slots.
     inFlight: earlier?.inFlight ?? [],
     cohorts: [],
     attempted: [],
@@ -57,7 +58,8 @@ export function nextRollout(stored: RolloutRecord, given: RolloutFacts): Rollout
 
   const [judged, problem] = judgeAttempts(before, facts);
   const hold = nextHold(before.hold, harm ?? problem ?? slotProblem(judged, facts), facts.targets, facts.nowMs);
-  // After success only recent attempts count. A new hold records where that period began, so that it does not expire.
+  // Once a rollout has succeeded, only the attempts of the last 24 hours are judged. If it is held then, store the
+  // start of that period. Otherwise the failures would age out, and the hold would end although nothing was fixed.
   const isLateHold = before.phase === "Succeeded" && hold !== undefined;
   const content = isLateHold ? judgedContent(facts.change, judgedSinceMs(before, facts.nowMs)) : judged.content;
   const held = defined({ ...judged, hold, content, crashes, doubtedAt, dying, outageAt });
@@ -69,7 +71,7 @@ export function nextRollout(stored: RolloutRecord, given: RolloutFacts): Rollout
 
 /** Brings the canaries and the waves up to date. */
 function judgeAttempts(before: RolloutRecord, facts: WaveFacts): [RolloutRecord, Problem | undefined] {
-  // A rollout that an operator without waves has opened stays open to all.
+  // A record without `cohorts` comes from an operator version that predates waves. Its rollout continues without waves.
   const placed = before.cohorts === undefined ? before : { ...before, cohorts: followPlaces(before, facts) };
   if (before.phase === "Starting") {
     const needsCanaries = before.rule === "Undecided" && !facts.change.settings.paused && !facts.awaitsLabels;

@@ -39,7 +39,10 @@ type RolloutCounts = Pick<RolloutHistoryRecord, (typeof COUNTS)[number]>;
 export interface RolloutOutcome {
   readonly startMs: number;
   readonly verdict?: Verdict;
-  /** The silent or crashing devices that hold the rollout. A person has accepted those up to `acceptedAt`. */
+  /**
+   * The devices whose silence or crashes have stopped the rollout. They are ignored if that happened no later than
+   * `acceptedAt`, when a person accepted the failures with the `proceed` command.
+   */
   readonly died?: RolloutHistoryRecord["died"];
   readonly acceptedAt?: string | undefined;
 }
@@ -105,8 +108,8 @@ export function shouldReplaceCounts(snapshot: RolloutCount, known: RolloutCount 
   const [now, before] = [countsOf(snapshot), "tally" in known ? countsOf(known) : known];
   // Lost and quarantined devices may yet finish.
   const countFinished = ({ current, failed, rolledBack }: RolloutCounts) => current + failed + rolledBack;
-  // On a tie, fewer `failed` devices win: after a later attempt, a device may remember only that this one failed, and
-  // not how.
+  // Prefer the counts with more finished devices, then more targets, then fewer `failed` devices. Fewer is more exact:
+  // after a later upgrade, a device that rolled this version back may be counted as merely `failed`.
   const lead = countFinished(now) - countFinished(before) || now.targets - before.targets || before.failed - now.failed;
   return lead === 0 ? COUNTS.some((name) => now[name] !== before[name]) : lead > 0;
 }
@@ -151,7 +154,8 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   }
   const present = resource && rolloutOf(resource, records);
   const own = resource && resourceIdentity(resource.metadata);
-  // Another operator has seen a newer spec, and so knows better what has ended.
+  // A record with a newer generation means that another operator process has seen a newer spec. This process is out of
+  // date, so it must not mark any rollout as ended.
   if (records.some(({ generation, uid }) => uid === own?.uid && generation > own.generation)) return records;
   return records.map((record) => {
     const { end, ...open } = record;
@@ -162,7 +166,10 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
   });
 }
 
-/** Whether a rollout's version is a good rollback target. An earlier operator's record is judged by its counts. */
+/**
+ * Whether a rollout's version is a good rollback target. Records from older operator versions lack `good`, so they are
+ * judged by how many devices succeeded and failed.
+ */
 export function wentWell({ current, failed, good, lost, quarantined, rolledBack }: RolloutHistoryRecord): boolean {
   const bad = failed + rolledBack + quarantined + lost;
   return good ?? (current > bad && !areMany({ size: current + bad, hit: bad }));

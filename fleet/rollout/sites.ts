@@ -24,7 +24,7 @@ export function spreadOverSites<T>(devices: Iterable<T>, count: number, facts: S
   };
   for (const device of busy) countAtSite(siteOf(device));
 
-  // Round N has the devices that would find N others at work in their site.
+  // `rounds[n]` lists the chosen devices whose site already had n busy or chosen devices. Lower rounds are preferred.
   const rounds: T[][] = [];
   let [kept, lastRound] = [0, Infinity];
   for (const device of devices) {
@@ -34,7 +34,8 @@ export function spreadOverSites<T>(devices: Iterable<T>, count: number, facts: S
     countAtSite(site);
     (rounds[round] ??= []).push(device);
     if (++kept < count) continue;
-    // Enough are chosen, so from now on a device can only replace one of a later round.
+    // `count` devices are chosen. Drop any surplus device from the highest round, and from now on accept only devices
+    // of a lower round, whose sites are less busy.
     if (kept > count) rounds.at(-1)?.pop();
     while (!rounds.at(-1)?.length) rounds.pop();
     lastRound = rounds.length - 1;

@@ -13,9 +13,12 @@ import type { Problem } from "./holds.ts";
 import { spreadOverSites } from "./sites.ts";
 import { SITE_LABEL, type Target } from "./target.ts";
 
-/** How many device ids of the maximum length fit in a record, counting both the slots and the waves. */
+/**
+ * The maximum number of device ids that a rollout's record lists for its waves and `maxInFlight` slots together. This
+ * many fit in the record even if every id has the maximum length.
+ */
 const LISTED_MAX = 6_500;
-/** A canary with its soak takes the room of about this many ids. */
+/** A canary's state takes about as much space in the rollout's record as this many device ids. */
 const IDS_PER_CANARY = 3;
 
 /** Whether a device uses or wants a slot. A late device needs none once a person has accepted it with `proceed`. */
@@ -33,13 +36,14 @@ export function assignSlots(record: RolloutRecord, { change: { settings }, targe
     const target = targets.get(id);
     return target !== undefined && slotOf(id) === "wants" ? gateOf(record, settings, id, target) : undefined;
   };
-  // A hold takes no slot away, because the device may just have picked its attempt up.
+  // A device keeps its `maxInFlight` slot while the rollout is held, because it may have just begun to download.
   const keepsSlot = (id: string) =>
     slotOf(id) === "uses" || ["open", "ReleaseHeld", "undecided"].includes(gateIfWanting(id) ?? "");
   const slots = new Set(record.inFlight.filter(keepsSlot));
   const room = LISTED_MAX - listedIn(record).admitted.size - IDS_PER_CANARY * record.members.length;
 
-  // A device that was silent may come back in the middle of its attempt, and then exceeds the limit.
+  // A device that comes back online in the middle of its install is already using the network. It gets a slot even if
+  // that exceeds `maxInFlight`.
   for (const [id, { stage }] of targets) {
     if (stage === "underWay" && slotOf(id) === "uses" && slots.size < Math.min(IN_FLIGHT_MAX, room)) slots.add(id);
   }
@@ -61,7 +65,10 @@ export function assignSlots(record: RolloutRecord, { change: { settings }, targe
   return [...slots, ...next];
 }
 
-/** The hold for a rollout in which late devices have every slot, while other devices want one. */
+/**
+ * Returns a `WaveStuck` problem if all `maxInFlight` slots are taken by devices that have made no progress for an hour,
+ * while other devices wait for a slot.
+ */
 export function slotProblem(
   record: RolloutRecord,
   { change: { settings }, nowMs, targets }: RolloutFacts,

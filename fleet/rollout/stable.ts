@@ -9,7 +9,10 @@ import { isStable, type RolloutRecord } from "../../contracts/rollouts/rollout_r
 import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/history/stable_versions.ts";
 import { isBlamed } from "./transitions.ts";
 
-/** A list keeps more than two versions only within this size, because all resources share one bucket. */
+/**
+ * The maximum size of a resource's list of stable versions, because all lists share one bucket. The two newest versions
+ * are kept even if they exceed it.
+ */
 export const LIST_MAX_BYTES = 128 * 1_024;
 
 /** Whether a rollout has shown its version to be good or bad. Undefined leaves the last verdict as it is. */

@@ -21,7 +21,10 @@ export const URGENT_DEVICES_MIN = 3;
 const TRAIT_FAILED_PERCENT = 80;
 /** Highest percentage of the successful devices that may have that trait too. */
 const TRAIT_SUCCEEDED_PERCENT = 30;
-/** Successful devices needed for that comparison. With fewer, any trait looks guilty. */
+/**
+ * The minimum number of successful devices needed to report a trait that sets the failed devices apart. With fewer, any
+ * trait could seem to be the cause by chance.
+ */
 const TRAIT_SUCCESSES_MIN = 10;
 
 /** How a change or run ended on one device. `atMs` is the broker's time, or 0 if that is unknown. */
@@ -90,7 +93,7 @@ export class Tally<Count extends string = never> {
     return this.#counts.get(name) ?? 0;
   }
 
-  /** The counts that are not zero. */
+  /** The totals by name, such as the number of devices in each state. Totals of zero are omitted. */
   get counts(): ReadonlyMap<string, number> {
     return this.#counts;
   }

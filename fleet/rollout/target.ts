@@ -67,8 +67,8 @@ export interface Target {
   /** When the device's attempt last made progress. Undefined until the device has been sent this rollout's change. */
   readonly toldAtMs: number | undefined;
   /**
-   * When the device installed the change, failed to, or may do so without reporting it. A device without this time
-   * belongs to the baseline, with which the changed devices are compared.
+   * When the device installed the change or failed to, or since when it may have installed the change without being
+   * able to report that. Devices without this time form the baseline, with which the changed devices are compared.
    */
   readonly tookAtMs: number | undefined;
   /** Set if the device went offline soon after it installed the change, and came back. It may be silent again. */
@@ -122,8 +122,8 @@ export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<st
  */
 export function silenceOf({ creationTimestamp }: StoredMetadata, status: DeviceStatus | undefined): Silence {
   const sinceMs = status?.liveness === "Online" ? NaN : Date.parse(status?.livenessSince ?? "");
-  // A device without a first heartbeat counts as always silent. Otherwise enrolling many devices would look like an
-  // outage.
+  // A device that has never sent a heartbeat is treated as silent since time 0. Otherwise many newly enrolled devices
+  // would seem to have gone silent at the same moment, which looks like an outage.
   const isNew = status?.liveness === "Unknown" && sinceMs - Date.parse(creationTimestamp) < HEARTBEAT_INTERVAL_MS;
   const silentSinceMs = isNew ? 0 : sinceMs || undefined;
   return { silentSinceMs, backByMs: usuallyBackByMs(status), extraSilenceMs: extraSilenceMs(status) };
@@ -173,8 +173,8 @@ export function fellSilent(target: Target, sinceMs: number): boolean {
 }
 
 /**
- * Whether the device has come back from silence, and has not stayed online for long enough since. A device that returns
- * to content that it has run well needs no probation, so an undo never waits for one.
+ * Whether the device went silent after the change and came back, but has not yet stayed online long enough to be
+ * trusted. This never applies to a version that the device has run successfully before, so it cannot delay an undo.
  */
 export function isOnProbation({ comeback, prior, silentSinceMs }: Target, nowMs: number): boolean {
   return comeback !== undefined && prior !== "ranWell" && (silentSinceMs ?? nowMs) < comeback.probationEndsMs;

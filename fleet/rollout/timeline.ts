@@ -57,7 +57,8 @@ export class Timeline {
 
   /** The most events within `windowMs` of each other, among those from `fromMs` to `toMs`. */
   largestBurst(windowMs: number, fromMs = -Infinity, toMs = Infinity): Burst | undefined {
-    // This runs on every metrics scrape. Packed into one number each, the entries sort natively and need no lookups.
+    // This runs on every metrics scrape, so it must be fast. Each timestamp and its count are packed into one number
+    // (`second * base + count`), which a typed array can sort without a comparator or map lookups.
     const base = this.#size + 1;
     const packed = new Float64Array(this.#bySecond.size);
     let length = 0;

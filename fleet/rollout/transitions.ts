@@ -118,8 +118,8 @@ function withCanaries(_: RolloutRecord, { targets }: RolloutFacts) {
 }
 
 /**
- * Opens the rollout to all devices once the canaries have passed. More than ten canaries go in waves themselves, but
- * the other devices may be unlike the canaries, so they still begin with a first wave.
+ * Opens the rollout to the other devices once the canaries have passed. With more than ten canaries, the rollout may
+ * already be past its first wave. It then restarts at wave 1, because the other devices may differ from the canaries.
  */
 function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, targets }: RolloutFacts) {
   const soaked = new Set(members.map(({ id }) => targets.get(id)?.cohort));
@@ -130,7 +130,10 @@ function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, target
   return { members: [], cohorts: reopened, openedAt: instantAt(nowMs) };
 }
 
-/** Whether many devices have yet to run the change for an hour, because they are off as usual or have been offline. */
+/**
+ * Whether many devices have not yet been online for an hour with the change, because they are switched off at their
+ * usual hours or have only recently come back.
+ */
 function awaitsTimeOnline({ nowMs, targets }: RolloutFacts): boolean {
   const awaited = targets.values().filter((target) => {
     if (isPresent(target)) return nowMs < (target.comeback?.hourEndsMs ?? 0);

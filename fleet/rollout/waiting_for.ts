@@ -48,8 +48,8 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     else if (target.stage === "underWay" || gateOf(record, settings, id, target) === "open") return undefined;
     else areOthersReady = true;
   }
-  // Every canary was offline throughout its last change window. Each night the rollout would find these canaries gone,
-  // and each morning it would choose them again.
+  // Report it as a reason of its own if every canary was offline throughout its last change window. The rollout would
+  // never advance: it would drop these canaries each night when they go offline, and choose them again each morning.
   if (members.length > 0 && members.every(({ id }) => targets.get(id)?.window?.wasAbsent)) {
     return groupDelays(members.map(({ id }) => ({ id, reason: "CanariesOffInWindow" })));
   }
@@ -69,7 +69,8 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     const { result, soak } = judgeAttempt(target, soaks.get(id), { nowMs, soakMs, isOutage: false });
     const isSoaking = target.stage === "done" && result !== "restarted" && result !== "passed";
     if (!isSoaking || soak === undefined) return [];
-    // A soak ends with a heartbeat, and a metered device at rest may send its next one much later.
+    // A soak (trial period) ends only with the device's next heartbeat. An idle device on a metered link sends those
+    // rarely, so no end time is predicted for it.
     return [{ id, reason: "Soak", untilMs: target.extraSilenceMs > 0 ? undefined : Date.parse(soak.since) + soakMs }];
   });
   const pauseEndsMs = cohorts.flatMap(({ passedAt }) => passedAt ? Date.parse(passedAt) + soakMs : []);
@@ -79,7 +80,7 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
 
 function isUnfinished(target: Target | undefined): boolean {
   const { isOnHold = false, stage = "done" } = target ?? {};
-  // A release counts a device on hold as incapable.
+  // For an agent release, a device that a person has put on hold has the stage `incapable`, but still has to upgrade.
   return stage === "incapable" ? isOnHold : stage !== "done" && stage !== "failed";
 }
 
@@ -104,8 +105,9 @@ function groupDelays(delays: readonly Delay[], pauseEndsMs?: number): Awaited[] 
     const same = byReason.get(reason);
     if (same === undefined) return [];
     const times = same.flatMap(({ untilMs }) => untilMs ?? []);
-    // Soaks show the latest end, because a wave needs most of them. Other reasons show the earliest, because the first
-    // device whose window opens, or that comes back, can go on.
+    // For devices in their soak (trial period), report the latest end time, because most of them must finish before the
+    // next wave. For other reasons report the earliest, because the rollout continues as soon as one device's window
+    // opens or one device comes back.
     const pick = reason === "Soak" ? Math.max : Math.min;
     const until = times.length === 0 ? undefined : new Date(times.reduce((a, b) => pick(a, b))).toISOString();
     const names = same.reduce<string[]>((first, { id }) => withFirstName(first, id, AWAITED_NAMES_MAX), []);

@@ -64,7 +64,8 @@ function totalFailureIn(wave: Wave, facts: WaveFacts): Problem | undefined {
   );
   const haveAllFailed = tried.every(({ role, target }) => role === "failed" && target?.stage === "failed");
   if (!haveAllFailed || tried.length - wave.excused < BRAKE_FAILURES_MIN) return undefined;
-  // A few devices of one architecture that cannot run the change must not hold the other architectures.
+  // A hold stops every architecture. So a few failures in this wave raise none while other devices run or are trying
+  // the change, unless this wave is also keeping devices out (`refusesFailing`).
   const goesOnElsewhere = facts.targets.values().some((target) => target.stage === "done" || isTrying(target));
   return wave.refusesFailing || !goesOnElsewhere ? problemIn(wave, "WaveFailed", tried, "failed") : undefined;
 }

@@ -12,11 +12,11 @@ import { attemptIn, type WaveFacts } from "./places.ts";
 import type { Member } from "./sample.ts";
 import { isImpaired, type Target, UNKNOWN_ARCHITECTURE } from "./target.ts";
 
-/** A wave widens without waiting for one in this many of its devices. Some are always slow. */
+/** The next wave can begin while up to 1/N of this wave's devices are unfinished, because some are always slow. */
 export const SLOW_ONE_IN = 5;
 /**
- * A wave widens even if one in this many of its devices has failed or gone offline. If the change is to blame, the
- * analysis holds the rollout sooner.
+ * The next wave can begin even if up to 1/N of this wave's devices have failed or gone offline. The limit is generous
+ * because `analysis.ts` stops the rollout much sooner if the change is to blame.
  */
 export const LOST_ONE_IN = 2;
 
@@ -57,7 +57,8 @@ export interface Wave {
 export function wavesOf(record: RolloutRecord, facts: WaveFacts): Wave[] {
   const limited = record.cohorts?.filter(({ size }) => size !== undefined) ?? [];
   const architecture = ({ name }: Cohort) => name.split(" ")[0];
-  // A device that has never reported may turn out to have any architecture.
+  // Cohorts of the same architecture share their first wave. Devices of unknown architecture share it with every
+  // cohort, because they may turn out to have any architecture.
   const shareFirstWave = (a: Cohort, b: Cohort) =>
     a.wave === 1 && b.wave === 1 &&
     (architecture(a) === architecture(b) || architecture(a) === UNKNOWN_ARCHITECTURE);
@@ -71,8 +72,9 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
   const all = cohorts.flatMap((cohort) => judgePlaces(cohort, facts));
   const excused = cohorts.reduce((sum, { excused = 0 }) => sum + excused, 0);
   const hasPass = all.some(({ role }) => role === "passed");
-  // Healthy devices are replaced only after a pass, and only up to the wave's size. If no device gets the change to
-  // run, or too many do not, the cause may well be the change.
+  // A device with an inconclusive result, such as a failed download, is replaced in the wave by another. Previously
+  // healthy devices are replaced only once some device has passed, and at most `size` of them: if the change starts
+  // nowhere, or too many devices cannot start it, the change itself may be at fault.
   const spared = selectSpared(all, record, hasPass && !isHoldInherited(record) ? size : 0);
 
   const listed = new Set(record.cohorts?.flatMap(placesOf));
@@ -81,8 +83,8 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
     target.stage === "due" && names.includes(target.cohort) && target.prior !== "ranWell" && !target.isOnHold &&
     !listed.has(id) && isTurnOf(record, id, target.skipsCanaries);
   const candidates = facts.targets.entries().filter(needsPlace).toArray();
-  // A failing or unfit device may start the change by itself later, so only a few such devices may be sent a change
-  // that has worked nowhere.
+  // A device that was already failing, or cannot run the change now, may still start it later by itself. So until some
+  // device has passed, such devices are admitted only up to the wave's size, counting those that were replaced.
   const takesImpaired = hasPass || all.length - excused < size;
   return {
     cohorts,
@@ -102,7 +104,8 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
  * @param healthyMax How many may be selected that were neither failing nor unfit before
  */
 function selectSpared(places: readonly Place[], { phase }: RolloutRecord, healthyMax: number): Set<Place> {
-  // After success, many new devices are switched off for shipping as soon as they are ready.
+  // Devices that are added after the rollout has succeeded are often switched off for shipping as soon as they are set
+  // up. Going offline then says nothing about the change.
   const isShipped = ({ result, target }: Place) =>
     phase === "Succeeded" && result !== "passed" && target?.stage === "done" && !target.isOnline;
   const { impaired = [], healthy = [] } = Object.groupBy(
@@ -138,19 +141,26 @@ export function placesWithRole({ places }: Wave, ...roles: Role[]): Place[] {
   return places.filter(({ role }) => roles.includes(role));
 }
 
-/** How many more devices the wave can admit. The `spared` devices count against the record's size limit too. */
+/**
+ * How many more devices the wave can admit. Devices with inconclusive results (`spared`) do not count towards the
+ * wave's size, but are still stored, so they count towards `WAVE_SIZE_MAX`.
+ */
 export function roomIn({ places, size, spared }: Wave): number {
   return Math.min(size, WAVE_SIZE_MAX - spared.length) - places.length;
 }
 
-/** Whether that many devices, less those that a person has accepted, are at most one in `oneIn` of the wave. */
+/**
+ * Whether `devices` is at most 1/`oneIn` of the wave's devices, after subtracting the failures that a person has
+ * accepted with the `proceed` command.
+ */
 export function areAtMost({ excused, places }: Wave, devices: number, oneIn: number): boolean {
   return (devices - excused) * oneIn <= places.length;
 }
 
 /**
- * The devices from which the wave expects no pass. A few paused devices are among them. If there are more, the wave
- * waits, because an outage may hide that the change took them down.
+ * The wave's devices that are no longer expected to pass. Devices interrupted by going offline or by an outage
+ * (`paused`) are included only if they are few. If they are many, the wave waits for them, because what looks like an
+ * outage may be harm done by the change.
  */
 export function lostIn(wave: Wave): Place[] {
   const areFew = areAtMost(wave, placesWithRole(wave, "paused").length, SLOW_ONE_IN);

@@ -10,8 +10,8 @@
  *
  * This file moves the waves on. `wave_state.ts` says how they stand, and `wave_holds.ts` when they hold the rollout.
  *
- * If no target could run a workload at first, the ten devices that have its entry leave the first wave to the first ten
- * that can run it. A bad change can then reach two first waves.
+ * Known limitation: if no target can run a workload at first, ten devices are sent it anyway, and are later replaced in
+ * the first wave by ten that can run it. A bad change can then reach both sets of ten.
  *
  * @module
  */
@@ -50,7 +50,7 @@ export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] 
       const changed = step(waves[index] as Wave, facts, record);
       if (changed.length === 0) continue;
       cohorts = cohorts.map((cohort) => changed.find(({ name }) => name === cohort.name) ?? cohort);
-      // A change to one wave changes those that share its cohorts, so all are judged anew.
+      // Waves can share cohorts, so updating one wave may affect the others. Recompute them all.
       waves = wavesOf({ ...record, cohorts }, facts);
     }
   }
@@ -87,7 +87,7 @@ function gapsIn(wave: Wave, facts: WaveFacts): Gap[] {
       tried: [...wave.places, ...wave.spared].filter(({ target }) => target && traitOf(target, key) === trait),
     }))
   );
-  // After `proceed`, the wave no longer waits for devices that are offline.
+  // The wave waits for an offline (`paused`) device only until a person accepts losses with the `proceed` command.
   const isAwaited = ({ role }: Place) => role === "busy" || (role === "paused" && wave.excused === 0);
   return gaps.filter(({ tried }) => !tried.some(({ role }) => role === "passed"))
     .filter(({ tried }) => tried.length < TRIES_PER_KIND || tried.some(isAwaited));
@@ -109,7 +109,8 @@ function notePass(wave: Wave, facts: WaveFacts): Cohort[] {
 
 function mayWiden(wave: Wave, facts: WaveFacts): boolean {
   if (wave.number === 1) return isOver(wave, facts) && gapsIn(wave, facts).length === 0;
-  // Only the time needs checking here. The analysis judges the wave's soak, and its hold stops all waves.
+  // After a later wave has passed, it is enough to wait for `soakMs`. If its devices fail during that time,
+  // `analysis.ts` stops the whole rollout.
   const passedAt = wave.cohorts[0]?.passedAt;
   return passedAt !== undefined && facts.nowMs - Date.parse(passedAt) >= facts.soakMs;
 }
@@ -173,7 +174,8 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
     sample(waiting, count, {
       placed: [...wave.places, ...wave.spared].flatMap(({ target }) => target ?? []),
       keys: kindLabels(facts.targets.values()),
-      // The seed changes with each displacement. Otherwise a device that has given up its place would get it again.
+      // The seed changes whenever a device is removed from the wave to make room for another. With a fixed seed, the
+      // removed device would be chosen again.
       seed: [facts.change.identity, ...wave.cohorts.map(({ displaced }) => displaced)].join(),
     });
   if (room > 0) return draw(wave.waiting, room);

@@ -46,7 +46,8 @@ export function changeLines(
 export function otherChangeLines(view: FleetView, subject: string, example?: string): string[] {
   const titles = new Map<string, RecentChange>();
   const lines = changeLines(view, ({ metadata, status }, changes) => {
-    // An online device that has rolled the change back is not in trouble because of what else it has installed.
+    // The example device gets special treatment only while it is offline. If it is online and has rolled the change
+    // back, its other recent changes are not the cause, and listing them would mislead.
     const isSilentExample = metadata.name === example && status?.liveness !== "Online";
     const isMeant = isSilentExample || changes.some((change) => change.subject === subject);
     for (const change of isMeant ? changes : []) titles.set(change.title, change);

@@ -18,11 +18,11 @@ import type { FleetView } from "./fleet_view.ts";
 import { isTarget } from "./rollout_hold_findings.ts";
 import { isSilentAt } from "./outage_findings.ts";
 
-/** How many devices are read for one finding: as many as a first wave has. */
+/** The maximum number of devices whose recent changes are read for one finding. It equals the size of a first wave. */
 const PER_FINDING_MAX = 10;
-/** How many devices are read for all findings together. */
+/** The maximum number of devices whose recent changes are read for all findings together. */
 export const SAMPLED_DEVICES_MAX = 50;
-/** How many silent devices are searched for those of one site or rollout. */
+/** The maximum number of silent devices to scan when looking for those that belong to one site or rollout. */
 const SEARCHED_MAX = 2_000;
 
 /**
@@ -38,7 +38,8 @@ export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): 
     const device = view.devices.get(deviceId);
     if (device === undefined || sampled.keys().some(({ metadata }) => metadata.name === deviceId)) continue;
     const { found, problem } = await fleet.deployments({ deviceId });
-    // An older operator without deployments has no bucket for their reports.
+    // Ignore a read error if the fleet has no deployments: an older operator version may not have created the bucket
+    // for deployment reports.
     if (problem !== undefined && view.deployments.size > 0) return problem;
     sampled.set(device, found);
     if (sampled.size === SAMPLED_DEVICES_MAX) break;

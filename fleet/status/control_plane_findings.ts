@@ -30,12 +30,13 @@ export function withControlPlane(others: readonly Finding[], plane: ControlPlane
     ...oldBackupFindings(plane, nowMs),
     ...heartbeatStorageFindings(plane),
   ];
-  // The resources of a store that is not in use say nothing about the fleet.
+  // The other findings were derived from a store that the fleet does not use, so they are dropped.
   if (plane.wrongStore !== undefined) return [wrongStoreFinding(plane.wrongStore), ...servers];
   const down = others.find(({ code }) => code === "OperatorDown");
   const causes = [...restoreHoldFindings(plane), ...fullDiskFindings(plane), ...standbyFindings(plane, down)];
   const isExplained = causes.length > 0 && (down !== undefined || causes.some(({ urgent }) => urgent));
-  // Only a working operator registers new devices.
+  // While the operator is down or on hold, nothing registers new devices. Unregistered devices are then no sign of data
+  // loss, so `plane.unregistered` is left out.
   const loss = down === undefined && plane.hold === undefined ? plane : { lost: plane.lost };
   return [
     ...causes,
@@ -219,7 +220,7 @@ function* replicaFindings({ replicas }: ControlPlane): Iterable<Finding> {
     const which = buckets === 1 ? `bucket ${bucket}` : `${buckets} buckets, such as ${bucket},`;
     yield {
       code: isOffline ? "ReplicaOffline" : "ReplicaBehind",
-      // An offline server answers nobody. One that is behind gives wrong answers.
+      // A server that lags behind is worse than an offline one, because it still answers clients, with outdated data.
       urgent: !isOffline,
       subject: `nats/${name}`,
       what: `Its copy of ${which} ${isOffline ? "is offline" : "does not catch up"}`,

@@ -20,7 +20,10 @@ interface Wording {
   /** The general cause, shown if the devices report no details. */
   readonly why?: string;
   readonly next: string;
-  /** More specific findings that replace this one, which then shows only while a release's status lags behind. */
+  /**
+   * The finding is omitted if one of these more specific findings exists. It thus appears only while the release's
+   * status has not caught up with its devices.
+   */
   readonly unless?: readonly FindingCode[];
 }
 

@@ -135,7 +135,7 @@ export function instantOf(atMs: number | undefined): string | undefined {
   return atMs ? new Date(atMs).toISOString() : undefined;
 }
 
-/** How many reasons a finding lists. Its command shows the rest. */
+/** The maximum number of failure reasons that a finding lists. The command that it suggests shows the rest. */
 export const REASONS_SHOWN_MAX = 3;
 
 /** What the failed devices have in common, and their most frequent reasons. */

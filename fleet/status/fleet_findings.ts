@@ -21,7 +21,10 @@ import { RELEASE_FAILING_WINDOW_MS } from "./rollout_findings.ts";
 export const OPERATOR_DOWN_AFTER_MS = 10 * 60_000;
 /** This many quarantines within {@link RELEASE_FAILING_WINDOW_MS} are urgent. The limit is low: each needs a visit. */
 export const QUARANTINED_URGENT_MIN = 2;
-/** Percentage of its size above which a bucket is urgent: sweeping has not helped, and writes will soon fail. */
+/**
+ * How full a NATS bucket must be, in percent, for an urgent finding. At this level, automatic cleanup has not freed
+ * enough space, and writes will soon fail.
+ */
 export const BUCKET_FULL_PERCENT = 90;
 
 export function fleetFindings(view: FleetView, nowMs: number): Finding[] {

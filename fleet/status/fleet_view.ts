@@ -71,8 +71,8 @@ export class FleetView {
   /** What a sample of the silent and crashing devices installed shortly before, by device. */
   recentChanges: ReadonlyMap<string, readonly RecentChange[]> = new Map();
   /**
-   * Like `recentChanges`, for each rollout that is held or may not work, keyed by its subject. An online device's
-   * changes are dated from the start of that hold.
+   * Like `recentChanges`, but separately for each rollout that is held or suspected of harm, keyed by a name such as
+   * `deployment/web`. For an online device, "recent" means shortly before that rollout was held.
    */
   changesBeforeRolloutHolds: ReadonlyMap<string, FleetView["recentChanges"]> = new Map();
 
@@ -172,8 +172,8 @@ export class FleetView {
 }
 
 /**
- * Adds a device to the list for a second, or removes it. The time is rounded as in a `Timeline`, so that a time from
- * the counts finds its devices.
+ * Adds a device to the set that `lists` keeps for a timestamp, or removes it if `by` is -1. Timestamps are rounded down
+ * to whole seconds as in `Timeline`, so that a time taken from a `Timeline` works as a key.
  */
 function listBySecond(lists: Map<number, Set<string>>, exactMs: number, name: string, by: 1 | -1): void {
   const atMs = Math.floor(exactMs / 1_000) * 1_000;

@@ -30,10 +30,11 @@ function canMove(image: string): boolean {
   return !image.includes("@") && !image.startsWith("localhost/");
 }
 
-/** Whether image findings are possible at all, so that every device's statuses are worth reading. */
+/** Whether any image finding is possible. If not, the caller can skip reading every device's deployment statuses. */
 export function mayHaveImageFindings(deployments: Iterable<FleetDeployment>): boolean {
   const all = [...deployments];
-  // A device that downloads ahead of its change window counts as pending, even if that download fails.
+  // A registry's pull limit normally shows as failed devices. But a device whose download fails ahead of its change
+  // window still counts as pending, so pending devices matter too if there is a window.
   if (all.some(({ status }) => status?.failed || (status?.window && status.pending))) return true;
   const tagged = all.filter(({ spec }) => spec.podmanV0.containers.some(({ image }) => canMove(image)));
   return tagged.reduce((sum, { status }) => sum + (status?.targets ?? 0), 0) > 1;

@@ -55,7 +55,8 @@ function joinsRefusedFinding({ devices, expiredAt, id, uses }: RefusingToken): F
 }
 
 export function* joinFindings({ callout, disk, joins }: ControlPlane): Iterable<Finding> {
-  // On a full disk, a callout that works cannot write its heartbeats.
+  // A full NATS disk keeps even a working auth callout (the service that checks device logins) from writing its
+  // heartbeats. So the callout is reported as down only if the disk is not full.
   if (callout !== undefined && disk === undefined) yield calloutDownFinding(callout);
   if (joins === undefined) return;
   yield* (joins.refusing ?? []).map(joinsRefusedFinding);

@@ -15,9 +15,12 @@ export const DOWN_URGENT_AFTER_MS = 15 * 60_000;
 const SILENCE_URGENT_AFTER_MS = 10 * 60_000;
 /** How long a silence stays urgent, in ms. After half a day, people have had time to see it. */
 export const SILENCE_URGENT_FOR_MS = 12 * 3_600_000;
-/** How long a fleet with intermittent devices may have no device online, in ms. */
+/** How long all devices may be offline before that is urgent, if intermittent devices were the last to go, in ms. */
 const ALL_AWAY_URGENT_AFTER_MS = 86_400_000;
-/** Time within which silences across the fleet count as one, in ms, so that everyday outages do not add up. */
+/**
+ * Devices across the fleet must go silent within this many ms of each other to count as one outage. Otherwise unrelated
+ * everyday failures would add up to an outage.
+ */
 const FLEET_SILENT_WINDOW_MS = 3_600_000;
 /** Time within which most of a site's devices fall silent if the site has lost power or its network, in ms. */
 const SITE_SILENT_WINDOW_MS = 5 * 60_000;
@@ -92,7 +95,8 @@ function isTotalSilence(fleet: StateCounts, nowMs: number): boolean {
   const lastSilenceMs = fleet.silences.lastMs ?? -Infinity;
   const departureMs = lastDepartureMs(fleet);
   if (nowMs - Math.max(lastSilenceMs, departureMs) < SILENCE_URGENT_AFTER_MS) return false;
-  // If ordinary devices fell silent with or after the intermittent ones, the outage counts without a day's wait.
+  // Intermittent devices are expected to go offline, so their absence is an outage only after a day. That wait is
+  // skipped if an always-on device went silent at about the same time as the last of them, or later.
   return lastSilenceMs >= departureMs - FLEET_SILENT_WINDOW_MS || nowMs - departureMs >= ALL_AWAY_URGENT_AFTER_MS;
 }
 

@@ -102,8 +102,8 @@ export async function readUndoable(view: FleetView, fleet: FleetAccess): Promise
 }
 
 /**
- * Reads from the history when each pause began. No condition shows that: `Progressing` may have been false long before,
- * and stays true while attempts finish.
+ * Looks up in the change history when each paused release or deployment was paused. The time of its `Progressing`
+ * condition would be wrong: that may have turned false long before, and stays true while devices finish installing.
  */
 export async function readPauses(view: FleetView, fleet: FleetAccess): Promise<undefined> {
   const pausedAt = new Map<string, string>();
@@ -172,13 +172,14 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
 
 function missedHeartbeats({ devices }: FleetView, lastMs: number | undefined, nowMs: number): OverdueWork[] {
   if (lastMs === undefined) return [];
-  // The last heartbeat is in the future if the broker's clock was set back. A running operator would have sent another
-  // at once.
+  // If the broker's clock was set back, the last heartbeat lies in the future. A running operator would have replaced
+  // it at once, so `Math.abs` treats such a heartbeat as old.
   const ageMs = Math.abs(nowMs - lastMs);
-  // An operator that restarts misses one heartbeat.
+  // Allow two heartbeat intervals, because an operator misses one heartbeat during a normal restart.
   const sinceMs = nowMs - ageMs + 2 * OPERATOR_HEARTBEAT_MS;
   if (nowMs < sinceMs) return [];
-  // After a downgrade, a working operator sends no heartbeats. Its later writes show that it is running.
+  // Older operator versions send no heartbeats, so heartbeats also stop after a downgrade. If a device's liveness has
+  // been updated since they stopped, an operator is still running.
   const isLater = (atMs: number) => atMs > Math.max(sinceMs, lastMs);
   if (devices.values().some(({ status }) => status && isLater(Date.parse(status.livenessSince)))) return [];
   return [{ what: "Its heartbeats have stopped; they resume a minute after it starts", sinceMs }];

@@ -125,7 +125,8 @@ export function statusReport(view: FleetView, nowMs: number): StatusReport {
 function allFindings(view: FleetView, nowMs: number): Finding[] {
   const findings = [outageFindings, fleetFindings, rolloutFindings, taskFindings].flatMap((find) => find(view, nowMs));
   findings.push(...unrecoveredDeviceFindings(view, nowMs, findings));
-  // These two report whatever is not known to be healthy and has no finding yet.
+  // These two functions run last, as a catch-all: they report each resource or device that is not known to be healthy
+  // and has no finding yet.
   for (const find of [resourceFindings, deviceFindings]) findings.push(...find(view, nowMs, findings));
   return [...findings, ...view.imageFindings];
 }
@@ -186,7 +187,7 @@ export function runActivity(view: FleetView, { metadata, status }: TaskRun, nowM
   const { failed = 0, phase = "Planning", startedAt = metadata.creationTimestamp, succeeded = 0, targets = 0 } =
     status ?? {};
   const tally = view.runTallies.get(metadata.uid);
-  // The pace of the canaries says nothing about the rest, which start together.
+  // Estimate an end only once all targets may start. They start together, so the canaries' pace predicts nothing.
   const remaining = status?.reason === "AllReleased" ? targets - succeeded - failed : 0;
   return {
     subject: `task/${metadata.name}`,

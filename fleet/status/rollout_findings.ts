@@ -111,7 +111,8 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   const tally = view.deploymentTallies.get(resourceIdentity(deployment.metadata).uid);
   const failingSince = conditionOf(deployment, "Degraded")?.lastTransitionTime ?? creationTimestamp;
   const outage = unhealthyFinding(deployment, view, failingSince, nowMs);
-  // In these states, the counts of progress do not describe this spec. Health does not depend on the spec.
+  // In these states, `status.failed` and the other progress counts are not about the current spec. So only unhealthy
+  // devices are reported, which matter whatever spec they run.
   if (["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return yield* outage ? [outage] : [];
   const why = status.failed === 0 ? [] : failureLines(tally, status.lastError);
   const logs = status.failed === 0 ? undefined : exampleLogs(name, tally);
@@ -119,7 +120,7 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   const areAllRestored = restored > 0 && restored >= status.failed;
   const held = rolloutHoldFinding(deployment, view, why, nowMs);
   const hold = held && withLogs(held, logs);
-  // One alert is enough, so the finding for an urgent hold includes the outage.
+  // If the stopped rollout is already an urgent finding, mention the outage in it instead of raising a second alert.
   if (hold?.urgent && outage !== undefined) return yield { ...hold, why: hold.why.toSpliced(1, 0, outage.what) };
   const up = areAllRestored && outage === undefined ? upText(status) : undefined;
   const prefixUpText = (what: string) => up === undefined ? what : `The application is ${up}. ${what}`;
@@ -157,7 +158,7 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
 /**
  * The finding for a deployment that is unhealthy on some devices. Undefined if it is unhealthy on none.
  *
- * @param failingSince Stands in for the start of an outage that an older operator has not recorded
+ * @param failingSince Used as the outage's start if the status lacks one, as with older operator versions
  */
 function unhealthyFinding(
   deployment: FleetDeployment,
@@ -173,11 +174,13 @@ function unhealthyFinding(
   const unhealthy = status?.unhealthy ?? (tally?.unhealthy.size ?? 0) + unread;
   if (status === undefined || unhealthy === 0) return undefined;
   const since = status.outageSince ?? (status.failed > 0 ? failingSince : instantOf(tally?.unhealthy.failed.firstMs));
-  // If the change has failed on the same devices, the tally of failures also knows what they have in common.
+  // If the unhealthy devices seem to be the ones on which the change failed, take the causes from the main tally, which
+  // also knows what they have in common. Otherwise use the separate tally of unhealthy devices.
   const causes = unhealthy > status.failed || unhealthy < (tally?.failed.size ?? 0) ? tally?.unhealthy : tally;
   const isOlderThanChange = Date.parse(status.outageSince ?? "") < Date.parse(status.rollout?.startedAt ?? "");
   const isOut = status.outageSince !== undefined || isDeploymentOut({ down: unhealthy, targets: status.targets });
-  // The count includes devices that were failing before the change, and devices that the change has not reached.
+  // The change is never named as the certain cause, because `unhealthy` includes devices that were failing before the
+  // change, and devices that have not received it.
   const remedy = remedyHint(deployment, view, isOlderThanChange ? "earlier" : "unknown");
   return withLogs({
     code: "DeploymentFailing",

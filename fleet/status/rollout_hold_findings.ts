@@ -103,9 +103,11 @@ export function remedyHint(
   const outsideHelp = causeHint(resource, view);
   const start = outsideHelp === undefined ? hint`` : hint`; ${outsideHelp}`;
   if (cause === "earlier") return start;
-  // A version becomes stable only if it broke few devices, so the other failed devices were probably failing before.
+  // If the version has become stable, it broke few devices at most. Any further failures probably predate it, so the
+  // hint below does not claim that the change is at fault.
   const isStable = resource.status?.rollout?.phase === "Observing";
-  // A mistyped address or name fails in the same way as an outage, so the undo is offered beside any other help.
+  // A typo in a download URL or image name looks just like an outage of the server. So an undo is suggested even when
+  // the cause seems to be external, but with the words "if the change is at fault".
   const isInDoubt = outsideHelp !== undefined || isStable || cause === "unknown";
   return hint`${start}${undoHint(resource, view, isInDoubt ? "if the change is at fault, " : "")}`;
 }
@@ -161,14 +163,15 @@ export function rolloutHoldFinding(
   const [proceed, undo] = [rolloutAction(noun, "proceed", name), undoHint(resource, view)];
   const retry = rolloutAction(noun, "retry", name);
   const describe = describeAction(noun, name);
-  // A crash counts against a workload or its values even after the container has recovered.
+  // A deployment's rollout remembers a crash even after the container recovers, so tell the user how to clear it.
   const staysHeld = resource.kind === "FleetDeployment"
     ? hint`. A crash counts even after recovery; if its cause lay elsewhere, run ${retry}`
     : "";
   if (hold === undefined) {
     return !status?.rollout?.dying || hasSucceeded(status.rollout) ? undefined : {
       code: dying,
-      // Either only one or two devices are affected, or it will be clear within a minute whether an outage hit them.
+      // This is not urgent yet: either only one or two devices are affected, or the rollout is waiting about a minute
+      // to see whether a general outage is the cause.
       urgent: false,
       subject,
       what: `${title} may not work`,
@@ -186,7 +189,8 @@ export function rolloutHoldFinding(
     };
   }
   const common = { subject, since: conditionOf(resource, "Held")?.lastTransitionTime };
-  // No change is to blame for a canary that is away or lacks something.
+  // These reasons mean that a canary is unavailable or cannot run the change. No recent change caused that, so the
+  // finding lists none.
   const isHarmless = ["NoCanaryOnline", "CanaryWithdrawn", "CanaryIncapable"].includes(hold.reason);
   const changes = isHarmless || hasSucceeded(status?.rollout) ? [] : otherChangeLines(view, subject, hold.device);
   const why = [`${hold.reason}: ${hold.message}`, ...changes, ...failures.map((line) => withoutCause(line, hold))];
@@ -270,7 +274,8 @@ export function unrecoveredDeviceFindings(view: FleetView, nowMs: number, others
     const { dying: code, noun } = WORDS[kind];
     const subject = `${noun}/${name}`;
     const dead = died.devices.filter((id) => isUnrecovered(view.devices.get(id), version, Date.parse(died.at)));
-    // Intermittent devices may only be away, unless the change keeps crashing their agent.
+    // Intermittent devices are often offline anyway, so they make the finding urgent only if their agent keeps
+    // crashing.
     const missed = dead.flatMap((id) => view.devices.get(id) ?? [])
       .filter(({ metadata, status }) => !isIntermittent(metadata) || status?.restartingSince !== undefined);
     const urgent = missed.length >= URGENT_DEVICES_MIN;
@@ -298,7 +303,8 @@ function isUnrecovered(device: Device | undefined, version: string, diedByMs: nu
   if (device?.status === undefined || device.spec.retired !== undefined || hasDeviceHoldCondition(device)) return false;
   const { status, status: { agentVersion, livenessSince, restartingSince, upgrade } } = device;
   if (agentVersion === version && restartingSince !== undefined) return true;
-  // A device that fell silent in the middle of an upgrade turns `Lost` later, which moves `livenessSince`.
+  // If the device went silent during an upgrade, use the time of its last upgrade report. `livenessSince` would be too
+  // late, because it is reset when the device is later marked `Lost`.
   const since = upgrade === undefined || isTerminalPhase(upgrade.phase) ? livenessSince : upgrade.updatedAt;
   return isSilent(status) && Date.parse(since) <= diedByMs;
 }

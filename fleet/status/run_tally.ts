@@ -33,7 +33,7 @@ export class RunTally extends Tally {
   readonly #openCanaries: Set<string>;
   readonly #rebootingSinceMs = new Map<string, number>();
   readonly #canaries: ReadonlySet<string>;
-  /** Targets without a result in time that did begin their upgrade. */
+  /** The targets that began their upgrade, but have not reported a result within the run's deadline. */
   readonly #accepted = new Set<string>();
   readonly #late: string[] = [];
   #lastCanaryMs: number | undefined;

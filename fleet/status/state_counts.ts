@@ -19,9 +19,11 @@ export class StateCounts {
   offline = 0;
   /** When the devices that are down went down. */
   readonly down = new Timeline();
-  /** From when offline devices count as silent, except the intermittent ones. */
+  /** For each offline device that is not marked as intermittent, the time from which it counts as silent. */
   readonly silences = new Timeline();
-  /** The times in `silences` that are of devices which went off at their usual hours. */
+  /**
+   * For each device that was switched off at its usual hours, when it is due back. These times are also in `silences`.
+   */
   readonly usualReturns = new Timeline();
   /** From when the intermittent devices that are offline count as silent. */
   readonly intermittentReturns = new Timeline();
@@ -42,7 +44,8 @@ export class StateCounts {
     if (excuse === "intermittent") return this.intermittentReturns.add(fromMs, by);
     this.silences.add(fromMs, by);
     if (excuse === "usualHours") this.usualReturns.add(fromMs, by);
-    // The devices of a site are switched on one after another, so their returns are due at different times.
+    // A site's devices are usually switched on at slightly different times. One overnight outage thus makes them
+    // overdue at different times, which `USUAL_HOURS_SLACK_MS` allows for.
     this.silenceLags.add(excuse === "usualHours" ? USUAL_HOURS_SLACK_MS : extraSilenceMs(status), by);
   }
 

@@ -22,7 +22,10 @@ import { SILENCE_URGENT_FOR_MS } from "./outages.ts";
 import { patchFindings } from "./patch_findings.ts";
 import type { MissReason, RunTally } from "./run_tally.ts";
 
-/** Devices of one run that must be overdue before the upgrade itself is suspect. */
+/**
+ * The minimum number of a run's devices that must be late returning from their reboot for the finding to be urgent.
+ * With that many, the upgrade itself is the likely cause.
+ */
 export const REBOOTS_OVERDUE_URGENT_MIN = 5;
 /** How long a failed run or a skipped tick is reported, in ms: from Friday night until Monday. */
 const RUN_FAILED_SHOWN_MS = 3 * 24 * 3_600_000;
@@ -73,7 +76,7 @@ function endMs({ status }: TaskRun): number {
   return status?.completedAt === undefined ? Infinity : Date.parse(status.completedAt);
 }
 
-/** The runs that were recently refused as restored copies, sorted by name. */
+/** The task runs that were recently refused because they were re-created from a backup, sorted by name. */
 function refusedCopies(runs: ReadonlyMap<string, TaskRun>, nowMs: number): TaskRun[] {
   return [...runs.values()]
     .filter((run) => run.status && isRefusedCopy(run.status) && nowMs - endMs(run) <= RUN_FAILED_SHOWN_MS)

@@ -117,7 +117,8 @@ function assignNewContent(
   if (proposed.put === undefined) return proposed.withdraw && proposed;
   const content = entryContent(proposed.put);
   const isSame = entry?.version === content.version && entry.values === content.values;
-  // If the device missed its window for the workload, new values must not start that workload outside a wave.
+  // Stop here if nothing changes. Also stop if only secrets or labels change on a device that missed its window for the
+  // workload: their new deadline would let the device start that workload without waiting for a wave.
   if (entry?.identity === content.identity && (isSame || missed === "version")) return undefined;
   // A retry does not change the deadline of a device that is still downloading.
   if (isSame && missed === undefined && view.report?.phase !== "failed") {
@@ -125,7 +126,9 @@ function assignNewContent(
   }
   const mustWait = needsWindow(deployment, view, content);
   if (mustWait && openUntil === undefined) return undefined;
-  // An agent without containers ignores the deadline. An agent whose containers fail ignores an expired deadline.
+  // If it is unclear whether the device has working containers, set a deadline anyway (an expired one outside the
+  // window), which leaves the decision to the agent. The agent ignores any deadline if it has no containers, and an
+  // expired deadline if its containers are failing.
   const { skipWindowFor, window } = deployment.resource.spec;
   const mayReplace = mayStillServe(view) && window !== undefined && skipWindowFor !== content.version;
   const startBy = mustWait || mayReplace ? openUntil ?? EXPIRED_START_BY : undefined;
@@ -138,10 +141,11 @@ function keepCurrentContent({ put: offered }: Assignment, situation: Situation):
   if (entry === undefined || unknown !== undefined) return {};
   const { identity, values } = offered === undefined ? { identity: undefined } : entryContent(offered);
   const settings = identity === entry.identity && values === entry.values ? offered : undefined;
-  // If an offline device's entry were rewritten, the device would seem to have left before the change was sent.
+  // Do not update an offline device's deadline or logins. A rewrite gives its entry a newer timestamp, so the device
+  // would seem to have gone offline before the change was sent, and thus never to have received it.
   if (device.status?.liveness !== "Online") return defined({ put: settings });
   const { document } = entry;
-  // A registry login restarts nothing, so it does not wait with the change that was withheld.
+  // Registry logins restart no container, so they are updated even while a change waits for its window.
   const logins = source ? latestLogins(document.podmanV0, source, document) : document.logins;
   const startBy = nextDeadline(entry, situation);
   const put = defined({ ...settings ?? entry.stored, logins, startBy });
@@ -172,7 +176,8 @@ function nextDeadline(entry: DeviceEntry, situation: Situation): string | undefi
     : spec.skipWindowFor === entry.version;
   if (spec.window === undefined || isSkipped) return undefined;
   const isClosed = (windowOf(spec, view.device, nowMs)?.opensMs ?? Infinity) > nowMs;
-  // Somebody has moved the window while the device was downloading.
+  // If the window is closed but the deadline is still ahead, somebody has moved the window since the change was sent.
+  // Expire the deadline, so that the device does not switch outside the new window.
   const wasCutShort = isClosed && Date.parse(startBy ?? EXPIRED_START_BY) > nowMs;
   return openUntil ?? (wasCutShort ? EXPIRED_START_BY : startBy);
 }
@@ -181,7 +186,8 @@ function hasTurnAgain({ deployment, missed: part = "version", standing, view }: 
   const { records, resource: { spec } } = deployment;
   const target = standing[part];
   if (spec.paused) return false;
-  // What the device has missed is no longer the change that is being rolled out.
+  // The change for which the device missed its window is no longer being rolled out, so no wave applies to it. The
+  // device may still start that change if it is stable.
   if (!target?.hasMissedWindow) return !isSuspectUnstable(deployment, view);
   return gateOf(records[part], spec, view.device.metadata.name, target) === "open";
 }
@@ -222,7 +228,8 @@ function withTimeOfChange(
 ): WindowAssignment {
   const { put } = proposed;
   if (put === undefined || entry === undefined || !hasAnswered(entry, report)) return proposed;
-  // Once no rollout is being judged, `changedAtMs` would only keep the devices' entries from being identical.
+  // Without a window, `changedAtMs` is needed only until the rollouts have succeeded. After that it is not added, so
+  // that all devices can have identical entries.
   const isJudged = resource.spec.window !== undefined || !hasSucceeded(records.version) ||
     !hasSucceeded(records.values ?? records.version);
   if (!isJudged || entryState(entry, report) === "pending" || sameJson(put, entry.stored)) return proposed;

@@ -106,7 +106,8 @@ export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: Forecast
     const zones = Map.groupBy(members, (wait) => wait.window?.timeZone ?? "");
     const left = new Map(zones.entries().map(([zone, same]) => [zone, same.length]));
     while (left.size > 0) {
-      // A full wave widens after a soak: the first wave's own, or as long a pause after a later one.
+      // When a wave is full, the next one begins `soakMs` later. That is the trial period of the first wave's devices,
+      // and also the length of the pause after each later wave.
       if (simulation.started >= simulation.size) {
         simulation.atMs += soakMs;
         simulation.size = simulation.size < WAVE_SIZE_MAX ? simulation.size * WAVE_GROWTH : Infinity;

@@ -24,9 +24,10 @@ export function skipsWindowForValues(
   const { latest } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   if (valuesDigest(latest) !== values) return false;
   const changes = changesBetween(entry.document.values, latest, source);
-  // The device was sent these values and has yet to start them. They are at least as old as the round that sent them.
+  // The device has already been sent these values. `entry.round` is the time at which their rollout began, so they were
+  // edited no later than that.
   if (changes.length === 0) return (entry.round ?? Infinity) <= Date.parse(before);
-  // Only a secret records when it was set. Any other edit is as old as the round that rolls it out.
+  // Only secrets record when they were set. For other edits, use the start of their rollout, which is `round.id`.
   const roundMs = deployment.records.values?.round?.id ?? Infinity;
   return changes.every(({ name, version }) => (setAtMs(entry, source, name, version) ?? roundMs) <= Date.parse(before));
 }

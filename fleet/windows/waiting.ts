@@ -78,8 +78,8 @@ export function recoverInWindow(deployment: StagedDeployment, stored: WorkloadVi
 }
 
 /**
- * The part of its entry that the device reports it was too late to start. Only the report can tell, because a silent
- * device may have switched in time.
+ * Which change the device reports that it could not start before its window closed: the workload, or its secrets and
+ * labels. An expired deadline alone does not show this, because a silent device may have started in time.
  */
 export function missedPart(deployment: StagedDeployment, { entry, report }: WorkloadView): Part | undefined {
   if (entry === undefined || report?.missed === undefined || report.missed !== entry.document.startBy) return undefined;
@@ -105,8 +105,8 @@ function couldNotTry({ report }: WorkloadView): boolean {
 }
 
 /**
- * Whether only the agent knows if a change would replace containers that run well. After a data loss, what looks like a
- * first install may not be one. And a failed download hides whether the old containers serve or crash.
+ * Whether the device may have working containers that the operator cannot see. After a data loss, what looks like a
+ * first install may not be one. And a report of a failed download does not say whether the old containers still work.
  */
 export function mayStillServe(view: WorkloadView): boolean {
   return isFirstInstall(view) || couldNotTry(view);
@@ -173,7 +173,8 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
   const needs = partsNeedingWindow(deployment, view, standing);
   const isInside = canStart(deployment, view, nowMs);
   const wait = needs.version || needs.values ? waitOf(deployment, view, nowMs) : undefined;
-  // `isOutsideWindow` withdraws an entry that an offline device never got. An older agent would start it at any hour.
+  // If the window closes before an offline device has received a change with a deadline, the code below sets
+  // `isOutsideWindow`, which withdraws the change. An older agent would ignore the deadline and start at any hour.
   const hasDeadline = (view.entry?.document.startBy ?? EXPIRED_START_BY) !== EXPIRED_START_BY;
 
   const targetInWindow = (part: Part): Target | undefined => {
