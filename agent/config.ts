@@ -26,29 +26,38 @@ import { type IdentitySettings, identitySettings } from "../lib/identity/identit
 import { parseServiceKey } from "../lib/identity/token_request.ts";
 import { LOG_LEVELS } from "../lib/log.ts";
 
-/** Interval between polls of the updater's transaction while one is active, in ms. */
+/** How often the agent asks the updater for its state while an upgrade is in progress, in ms. */
 export const UPDATER_POLL_ACTIVE_MS = 500;
-/** Interval between polls while an intent waits, or the updater cannot announce changes, in ms. */
+/**
+ * How often the agent asks the updater for its state while a requested upgrade waits to start, or if the updater cannot
+ * notify the agent of changes, in ms.
+ */
 export const UPDATER_POLL_IDLE_MS = 5_000;
 /** Retry interval of a startup step that is waiting for its environment, in ms. */
 export const STARTUP_RETRY_MS = 1_000;
-/** Interval between checks of a deferred intent, in ms; a change in the updater's state triggers one sooner. */
+/**
+ * How often the agent checks whether a postponed upgrade request (an intent) can start, in ms. A change in the
+ * updater's state triggers a check sooner.
+ */
 export const INTENT_RECHECK_MS = 15_000;
 /** How long the updater may be silent before the agent reports it unavailable, in ms: longer than a restart. */
 export const UPDATER_AWAY_AFTER_MS = 15_000;
-/** Age at which the agent rereads its device info and the server addresses, in ms. */
+/** How often the agent rereads its device info document and the list of server addresses from NATS, in ms. */
 export const STATUS_REREAD_MS = 30 * 60_000;
 /** How long an agent loop may stall before the watchdog is no longer fed, in ms: above every timeout inside a loop. */
 export const LOOP_STALL_MS = 2 * 60_000;
 /** Longest pause of an idle loop, in ms, so that it does not count as stalled. */
 export const LOOP_IDLE_MS = 90_000;
-/** How long a drain waits for the mutation in progress, in ms. */
+/** How long a graceful shutdown (a drain) waits for a change in progress, such as replacing a container, in ms. */
 export const DRAIN_MUTATION_TIMEOUT_MS = 40_000;
-/** Interval between checks of the containers when nothing has changed, in ms: each one starts Podman's service. */
+/**
+ * Interval between checks of the containers when nothing has changed, in ms. It is long because each check makes
+ * systemd start Podman's API service.
+ */
 export const WORKLOAD_RESYNC_MS = 60_000;
 /**
- * How long new containers must run for a change to succeed, in ms. A drain may have to wait this long, in addition to
- * the time that a container takes to stop.
+ * How long new containers must run for a change to succeed, in ms. A graceful shutdown of the agent may have to wait
+ * this long, in addition to the time that a container takes to stop.
  */
 export const CONTAINER_PROVEN_MS = 5_000;
 /** Initial delay before retrying a failed container, in ms. */

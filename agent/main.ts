@@ -164,7 +164,7 @@ function engineOf(
 }
 
 function formerIdsOf({ deviceId, paths, podman, root }: AgentConfig, log: Logger): Promise<FormerIds> {
-  // Simulated devices may share a Podman, and so may agents that are given a socket.
+  // Other agents may be using the same Podman if this device is simulated (`root` is set) or has a custom socket.
   const isOnlyAgent = root === "" && podman?.socket === undefined;
   const path = `${paths.agentStateDirectory}/device-ids.json`;
   return FormerIds.open({ deviceId, isOnlyAgent, fileSystem: osFileSystem, path, log });
@@ -201,7 +201,8 @@ async function runSelfTest(
     // the device would be locked out hours later.
     connector: () => {
       const auth = member ? memberAuth(member) : configuredAuth(config, tokensOf(config, silentLogger, null));
-      // The route is copied to drop its setter, because the self-test must write nothing.
+      // Assigning to `storedRoute().route` would save on disk how NATS was reached. The self-test must write nothing,
+      // so it uses a plain copy.
       const lastRoute = { ...storedRoute(config.paths.agentStateDirectory) };
       return connector(config, "fleet-agent self-test", auth, { lastRoute });
     },

@@ -53,15 +53,18 @@ export async function awaitJoining(
 }
 
 /**
- * Sends READY and starts feeding the watchdog, unless the wait has ended or this agent is an uncommitted upgrade.
+ * Tells systemd that the agent is READY, and starts feeding systemd's watchdog. Does nothing if the device is no longer
+ * waiting to join, or if this agent is a new release that the updater may still roll back.
  *
  * @returns whether READY was sent
  */
 async function sayReadyEarly(ports: HostPorts, waiting: AbortSignal, starting: AbortSignal): Promise<boolean> {
   const { client, clock, log, notifier, watchdogMs } = ports;
-  // A release that cannot read the device's key must be rolled back, not committed.
+  // A new release may be waiting to join only because it cannot read the device's key. It must not report READY, so
+  // that the updater rolls it back.
   if (await isCandidate(client, waiting) || waiting.aborted) return false;
-  // The notification rejects only when `starting` aborts, and READY is then no longer needed from here.
+  // This rejects only if `starting` aborts. The agent has then finished starting or is stopping, so the error can be
+  // ignored.
   await notifier.notify({ ready: true }, starting).catch(() => {});
   if (watchdogMs === null) return true;
   const progress = new LoopProgress(clock, Infinity);

@@ -20,7 +20,10 @@ interface ConnectorWindow {
   readonly signal: AbortSignal;
 }
 
-/** Connects within the window or throws the last failure. Once connected, the bus reconnects forever. */
+/**
+ * Connects to NATS, retrying for `window.windowMs`, and then throws the last error. Once connected, the client
+ * reconnects forever.
+ */
 export type Connector = (window: ConnectorWindow) => Promise<Bus>;
 
 interface ConnectOptions {
@@ -59,7 +62,7 @@ export async function connectNats(options: ConnectOptions, signal: AbortSignal):
         windowMs: window.leftMs,
         signal,
         onAttempt: ({ error, retryInMs }) => {
-          // The final failure is thrown instead.
+          // The last attempt is not reported here, because `connect` throws its error.
           if (retryInMs === null) return;
           void reporter.wait(stepOf(error, clock), withClock(error, clock), endMs - clock.monotonicMs());
         },

@@ -1,6 +1,6 @@
 /**
- * Shuts the agent down in order. Every part has a timeout, so the total stays below the service manager's stop timeout
- * even if a mutation hangs and NATS is down.
+ * Shuts the agent down gracefully, which is called a drain. Every part has a timeout, so the total stays below the
+ * service manager's stop timeout even if a change to the device hangs and NATS is down.
  *
  * @module
  */
@@ -24,7 +24,7 @@ import type { MutationGate } from "../workloads/mutation_gate.ts";
 export const LAST_DRAIN_MAX_BYTES = 4 * 1_024;
 /** How long a drain waits for the updater's status, in ms. */
 export const DRAIN_STATUS_TIMEOUT_MS = 3_000;
-/** How long a drain waits for the acknowledgement of `stopping`, in ms. */
+/** How long a graceful shutdown (a drain) waits for NATS to acknowledge the upgrade status `stopping`, in ms. */
 export const DRAIN_PUBLISH_TIMEOUT_MS = 5_000;
 /** How long a drain waits for `last-drain.json` to be durable, in ms. */
 export const DRAIN_RECORD_TIMEOUT_MS = 2_000;
@@ -75,15 +75,17 @@ async function findActivatingUpgrade(options: DrainOptions): Promise<Transaction
 }
 
 async function publishStopping({ clock, status }: DrainOptions, transaction: TransactionView): Promise<void> {
-  // The retry covers a write of the intent loop that was still in flight.
+  // Try twice, because the first write can conflict with a status that the agent's upgrade loop was still writing.
   for (let tries = 0; tries < 2; tries++) {
     if (await status.write(stoppingStatus(transaction.status, clock.nowMs()))) return;
   }
 }
 
 /**
- * Closes the gate, waits for mutations in progress, flushes NATS and sends `STOPPING=1`. Only if the updater is
- * activating does it also publish `stopping` and save the drain time, so ordinary restarts do not wear the disk.
+ * Shuts the agent down gracefully: blocks new changes to the device, waits for those in progress, flushes NATS and
+ * sends `STOPPING=1` to systemd. If the updater is stopping this agent to start a new release, the function also
+ * publishes the upgrade status `stopping` and saves how long the shutdown took. Ordinary restarts skip that, to avoid
+ * wearing the disk.
  */
 export async function drain(options: DrainOptions): Promise<void> {
   const { bus, clock, gate, log, mutationTimeoutMs, notifier, record } = options;

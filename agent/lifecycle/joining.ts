@@ -79,7 +79,10 @@ interface JoiningOptions {
   readonly ask: (auth: KeyAuth, signal: AbortSignal) => Promise<JoinAnswer>;
   /** Called with the reason when the server refuses a device that has already joined. */
   readonly onKeptOut: (problem: string) => void;
-  /** The ID of the current boot. A reboot ends a pause between logins, so that a person on site need not wait. */
+  /**
+   * The ID of the current boot. The backoff after a refused login applies only to this boot, so a person on site can
+   * force a retry by rebooting.
+   */
   readonly bootId: string;
   readonly bounds: Pick<AgentBounds, "natsReconnectMinMs" | "natsReconnectMaxMs">;
   readonly clock: Clock;
@@ -204,7 +207,8 @@ export class Joining implements LoginHooks, Disposable {
       this.#pauseMs = 0;
       if (answer.deviceId !== member.deviceId) await this.#rename({ ...member, ...answer });
     } catch (error) {
-      // The callout may be down or overloaded, and the usual pauses between logins suit that.
+      // The authentication service may be down or overloaded. Go back to ordinary login retries, and ask for the reason
+      // again only after several more refusals.
       this.#refusalsLeft = REFUSALS_BEFORE_ASKING;
       if (!this.#closing.signal.aborted) this.#warn("cannot learn why the login is refused", error);
     }

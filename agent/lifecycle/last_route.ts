@@ -21,7 +21,7 @@ export function storedRoute(stateDirectory: string): LastRoute {
         if (route === "websocket") writeFileSync(path, "");
         else rmSync(path);
       } catch {
-        // The disk is full or read-only.
+        // Ignore a full or read-only disk: an outdated file only slows down connecting after the next start.
       }
     },
   };

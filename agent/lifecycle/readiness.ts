@@ -87,7 +87,7 @@ export class RetryWindow {
     return Math.max(0, this.#leftMs);
   }
 
-  /** Charges the duration of `work` to the window. */
+  /** Runs `work`, and subtracts its duration from the time that startup has left for retries. */
   async spend<T>(work: () => Promise<T>): Promise<T> {
     const { clock } = this.#options;
     const startedMs = clock.monotonicMs();
@@ -99,10 +99,10 @@ export class RetryWindow {
   }
 
   /**
-   * Retries a step until it succeeds or the window runs out, with a last attempt at the very end.
+   * Retries a step until it succeeds or startup's time for retries runs out, with a last attempt at the very end.
    *
    * @param codes Retries only errors with these codes, and throws others as they are
-   * @throws {StartupError} the last failure, of class `environment`: an outage says nothing about this binary
+   * @throws {StartupError} the last failure, of class `environment`, so that an outage is not blamed on this release
    */
   async retry<T>(
     step: ReadinessStep,

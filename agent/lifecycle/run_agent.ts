@@ -17,7 +17,7 @@ import { runStartup, takeLock } from "./run_startup.ts";
 import { countStart, type Starts } from "./starts.ts";
 import { feedWatchdog } from "./watchdog.ts";
 
-/** How long a drain waits for loops and connections to end, in ms. */
+/** How long a graceful shutdown (a drain) waits for loops and connections to end, in ms. */
 export const DRAIN_CLOSE_TIMEOUT_MS = 3_000;
 
 export interface AgentOptions {

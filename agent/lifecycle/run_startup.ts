@@ -27,9 +27,9 @@ interface StartupOptions {
   readonly ports: AgentPorts;
   readonly reporter: ReadinessReporter;
   readonly starts: Starts;
-  /** Hands over the connection, so that it is closed however startup ends. */
+  /** Called with the new NATS connection, so that the caller can close it even if a later startup step fails. */
   readonly onBus: (bus: Bus) => void;
-  /** Called once the device info is published, which makes the device visible. */
+  /** Called once the agent has published its device info document, from which the operator learns of the device. */
   readonly onVisible: (session: Session) => void;
   /**
    * Called if Podman does not answer. A system upgrade may have broken Podman, and the next system upgrade may fix it.
@@ -58,9 +58,10 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
   await reporter.enter("device-info", "publishing device info");
   await askUpdaterOnce(options, session, signal);
   await window.retry("device-info", () => session.publishInfo(), signal);
-  // An agent that keeps crashing forwards a pending upgrade first. That step is skipped if Podman is down: the new
-  // agent would not become READY either, and its release would be blamed. If Podman breaks during an agent upgrade, the
-  // rollback waits for Podman and blocks system upgrades meanwhile. That case is left to root on the device.
+  // An agent that keeps crashing passes any pending agent upgrade to the updater now, before it can crash again. It
+  // does not if Podman is down, because the new agent would fail to start too, and its release would be blamed. If
+  // Podman breaks in the middle of an agent upgrade, the rollback waits for Podman and blocks system upgrades, so an
+  // administrator must repair the device by hand.
   if (options.starts.mayBeCrashing && podmanError === null) await session.forwardIntentFirst(signal);
   onVisible(session);
   if (podmanError !== null) await awaitPodman(options, window, session, podmanError, signal);
@@ -68,7 +69,7 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
   await reporter.enter("version", `this agent is ${facts.version}`);
   requireVersion(options, state);
   await reporter.enter("snapshot", "loading the desired state");
-  // On a slow link this can take minutes, and a stop must not wait for it.
+  // Loading can take minutes on a slow link, so it is abandoned if the agent is told to stop.
   await window.retry("snapshot", () => untilAborted(session.desired.take(), signal), signal);
   await reporter.enter("status", "publishing the transaction's status");
   await window.retry("status", () => publishActive(session, state), signal);
@@ -122,8 +123,8 @@ async function openSession(options: StartupOptions, window: RetryWindow, signal:
 }
 
 /**
- * Asks the updater briefly before the first device info, which would otherwise suggest that the device has no
- * capabilities. A slow updater is awaited in a later step.
+ * Asks the updater for its state once, with a short timeout. Without the answer, the first device info document that
+ * the agent publishes would list none of the updater's capabilities. A later startup step waits for a slow updater.
  */
 async function askUpdaterOnce({ config, ports }: StartupOptions, session: Session, signal: AbortSignal): Promise<void> {
   const { clock } = ports;
@@ -142,7 +143,9 @@ function requireVersion({ config, facts, ports }: StartupOptions, { transaction 
   if (verdict.kind === "differs") ports.log.warn("unexpected version", { detail: verdict.message });
 }
 
-/** Publishes the status of an active transaction. A finished one is left to the intent loop. */
+/**
+ * Publishes the status of an agent upgrade in progress. The upgrade loop later publishes that of a finished upgrade.
+ */
 async function publishActive({ agentUpgrades }: Session, state: UpdaterState): Promise<void> {
   if (state.transaction === null || isTerminalPhase(state.transaction.status.phase)) return;
   if (await agentUpgrades.mirror(state)) return;
@@ -179,23 +182,23 @@ async function awaitUpdater(
 
 type VersionVerdict =
   | { readonly kind: "fits" }
-  /** Not the version that the journal implies, but allowed to run. */
+  /** The updater's record of the last upgrade implies another agent version, but this agent may run anyway. */
   | { readonly kind: "differs"; readonly message: string }
-  /** An activation started the wrong binary, which must not become READY. */
+  /** The updater meant to start another version during an upgrade, so this agent must not become READY. */
   | { readonly kind: "wrong"; readonly message: string };
 
 function previousVersion(paths: ManagedPaths, previousPath: string): string | undefined {
   try {
     return versionOfBinary(paths, previousPath);
   } catch {
-    // A repair may have selected a binary outside the managed directory.
+    // After a repair, the previous binary may be outside the updater's directory, so its path gives no version.
     return undefined;
   }
 }
 
 /**
- * Compares this agent's version with the updater's transaction. The compiled version must equal the target while
- * `activating`; in other phases a mismatch is only logged.
+ * Checks this agent's version against the updater's record of the latest upgrade. In the phase `activating`, when the
+ * updater starts the new agent, the version must be the upgrade's target. In other phases a mismatch is only logged.
  */
 export function judgeVersion(
   compiled: string,

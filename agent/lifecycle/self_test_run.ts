@@ -133,18 +133,19 @@ async function readKeys(context: Context, _ports: SelfTestPorts, signal: AbortSi
 /** Errors that clear by themselves, such as a broken link. They must not fail a release that took long to download. */
 const RETRY_CODES = [
   "E_BUS_CONSUMER_LIMIT",
-  // A cluster holds an election, or has placed the consumer on a dead server.
+  // These two occur while a NATS cluster elects a leader, or if it has put our consumer on a server that is down.
   "E_BUS_NO_LEADER",
   "E_BUS_TIMEOUT",
-  // The server drops a connection that a large listing overruns. The next listing uses flow control.
+  // These two occur if NATS disconnects the device for receiving a large key listing too slowly. The retry avoids that
+  // by using flow control.
   "E_BUS_SNAPSHOT_INCOMPLETE",
   "E_BUS_UNREACHABLE",
 ];
 
 /**
- * Checks that the device can list its desired state. A server that stays at its consumer limit does not fail the check.
- * Agents of earlier releases may hold every consumer, and only replacing them frees one. READY still requires a
- * snapshot.
+ * Checks that the device can list its desired state, which needs a NATS consumer. The check does not fail if the server
+ * stays at its limit of consumers: older agent releases may hold them all, and only upgrading those agents frees any.
+ * The new agent must still load its desired state before it becomes READY.
  */
 async function checkSnapshot(context: Context, _ports: SelfTestPorts, signal: AbortSignal): Promise<Result> {
   const { desiredState } = need(context.buckets);

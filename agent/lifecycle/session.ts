@@ -300,7 +300,7 @@ export class Session {
     this.heartbeats.wake();
   }
 
-  /** Notifies the loops that the desired state or an intent has changed. */
+  /** Notifies the loops that the desired state or an upgrade request has changed. */
   #onNewOrders(): void {
     this.heartbeats.onChange();
     this.#rereads.onChange();

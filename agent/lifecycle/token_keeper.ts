@@ -20,12 +20,16 @@ import type { Logger } from "../../lib/log.ts";
 
 /** How long a login waits for a new token while the previous one is valid, in ms: a few slow round trips. */
 export const TOKEN_WAIT_MS = 2_000;
-/** Ceiling of the first pause after a failed renewal, in ms. */
+/** Maximum delay before the first retry of a failed token renewal, in ms. */
 const TOKEN_RETRY_MIN_MS = 5_000;
-/** Ceiling of later pauses, and the interval between renewals while logins fail, in ms: it spares the issuer. */
+/**
+ * Maximum delay between retries of a failed token renewal, in ms. It is also the interval between renewals while NATS
+ * refuses the login, which limits the load on the token issuer.
+ */
 export const TOKEN_RETRY_MAX_MS = 5 * 60_000;
 /**
- * How long renewals may fail before a device reports it, in ms. In a large fleet some request has always just failed.
+ * How long token renewals must keep failing before the device reports it, in ms. Reporting every single failure would
+ * cause constant warnings in a large fleet.
  */
 export const TOKEN_RENEWAL_GRACE_MS = 10 * 60_000;
 
@@ -57,10 +61,16 @@ const storedToken = object({
 
 /** The longest `Retry-After` that is obeyed, in ms: one wrong header must not lock a fleet out for days. */
 const RETRY_AFTER_MAX_MS = 3_600_000;
-/** Up to this share is added to a `Retry-After`, so that devices that were refused together do not return together. */
+/**
+ * The maximum fraction by which a `Retry-After` delay is randomly extended, so that devices that were refused together
+ * do not retry together.
+ */
 const RETRY_AFTER_JITTER = 0.5;
 
-/** Renewal is due at a random share of the lifetime, so that a fleet that started together drifts apart. */
+/**
+ * A token is renewed at a random point between these fractions of its lifetime, so that devices that started together
+ * do not renew together.
+ */
 const RENEW_FROM = 0.5;
 const RENEW_UNTIL = 0.8;
 
@@ -194,7 +204,7 @@ export class TokenKeeper implements TokenSource, Disposable {
       if (owner !== store.owner) return;
       if (value !== undefined) this.#token = { value, expiresMs: clock.monotonicMs() + expiresMs - clock.nowMs() };
       const waitMs = quietUntilMs - clock.nowMs();
-      // A longer wait means that the clock has gone back.
+      // Ignore a stored delay that has ended, or that exceeds the maximum, which means that the clock was set back.
       if (waitMs <= 0 || waitMs > RETRY_AFTER_MAX_MS * (1 + RETRY_AFTER_JITTER)) return;
       this.#problem = `Cannot get an access token yet: the issuer asked to wait until ${
         new Date(quietUntilMs).toISOString()

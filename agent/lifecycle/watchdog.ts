@@ -36,8 +36,8 @@ export class LoopProgress {
 
   findStalledLoops(): string[] {
     const nowMs = this.#clock.monotonicMs();
-    // A backlog excuses only the time since the last check. So a hung loop is still detected on a link that is often
-    // slow.
+    // While NATS answers are queued on a slow link, the time since the last check does not count as a stall. Earlier
+    // time still counts, so that a hung loop is detected even on a link that is often slow.
     const excusedMs = this.#isBacklogged() ? nowMs - this.#checkedAtMs : 0;
     this.#checkedAtMs = nowMs;
     for (const [loop, atMs] of this.#lastProgressMs) this.#lastProgressMs.set(loop, Math.min(nowMs, atMs + excusedMs));

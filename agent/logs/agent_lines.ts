@@ -24,7 +24,8 @@ export class AgentLines {
   /** A logger that writes to `log`, and keeps the lines from `level` up. */
   wrapLogger(log: Logger, level: LogLevel): Logger {
     const sink = (line: string) => {
-      // The clock has no microseconds. A count in their place lets a cursor tell the lines of one millisecond apart.
+      // A client that follows the log identifies a line by its time, but the clock has only milliseconds. So lines of
+      // the same millisecond are numbered in the microsecond digits.
       const nowUs = 1_000 * this.#clock.nowMs();
       const atUs = nowUs <= this.#lastUs && this.#lastUs < nowUs + 1_000 ? this.#lastUs + 1 : nowUs;
       this.#lastUs = atUs;

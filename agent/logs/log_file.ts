@@ -23,8 +23,8 @@ const FAR_BYTES = 1_024 * 1_024;
  */
 const LONG_LINE_BYTES = 32 * 1_024;
 /**
- * A line that begins within this many bytes of a window's start may have an earlier part outside the window. conmon
- * splits lines into records of 8 KiB.
+ * If only part of the file is read, a line found within this many bytes of that part's start may lack its beginning.
+ * That is because conmon, which writes the log, splits long lines into records of 8 KiB.
  */
 const LEAD_BYTES = 9 * 1_024;
 /** How many bytes at a file's start identify the log. They contain the time of its first record. */
@@ -66,28 +66,31 @@ export async function readLogFile(path: string, tail: number, bounds: LogBounds 
 
 async function readLines(path: string, maxBytes: number, tail: number, { after, before }: LogBounds): Promise<LogEnd> {
   const { bytes, mark, start } = await readWindow(path, maxBytes, before);
-  // Between two reads, Podman has emptied the log or the container was replaced.
+  // The file begins differently than at the previous read, so the position `before` is no longer valid: Podman has
+  // emptied the log, or the container was replaced.
   if (before !== undefined && !before.endsWith(`/${mark}`)) return { lines: [], isCut: true, cursorUs: 0 };
   const isWhole = start === 0;
   const isFar = maxBytes === FAR_BYTES;
   const positionAt = (offset: number) => `${start + offset}/${mark}`;
   const records = recordsOf(bytes);
   const from = firstAfter(records, after);
-  // A line that is unfinished at `before` ends later, so an earlier read has returned it.
+  // When paging backwards, skip a line that continues past `before`: the previous page already included it.
   const wanted = linesOf(records).filter(({ endsLine, last }) => last >= from && (endsLine || before === undefined));
   const lacksStart = ({ first }: JoinedLine) => !isWhole && (records[first]?.offset ?? 0) < LEAD_BYTES;
-  // A line that begins a window may start in the middle of a secret. It is left out, unless it is so long that only
-  // its end will be shown.
+  // A line whose beginning was not read may start in the middle of a secret, which could then not be recognized and
+  // hidden. Omit such a line, unless it is so long that only its end will be shown.
   const isShown = (line: JoinedLine) => !lacksStart(line) || (isFar && line.bytes.length > LONG_LINE_BYTES);
   // When a line is left out, so are the lines before it, so that the next read returns them all in order.
   const shown = wanted.slice(wanted.findLastIndex((line) => line.endsLine && !isShown(line)) + 1).filter(isShown);
   const lines = shown.slice(-tail).map((line) => (
     { ...toPrintedLine(line, lacksStart(line)), position: positionAt(line.endsLine ? line.offset : bytes.length) }
   ));
-  // A cursor that is not in the window may lie further back, even if the times suggest otherwise.
+  // Did this read reach back to the last record that the client has seen? A short read must find that exact record,
+  // because the order of timestamps misleads if the clock was set back.
   const hasCursor = from > 0 && (isFar || records[from - 1]?.atUs === after?.afterUs);
   const hasAll = isWhole || (hasCursor && wanted.every(isShown)) || lines.length === tail;
-  // If this window yields no lines, the next window overlaps it, and so contains the omitted lines in full.
+  // The next, older page ends where these lines begin. If there are no lines, it ends in the middle of the bytes just
+  // read, so that it fully contains the lines that were omitted here.
   const beforeLines = lines[0]?.position ?? positionAt(Math.floor(bytes.length / 2));
   const earlier = isWhole && shown.length <= tail ? undefined : beforeLines;
   return { lines, isCut: !hasAll, cursorUs: records.at(-1)?.atUs ?? 0, earlier };
@@ -95,7 +98,7 @@ async function readLines(path: string, maxBytes: number, tail: number, { after, 
 
 interface LogWindow {
   readonly bytes: Buffer;
-  /** The window's offset in the file. */
+  /** The file offset at which the bytes that were read begin. */
   readonly start: number;
   readonly mark: string;
 }
@@ -129,7 +132,7 @@ async function readWindow(path: string, maxBytes: number, before: string | undef
 
 interface LogRecord {
   readonly atUs: number;
-  /** The record's offset in the window. */
+  /** The record's offset within the part of the file that was read. */
   readonly offset: number;
   readonly stream: string;
   readonly endsLine: boolean;

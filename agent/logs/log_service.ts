@@ -80,9 +80,10 @@ export class LogService {
 
   #handleRequest(request: IncomingRequest, bus: Pick<Bus, "flush">, signal: AbortSignal): void {
     const { deviceId, log } = this.#options;
-    // Another device can make the server deliver a message here, but cannot choose its reply subject.
+    // Ignore a message whose reply subject is not meant for this device's log answers. Another device can trick NATS
+    // into delivering a message here, but cannot choose that message's reply subject.
     if (!request.reply.startsWith(`${answerPrefix(deviceId)}.`)) return;
-    // `fleetctl` has repeated a request whose answer is still on its way.
+    // Ignore a duplicate: `fleetctl` has resent a request that is still being answered.
     if (this.#unanswered.has(request.reply)) return;
     const respond = (answer: LogAnswer) => request.respond(Buffer.from(JSON.stringify(answer)));
     if (this.#unanswered.size >= REQUESTS_MAX) {
@@ -139,7 +140,8 @@ export class LogService {
       const { cursor: hostCursor = after, cutBy, lines } = await this.#options.host(query, signal);
       const isFull = lines.length === count;
       const earlier = isFull || cutBy !== undefined ? lines[0]?.position : undefined;
-      // An older updater names no positions, so what lies before a full response is out of reach.
+      // Older updater versions return lines without positions, so the client cannot page back. If such a response has
+      // the maximum number of lines, report the log as truncated.
       const isCut = cutBy === "size" || (count === LOG_LINES_MAX && isFull && earlier === undefined);
       return { lines, cursorUs: 0, hostCursor, earlier, isCut, late: cutBy === "time" || undefined };
     }

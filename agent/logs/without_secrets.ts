@@ -17,7 +17,10 @@ import { PODMAN_ANSWER_MAX_BYTES } from "../podman/api/podman_http.ts";
 const SECRET_LINE_MIN_CHARS = 4;
 /** Matches a value in a damaged secrets file. The last value may be cut off. */
 const STORED_VALUE_REGEXP = /:\s*"([\w+/]+)/g;
-/** The start of a line that the agent's logger wrote, or systemd about the agent. Neither is given a secret's value. */
+/**
+ * Matches the start of a journal line written by the agent's logger, or by systemd about the agent. Such lines never
+ * contain secrets.
+ */
 const SAFE_AGENT_LINE_REGEXP = /^((DEBUG|INFO |WARN |ERROR) |fleet-agent\.service: |-- the device booted --$)/;
 
 type Files = Pick<FileSystem, "readFile">;

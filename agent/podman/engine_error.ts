@@ -123,7 +123,8 @@ export function refusalOf(what: string, status: number, text: string): FleetErro
   if (/no such container|no container with name or id/i.test(text)) {
     return engineError("E_ENGINE_NO_CONTAINER", message);
   }
-  // A layer's `lower` file is empty, so Podman takes the storage folder for the link to the layer below.
+  // Both messages mean a damaged layer. The `readlink` error occurs if the layer's `lower` file, which should name the
+  // symlinks to the layers below, is empty: Podman then tries to read its storage folder as a symlink.
   if (occursBefore(text, /\breadlink /i, ": invalid argument") || /layer not known/i.test(text)) {
     return engineError("E_ENGINE_DAMAGED", message);
   }

@@ -129,7 +129,8 @@ export interface Networking {
    */
   refresh(id: string): Promise<boolean>;
   /**
-   * Whether a running container's name for `host-gateway` no longer leads to the device, and would in a new container.
+   * Whether the host name `name`, which a running container maps to `host-gateway`, no longer resolves to an address
+   * that reaches the device, and recreating the container would fix that.
    */
   hasStaleGateway(id: string, name: string): Promise<boolean>;
 }
@@ -209,14 +210,19 @@ export interface ContainerEngine {
   discardLayers(image: string): Promise<void>;
   /** The space left for images, in bytes; null if unknown. */
   freeBytes(): Promise<number | null>;
-  /** Removes only this image, unless it is in use or has several names and is intact. @returns whether it is gone */
+  /**
+   * Removes an image, but not its parent images. An image that is in use is kept, and so is an undamaged image with
+   * several names.
+   *
+   * @returns whether the image is gone
+   */
   removeImage(id: string): Promise<boolean>;
   /**
-   * Creates a container without starting it or pulling its image, and returns its ID. In a network of its own, any of
-   * its users may listen on any port, unless its `sysctls` say otherwise.
+   * Creates a container without starting it or pulling its image, and returns its ID. Except on the host network, even
+   * non-root users in the container may listen on ports below 1024, unless its `sysctls` say otherwise.
    *
    * @throws {FleetError} `E_ENGINE_NAME_TAKEN`, `E_ENGINE_NO_IMAGE`, `E_ENGINE_NO_SECRET`, `E_ENGINE_NO_HARDWARE`;
-   *   nothing was created
+   * nothing was created
    */
   create(spec: ContainerSpec): Promise<string>;
   /** Does nothing if the container is running. */

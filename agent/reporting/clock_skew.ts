@@ -1,7 +1,7 @@
 /**
  * Measures the device's clock against the server's clock, for heartbeats. The server's answer is large, because it
- * lists all the device's permissions, so the agent asks rarely. A step of the device's clock shows without asking, and
- * drift takes days to matter.
+ * lists all the device's permissions, so the agent asks rarely. The agent can detect a jump of the device's clock
+ * without the server, and drift takes days to matter.
  *
  * @module
  */
@@ -12,10 +12,14 @@ import type { Rereads } from "./rereads.ts";
 /** Step of a device's clock after which it asks for the server's time again, in ms: well above any drift. */
 export const CLOCK_JUMP_MS = 1_000;
 /**
- * The skew from which the server's time is reread sooner, in ms: someone may be fixing a clock and awaiting the result.
+ * A clock that is off by at least this much, in ms, is compared with the server's more often, because someone may be
+ * fixing the clock and waiting to see the result.
  */
 const NOTABLE_SKEW_MS = 60_000;
-/** For how many reread intervals a smaller skew is reused: 4 hours, or 2 days on a metered link. */
+/**
+ * How long a measured skew below `NOTABLE_SKEW_MS` stays valid, as a multiple of `Rereads.intervalMs`. That comes to 4
+ * hours, or 2 days on a metered link.
+ */
 const SMALL_SKEW_INTERVALS = 8;
 
 interface ClockSkewOptions {

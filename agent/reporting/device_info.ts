@@ -49,7 +49,8 @@ async function kernelNames(): Promise<string[]> {
   try {
     const { stdout } = await new Deno.Command("/bin/uname", { args: ["-nrv"], clearEnv: true, stderr: "null" })
       .output();
-    // A host name may be empty or contain spaces, but the build always begins with `#`.
+    // The output is `HOST RELEASE #BUILD`. Split at the `#` first, because the host name may be empty or contain
+    // spaces.
     const [names = "", build = ""] = new TextDecoder().decode(stdout).split(" #");
     return [...names.split(/ (?=\S+\s*$)/), `#${build}`].map(shortLine);
   } catch {
@@ -147,10 +148,11 @@ export class DeviceInfoPublisher {
   async publish({ machine, ...state }: DeviceInfoState): Promise<void> {
     const present = await this.#document.read();
     this.#options.metering?.resume(present?.metered);
-    // A restarted agent that has not heard from its updater yet keeps the hold that the previous agent process
-    // reported.
+    // Until the updater has answered this agent process, keep the previously published `hold`, which says whether
+    // changes to the device are on hold.
     const hold = state.hold ?? (state.updater === undefined ? present?.hold : undefined);
-    // Such an agent also keeps the machine's inventory. Otherwise each start would rewrite the Device's status twice.
+    // Until the updater has answered, also keep the previously published facts about the machine. Otherwise each agent
+    // start would remove and re-add them, and so rewrite the Device's status twice.
     const { hostName: _hostName, timeZone: _timeZone, ...earlier } = present?.inventory ?? {};
     const inventory = { ...state.updater === undefined && earlier, ...machine, ...state.inventory };
     const info = this.#buildInfo({ ...state, hold, inventory }, present?.updatedAt ?? "");

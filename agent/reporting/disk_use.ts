@@ -18,8 +18,8 @@ const VISITED_MAX = 20_000;
 export interface Disk {
   readonly mount: DiskUse["mount"];
   /**
-   * Podman's storage folder, if this is Podman's separate file system. `mount` is then `/var`, because older readers
-   * reject new values.
+   * Podman's storage folder, if this disk is a separate file system that holds it. `mount` is then still `/var`,
+   * because older operator versions reject a heartbeat with an unknown value there.
    */
   readonly podmanFolder?: string;
   readonly usedBytes: number;
@@ -47,7 +47,8 @@ export function fullerDisk(root: string, podmanFolder?: string): Disk | null {
   const [disk] = places.flatMap((place) => readDisk(root, place) ?? [])
     .sort((one, other) => other.percent - one.percent);
   if (disk === undefined) return null;
-  // A device in a folder, as in the demo, must not look unhealthy because the machine that hosts it is nearly full.
+  // A simulated device, as in the demo, is a folder on its host's disk. Report no disk if that one is nearly full, so
+  // that the device does not look unhealthy.
   const isHosts = () => root !== "" && deviceOf(folderOf(root, disk)) === deviceOf(dirname(root));
   return disk.percent > DISK_NEARLY_FULL_PERCENT && isHosts() ? null : disk;
 }

@@ -40,7 +40,7 @@ export class DiskWatch {
   #notBeforeMs: number;
   #use: DiskUse | undefined;
   #isMeasuring = false;
-  /** How many heartbeats go without {@link #use} before the next one that has it. */
+  /** The number of heartbeats left to send before one includes the breakdown of disk use again. */
   #skipsLeft = 0;
 
   constructor(options: DiskWatchOptions) {
@@ -52,7 +52,8 @@ export class DiskWatch {
   takeVitals(): Pick<Heartbeat["vitals"], "diskPct" | "diskUse"> {
     const disk = this.#options.read();
     if (disk === null) return {};
-    // The operator drops `diskUse` when the disk recovers, so it is resent as soon as the disk refills.
+    // The operator deletes its copy of `diskUse` once the disk has enough room. Reset the countdown, so that `diskUse`
+    // is sent at once if the disk fills up again.
     if (disk.percent <= DISK_RECOVERED_PERCENT) this.#skipsLeft = 0;
     const diskUse = disk.percent > DISK_NEARLY_FULL_PERCENT ? this.#useIfDue(disk) : undefined;
     return defined({ diskPct: disk.percent, diskUse });

@@ -47,7 +47,8 @@ export function packageListOf(status: string, kernel: RunningKernel): PackageLis
  */
 function kernelPairs(images: readonly BinaryPackage[], { release, build }: RunningKernel): string[] {
   const running = images.find(({ name }) => KERNEL_IMAGE.exec(name)?.[1] === release);
-  // Debian can upgrade a kernel without changing its release, and dpkg then knows only the version that will run next.
+  // Prefer the version in `uname -v`. Debian can upgrade a kernel package without changing `uname -r`, and dpkg then
+  // lists the version that will run after the next reboot, not the running one.
   const version = / Debian (\d\S*) \(/.exec(build)?.[1] ?? running?.version ?? "";
   const sources = running === undefined ? images.map(({ source }) => source) : [running.source];
   return ["linux", ...sources].map((source) => `${source}=${version}`);

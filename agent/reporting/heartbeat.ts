@@ -30,13 +30,13 @@ const METERED_INTERVALS = 30;
 /** How long a metered device keeps the usual pace after its start or a change, in usual intervals: 15 minutes. */
 const SETTLE_INTERVALS = 30;
 /**
- * An acknowledgement adds a quarter to a heartbeat's cost, so only one routine heartbeat in this many asks for it. An
- * agent may therefore need 10 minutes to notice that its heartbeats are refused.
+ * An acknowledgement from NATS adds a quarter to a heartbeat's traffic, so only one routine heartbeat in this many asks
+ * for it. An agent may therefore need 10 minutes to notice that its heartbeats are refused.
  */
 const ACKNOWLEDGED_ONE_IN = 20;
 /**
- * How many initial heartbeats ask for an acknowledgement. From these the bus learns the fleet's size, and so how far to
- * spread out reconnects.
+ * How many initial heartbeats ask for an acknowledgement. The NATS client estimates the fleet's size from the
+ * acknowledgements, and spreads reconnects over a longer time in a larger fleet.
  */
 const ACKNOWLEDGED_FIRST = 10;
 /** Longest pause after a first failure, in ms. It doubles up to the usual interval. */
@@ -115,7 +115,8 @@ export class HeartbeatLoop {
       onProgress();
       const isDone = await this.#beatWhile(this.#report(), signal);
       failures = isDone ? 0 : failures + 1;
-      // Jitter only delays: an early heartbeat would cost traffic, and every operator allows for a late one.
+      // Jitter only lengthens the interval: shorter intervals would add traffic, and all operator versions tolerate a
+      // slightly late heartbeat.
       const usualMs = intervalMs + Math.min(HEARTBEAT_JITTER_MS, intervalMs / 10) * random();
       const retryMs = failures === 0
         ? Infinity
@@ -140,7 +141,8 @@ export class HeartbeatLoop {
       await pause(clock, intervalMs, reported.signal);
       if (reported.signal.aborted) return await report;
       if (this.#lastVitals === undefined) continue;
-      // This heartbeat announces no long interval, so the next one is due at the usual time.
+      // This heartbeat replaces any that announced a longer interval for a metered link, so the operator expects the
+      // next one at the usual time.
       this.#quietUntilMs = null;
       bus.sendHeartbeat?.(deviceKey(deviceId), encode(this.#buildHeartbeat(this.#lastVitals)));
     }
@@ -156,7 +158,7 @@ export class HeartbeatLoop {
     await this.#wakeUp.pause(ms, signal);
     if (clock.monotonicMs() >= gapEndMs) return;
     await pause(clock, gapEndMs - clock.monotonicMs(), signal);
-    // Wake-ups that came during the gap are dropped, because the next heartbeat covers them too.
+    // Clear any wake-up that arrived during the pause above, because a heartbeat is about to be sent anyway.
     await this.#wakeUp.pause(0, signal);
   }
 
@@ -205,7 +207,8 @@ export class HeartbeatLoop {
     const isRoutine = !wasUrgent && !isSampled && announcedMs === undefined;
     if (isRoutine && bus.sendHeartbeat !== undefined) return bus.sendHeartbeat(key, bytes);
     const sentMs = clock.monotonicMs();
-    // Set before the server answers, so that a change that arrives meanwhile can cancel the long interval.
+    // On a metered link, a heartbeat can announce a long pause until the next one. Record the pause before awaiting the
+    // server, so that a change that arrives during the wait can cancel it.
     if (announcedMs !== undefined) this.#quietUntilMs = sentMs + announcedMs;
     await this.#bucket.put(key, bytes);
     this.#acknowledged = { beat: { sequence, bootId, at }, sentMs };

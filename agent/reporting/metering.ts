@@ -23,7 +23,7 @@ export class Metering {
     return this.#isOn ?? false;
   }
 
-  /** Continues with what the previous agent process reported, unless the setting is already known. */
+  /** Restores whether the link is metered from what the agent published before it restarted, unless already known. */
   resume(reported: boolean | undefined): void {
     if (this.#isOn === undefined) this.#set(reported ?? false);
   }

@@ -95,7 +95,8 @@ export class OwnDocument<T> {
       value: entry === null ? null : this.#decode(decoder, entry.value, maxBytes),
       revision,
       checkedAtMs: nowMs,
-      // A missing document never counts as recently changed, because the server cannot lose it.
+      // Recently changed documents are reread right after an outage, in case the server lost the write. A missing
+      // document has nothing to lose, so it never counts as recently changed.
       changedAtMs: entry === null ? -Infinity : isSame ? before.changedAtMs : nowMs,
     };
     const isOwnWrite = known.value !== null && canonicalJson(known.value) === this.#unconfirmed;

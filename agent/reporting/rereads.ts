@@ -7,7 +7,7 @@
 import { pause } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 
-/** How many times longer a metered link waits between rereads: 6 hours. */
+/** The factor by which a metered link lengthens the interval between rereads from NATS: from 30 minutes to 6 hours. */
 const METERED_FACTOR = 12;
 /**
  * How far back a server that loses power may lose writes, in ms. The server syncs every 2 minutes, and the agent may
@@ -15,12 +15,13 @@ const METERED_FACTOR = 12;
  */
 const UNSYNCED_MS = 5 * 60_000;
 /**
- * Intervals between the rereads of a status: 2 hours. The device info is reread more often, and reveals a loss sooner.
+ * How often a status document is reread from NATS, as a multiple of the basic 30-minute interval. This can be rare,
+ * because the device info document is reread at every interval, and reveals when the server has lost data.
  */
 const STOOD_IN_FOR_INTERVALS = 4;
 /**
- * The period over which a fleet's rereads are spread after an outage, in intervals: from 1 minute, when all devices
- * have reconnected, to 10 minutes.
+ * The range of the random delay before a device rereads its documents after an outage, as fractions of the basic
+ * 30-minute interval. It runs from 1 minute, when all devices have reconnected, to 10 minutes.
  */
 const SPREAD = { from: 1 / 30, to: 1 / 3 };
 
@@ -54,8 +55,8 @@ export class Rereads {
   }
 
   /**
-   * Waits for a number of intervals. It sleeps in unmetered intervals, so that the wait ends early if metering is
-   * turned off.
+   * Waits for `intervals` times the current reread interval, which is longer on a metered link. It sleeps in steps of
+   * the normal interval, so that the wait ends early if the link stops being metered.
    */
   async pause(intervals: number, signal: AbortSignal): Promise<void> {
     const { clock, intervalMs: stepMs } = this.#options;
@@ -69,7 +70,7 @@ export class Rereads {
   }
 
   /**
-   * How long to delay a request that an outage has made necessary, in ms.
+   * A random delay for a request after an outage, in ms, so that the fleet's devices do not all send it at once.
    *
    * @param place A random number in [0, 1)
    */
@@ -79,20 +80,22 @@ export class Rereads {
 
   onReconnected(place: number): void {
     const nowMs = this.#options.clock.monotonicMs();
-    // A link that keeps failing must not put the reread off for ever.
+    // Keep a reread that is already scheduled. Otherwise a link that keeps reconnecting would postpone it for ever.
     if (this.#recheckAtMs <= nowMs) this.#recheckAtMs = nowMs + this.putOffMs(place);
   }
 
   /**
-   * Ends the delay of rereads after an outage. Called when the desired state or an intent changes, because the statuses
-   * then matter. A restore from a backup also shows as such a change, even if the device info stays the same.
+   * Makes the rereads that were postponed after an outage due now. Called when the desired state or an upgrade request
+   * changes, because the operator then needs the device's status documents. Restoring the server from a backup also
+   * shows as such a change, even if the device info document stays the same.
    */
   onChange(): void {
     this.#recheckAtMs = -Infinity;
   }
 
   /**
-   * Whether a cached document must be reread. After an outage, only a document that had just changed is due at once.
+   * Whether a cached document must be reread from NATS. After an outage, a document that changed shortly before it is
+   * due at once, because the server may have lost that write. The others are due after a random delay.
    *
    * @param standsIn Whether the loss of this document makes the agent reread the others
    */

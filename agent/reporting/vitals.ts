@@ -166,7 +166,7 @@ async function expiryOf(
     const endMs = read(decodeWrittenText(bytes));
     return endMs === null ? [] : [endMs];
   } catch {
-    // An unusable file is reported when the agent connects.
+    // Ignore an unreadable or invalid file here, because the agent reports it when it connects.
     return [];
   }
 }

@@ -54,7 +54,8 @@ export class SupportProbe {
     const support = { enabled: this.#engine !== null, schema: DESIRED_ENTRY_SCHEMA_NEWEST };
     if (!support.enabled) return support;
     const granted = defined({ ...support, windows: true, allowedDevices: nonEmpty(this.#allowedDevices()) });
-    // Another socket may lead to a Podman with other rights than the agent's.
+    // The checks below apply to the agent's own user. Skip them for a custom socket, whose Podman may have other
+    // rights.
     if (this.#config.podman === null || this.#config.podman.socket !== undefined) return granted;
     if (this.#lacksMemoryController === undefined && !this.#isAsking) {
       await withDeadline(PODMAN_WAIT_MS, "ask Podman", () => this.#askPodman(), { clock: this.#clock }).catch(() => {});
@@ -78,8 +79,8 @@ export class SupportProbe {
 
   /**
    * Finds the lowest port that the agent's user may use, by trying to listen: the agent's unit hides `/proc/sys`, and
-   * root may have set the limit by hand. While the limit stays the same, the kernel refuses the only try, so the agent
-   * never occupies a port that a container needs.
+   * root may have set the limit by hand. It first tries the port just below the known limit. Unless the limit was
+   * lowered, the kernel refuses that and the search ends, so the agent never occupies a port that a container needs.
    */
   #findLowestPort(): number {
     if (this.#lowestPort === 1 || !this.#mayListen(this.#lowestPort - 1)) return this.#lowestPort;

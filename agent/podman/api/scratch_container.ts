@@ -1,8 +1,8 @@
 /**
  * A short-lived container that the agent needs for a task of its own, such as a probe or an edit of Podman's files.
  *
- * It always has the same name, so that each use removes what a killed agent has left behind. Uses therefore run one at
- * a time: a rollback creates containers while the loop runs.
+ * It always has the same name, so that each use removes what a killed agent has left behind. Uses must therefore be
+ * serialized, since a rollback and the workload loop can need the container at the same time.
  *
  * @module
  */

@@ -21,7 +21,10 @@ const inspectedProcesses = object({
   State: object({ Status: anyString, Pid: optional(integer(0)), ConmonPid: optional(integer(0)) }),
 });
 
-/** Whether no process has this ID. Asking for its priority needs the least permissions, unlike a signal or `/proc`. */
+/**
+ * Whether no process has this ID. It asks for the process's priority, because that needs fewer Deno permissions than
+ * sending a signal or reading `/proc`.
+ */
 export function isProcessGone(pid: number): boolean {
   try {
     getPriority(pid);
@@ -75,7 +78,8 @@ export class DeadContainers {
    * @returns false if the container is alive after all, or Podman or conmon is dealing with its exit
    */
   async #recordExit({ Id: id }: Listed, signal?: AbortSignal): Promise<boolean> {
-    // An inspection makes Podman record an exit that conmon has seen. The inspection fails if Podman cannot write.
+    // Inspecting a container makes Podman record an exit that its monitor process, conmon, has seen. That fails on a
+    // full disk, so retry after freeing some reserved space.
     const inspect = () => inspectContainer(this.#api, id, inspectedProcesses, signal);
     const found = await inspect() ?? await this.#withRoom(inspect);
     if (found === null) return true;
@@ -83,8 +87,8 @@ export class DeadContainers {
     if (!Pid || !ConmonPid || !isProcessGone(Pid) || !isProcessGone(ConmonPid)) return false;
     if (Status !== "running") return Status === "stopping";
     if (await this.#hasProcesses(id, signal)) return false;
-    // Without conmon, only a stop makes Podman look for the process. Podman 5 records the exit and answers with an
-    // error.
+    // The container's monitor process, conmon, is gone too, so only a stop request makes Podman notice the exit. Podman
+    // 5 then records the exit, although it answers with an error.
     const stop = {
       what: `stop ${id.slice(0, 12)}`,
       method: "POST",

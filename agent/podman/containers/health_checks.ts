@@ -82,8 +82,8 @@ function isInGrace({ graceMs, startedMs }: Checks, atMs: number): boolean {
 }
 
 /**
- * The agent's own checks of a container since its last result. Times are monotonic, so a clock step fails no container
- * that answers them.
+ * Tracks the health checks that the agent runs itself while Podman's check of a container is overdue. Times are
+ * monotonic, so that a jump of the wall clock cannot make a responsive container look unhealthy.
  */
 interface Probe {
   /** Identifies the container's last result, so that the agent notices when a new result has come. */
@@ -110,8 +110,8 @@ export class HealthChecks {
     if (found === null) return health;
     const checks = checksOf(found);
     if (this.#hangs(id, checks)) return "unhealthy";
-    // An earlier agent created containers without a minimum start period, so Podman counts a failure in their first
-    // interval.
+    // A failed check during a container's first check interval must not count. Podman does count it for containers of
+    // older agent versions, which set no minimum start period, so report `starting` instead.
     return health === "unhealthy" && isInGrace(checks, checks.checkedMs) ? "starting" : health;
   }
 
@@ -126,7 +126,7 @@ export class HealthChecks {
     let probe = this.#probes.get(id);
     if (probe?.silence !== silence || !mayBeChecking) {
       this.#probes.delete(id);
-      // A clock that was set back must not hide a check that hangs.
+      // `Math.abs` lets a hung check become overdue even if the clock was set back since the last result.
       const isOverdue = Math.abs(this.#clock.nowMs() - silentSinceMs) > intervalMs + timeoutMs + START_DELAY_MS;
       if (!mayBeChecking || !isOverdue || isInGrace(checks, this.#clock.nowMs())) return false;
       probe = { silence, firstMs: nowMs, nextMs: nowMs };
@@ -137,10 +137,11 @@ export class HealthChecks {
       probe.nextMs = nowMs + Math.max(RECHECK_MIN_MS, waitedMs);
       this.#check(id, timeoutMs);
     }
-    // Podman's check is the first failure, and the agent's is the second.
+    // Podman's hung check counts as one failure. The agent's own check counts as a second failure once it times out.
     const secondFailureMs = START_DELAY_MS + timeoutMs;
     if (waitedMs <= secondFailureMs) return false;
-    // An agent without NATS exits every three minutes, so it also counts the silence from before its own start.
+    // Also count how long the check hung before this agent process started. An agent that cannot reach NATS restarts
+    // every three minutes, and might otherwise never wait long enough to report the container as unhealthy.
     const overdueMs = this.#clock.nowMs() - silentSinceMs - (intervalMs + timeoutMs + START_DELAY_MS);
     const hungMs = Math.max(waitedMs, overdueMs);
     return hungMs > secondFailureMs + Math.max(0, retriesLeft - 2) * (intervalMs + timeoutMs);

@@ -49,7 +49,8 @@ export class PastRuns {
    */
   async readRuns(container: EngineContainer, found: Listed, signal?: AbortSignal): Promise<Runs> {
     const { exitedAtS, id, phase, startedAtS } = container;
-    // The listed exit code is used, because `container` has a made-up code if it was stopped between two runs.
+    // Use Podman's own exit code. The code in `container` is one that the agent made up, if the container was stopped
+    // between an exit and its automatic restart.
     if (found.ExitCode > 0 && !this.#stopped.has(id)) this.#failedWith.set(id, found.ExitCode);
     const hasExited = exitedAtS !== 0;
     if (!hasExited) return { restarts: found.Restarts ?? 0, outOfMemory: undefined };
@@ -101,7 +102,8 @@ export class PastRuns {
     try {
       await start();
     } catch (error) {
-      // After a refusal, Podman still shows the exit code of the stop. Without an answer, a new run may have begun.
+      // If Podman refused the start, the container's exit code is still the one caused by the agent's stop, so mark it
+      // as stopped again. If Podman did not answer, the container may have started after all.
       const mayHaveStarted = isFleetError(error, "E_ENGINE_TIMEOUT") || isFleetError(error, "E_ENGINE_UNREACHABLE");
       if (wasStopped && !mayHaveStarted) this.#stopped.add(id);
       throw error;

@@ -17,7 +17,11 @@ function mountOptions({ readOnly }: ContentVolume): string[] {
 /** The mount options that Podman gives an image's volume. */
 const IMAGE_VOLUME_OPTIONS = ["rprivate", "rw", "nodev", "exec"];
 
-/** The inherited volumes that a container mounts. Any other would hide files of its image, or collide with a mount. */
+/**
+ * Selects the anonymous volumes of a previous container that its replacement mounts: those at a path that the image
+ * declares as a `VOLUME` and that has no other mount. Any other volume would hide files of the image, or collide with a
+ * mount.
+ */
 export function mountedVolumes(spec: ContainerSpec, declared: readonly string[]): AnonymousVolume[] {
   const clean = (path: string) => join("/", path, ".");
   const taken = [...spec.volumes, ...spec.tmpfs ?? []].map(({ target }) => clean(target));
@@ -56,7 +60,7 @@ export function specGenerator(
   const volumes = [
     ...spec.volumes.filter(({ type }) => type === "named")
       .map((volume) => ({ Name: volume.source, Dest: volume.target, Options: mountOptions(volume) })),
-    // IsAnonymous matters only if someone has removed the volume, and Podman creates it again.
+    // These volumes normally exist. If someone has removed one, `IsAnonymous` makes Podman recreate it as anonymous.
     ...mountedVolumes(spec, declared)
       .map(({ name, target }) => ({ Name: name, Dest: target, Options: IMAGE_VOLUME_OPTIONS, IsAnonymous: true })),
   ];
@@ -144,7 +148,7 @@ function mountsOf(spec: ContainerSpec): Record<string, unknown> {
     mounts: mounts.length === 0 ? undefined : mounts,
     shm_size: shmSizeMiB && shmSizeMiB * MIB,
     read_only_filesystem: readOnlyRoot,
-    // Podman 5 would add a writable /tmp and /run, and Podman 4 would not.
+    // With a read-only root, Podman 5 adds a writable /tmp and /run by default. Turn that off to match Podman 4.
     read_write_tmpfs: readOnlyRoot && false,
   });
 }
@@ -153,7 +157,8 @@ function annotationsOf(spec: ContainerSpec, files: readonly MountedSecret[]): Re
   const mounted = [...mountedSecrets(spec), ...files].map(({ Target }) => Target);
   return {
     [MOUNTS_ANNOTATION]: mountRecordText(spec, mounted),
-    // Hardware is granted to a group of Podman's user, which the container's user would otherwise lose.
+    // Podman's user has access to hardware through a supplementary group, so the container must keep that user's
+    // groups.
     ...spec.devices?.length ? { "run.oci.keep_original_groups": "1" } : {},
   };
 }
@@ -194,7 +199,8 @@ function healthOf({ healthCheck }: ContainerSpec): Record<string, unknown> {
       Test: ["CMD", ...command],
       Interval: intervalS * SECOND_NS,
       Timeout: timeoutS * SECOND_NS,
-      // Podman checks at once, where Docker first waits for one interval.
+      // Podman runs the first check at once, whereas Docker waits for one interval. A start period of at least one
+      // interval keeps that early check from counting as a failure.
       StartPeriod: Math.max(startPeriodS, intervalS) * SECOND_NS,
       Retries: retries,
     },

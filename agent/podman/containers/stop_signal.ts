@@ -1,6 +1,7 @@
 /**
- * Lets a container end in an orderly way on a full disk. Podman's `stop` writes to its database before it sends the
- * stop signal, and a container that is frozen for a loan of the reserve could not act on that signal.
+ * Stops a container gracefully on a full disk. Podman's `stop` cannot do that, because it writes to its database before
+ * it sends the stop signal. The agent could free reserved space for that write, but it freezes all containers
+ * meanwhile, and a frozen container cannot handle the signal.
  *
  * @module
  */

@@ -10,7 +10,10 @@
 const SYSTEMCTL = "/bin/systemctl";
 /** Matches `libpod-ID.scope`, but not the monitor's `libpod-conmon-ID.scope`. */
 const CONTAINER_SCOPES = "libpod-[0-9a-f][0-9a-f]*.scope";
-/** How long systemd may take, in ms. A process that waits for a slow disk is frozen only afterwards. */
+/**
+ * Timeout for freezing or thawing the containers, in ms. Freezing must wait for any process that is blocked on a slow
+ * disk.
+ */
 const TIMEOUT_MS = 5_000;
 
 /**
@@ -46,7 +49,8 @@ export function systemdFreezer(runtimeFolder: string): ContainerFreezer {
       }).output();
       return success;
     } catch (error) {
-      // A machine may lack systemd, or the memory for another process. A missing permission is a defect of the build.
+      // Return false if `systemctl` is missing or there is no memory to run it. A missing Deno permission is thrown,
+      // because it means that the agent was built wrongly.
       if (error instanceof Deno.errors.NotCapable) throw error;
       return false;
     }

@@ -96,7 +96,8 @@ export class DiskReserve {
     const inodesLeft = Math.max(kept.inodes, inodes - (wantedFree.inodes - this.free().inodes));
     while (inodes > inodesLeft) await rm(`${this.#folder}/${--inodes}`).catch(() => {});
     let freeBytes = this.free().bytes;
-    // If root has filled the disk beyond the limit for other users, the first truncations free nothing for Podman.
+    // Shrinking the reserve file once may not be enough. If root has used up blocks that the file system keeps for root
+    // alone, freed space first replaces those blocks, and Podman gets none of it.
     while (bytes > kept.bytes && freeBytes < wantedFree.bytes - CHUNK_BYTES) {
       bytes = Math.max(kept.bytes, bytes - (wantedFree.bytes - freeBytes));
       await this.#truncate(bytes).catch(() => {});
@@ -108,7 +109,7 @@ export class DiskReserve {
     const file = await open(this.#file, "r+");
     try {
       await file.truncate(bytes);
-      // A journalling file system lets others use the blocks only once the change is on the disk.
+      // Sync, because a journalling file system reuses the freed blocks only once the truncation is on the disk.
       await file.sync();
     } finally {
       await file.close();

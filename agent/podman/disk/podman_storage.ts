@@ -209,7 +209,7 @@ async function isTruncated(folder: string, index: string, signal: AbortSignal): 
       if ((sizeOf(path) ?? size) < size && isReallyIn(join(folder), path)) return true;
     }
   } catch {
-    // An index that cannot be read proves nothing.
+    // If the layer's list of files cannot be read, there is no evidence of damage, so treat the layer as intact.
   }
   return false;
 }

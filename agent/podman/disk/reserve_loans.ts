@@ -16,27 +16,32 @@ import { isFull, type Room, STEP_ROOM } from "./disk_space.ts";
 import { isOtherRefusal } from "../engine_error.ts";
 
 /**
- * How long a step's first try may keep the containers frozen, in ms. The step may be waiting for one of them: a health
- * check that begins in a frozen container holds Podman's lock on that container.
+ * How long containers stay frozen at most during the first try of a Podman operation on a full disk, in ms. The limit
+ * breaks a deadlock: a health check that begins in a frozen container holds a Podman lock that the operation may need.
  */
 export const FREEZE_MAX_MS = 5_000;
-/** How often a step is tried if the thawed containers take its room. Each try keeps them frozen for longer. */
+/**
+ * The maximum number of tries of an operation that fails because the containers resumed and used up the space freed for
+ * it. Each try keeps them frozen for longer.
+ */
 const TRIES_MAX = 3;
-/** How often a thaw is tried. It needs a limit, because every thaw fails on a machine that cannot freeze containers. */
+/**
+ * The maximum number of tries to unfreeze the containers. On a machine that cannot freeze containers, every try fails.
+ */
 export const THAW_TRIES_MAX = 10;
 const HALF_RESERVE: Room = { bytes: RESERVE.bytes / 2, inodes: RESERVE.inodes / 2 };
 
 export interface LoanTerms {
   /**
-   * Set for a step that may repeat without end, such as a start in a crash loop. Such a step leaves half of the reserve
-   * for the change that frees the disk.
+   * Set for an operation that may repeat without end, such as starting a container that keeps crashing. It may use only
+   * half of the reserved disk space, so that the rest remains for a deployment change that frees the disk.
    */
   readonly isRoutine?: boolean;
-  /** In which cases the lent space stays free after the step. By default, the reserve takes the space back. */
+  /** When to leave the freed disk space free after the operation. By default, the space is reserved again. */
   readonly leavesRoom?: "always" | "on-failure";
 }
 
-/** Runs a step, with a loan if the disk is full. */
+/** Runs `step`. If the disk is full, some of the agent's reserved disk space is freed for the duration of the step. */
 export type WithRoom = <T>(step: () => Promise<T>, terms?: LoanTerms) => Promise<T>;
 
 interface ReserveLoansOptions {
@@ -48,14 +53,19 @@ interface ReserveLoansOptions {
 
 export class ReserveLoans implements AsyncDisposable {
   readonly #options: ReserveLoansOptions;
-  /** Guards the reserve and the freezer. Steps run outside it, so they may overlap or contain one another. */
+  /**
+   * Serializes resizing the reserved space and freezing or thawing containers. The operations that use the freed space
+   * run outside this lock, so they may overlap or be nested.
+   */
   readonly #mutex = new Mutex();
   #borrowers = 0;
-  /** What stays free when the last borrower has finished. */
+  /**
+   * How much disk space to leave free when the reserve is refilled, after the last operation that uses it has ended.
+   */
   #leftFree = NO_ROOM;
   /**
-   * How many more times to try thawing; above 0 while containers may be frozen. It starts at 1, because the previous
-   * agent may have died during a loan.
+   * How many more times to try unfreezing the containers; above 0 while they may be frozen. It starts at 1, because the
+   * previous agent process may have died while they were frozen.
    */
   #thawTriesLeft = 1;
   #hasLent = false;
@@ -69,7 +79,7 @@ export class ReserveLoans implements AsyncDisposable {
     return this.#borrowers > 0 || isFull(this.#options.reserve.free());
   }
 
-  /** Whether the disk is full, and the reserve holds more than it has to keep. */
+  /** Whether reserved space would be freed now: the disk is full, and more than `kept` is still reserved. */
   async wouldLend(kept = NO_ROOM): Promise<boolean> {
     return this.isDiskFull && (await this.#options.reserve.measure()).bytes > kept.bytes;
   }
@@ -79,7 +89,10 @@ export class ReserveLoans implements AsyncDisposable {
     return this.#mutex.runExclusive(() => this.#options.reserve.refill(storageRoot));
   }
 
-  /** Repeats a thaw that has failed. It does nothing during a loan, or if the last thaw has worked. */
+  /**
+   * Tries again to unfreeze the containers if the last try failed. Does nothing while an operation is using the
+   * reserved space, since the containers are then frozen on purpose.
+   */
   retryThaw(): Promise<void> {
     return this.#mutex.runExclusive(async () => {
       if (this.#borrowers === 0) await this.#thaw();
@@ -87,8 +100,8 @@ export class ReserveLoans implements AsyncDisposable {
   }
 
   /**
-   * Thaws the containers and ends all lending. The agent may exit during a step, and an older agent would not thaw
-   * them.
+   * Unfreezes the containers, and stops freeing reserved space from now on. The agent may exit while they are frozen,
+   * and after a rollback an older agent version would not unfreeze them.
    */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isDisposed = true;
@@ -97,7 +110,10 @@ export class ReserveLoans implements AsyncDisposable {
     });
   }
 
-  /** Runs a step, with a loan if the disk is full. The step also runs if nothing is left to lend. */
+  /**
+   * Runs `step`. On a full disk, first freezes the containers and frees some reserved space. The step runs even if no
+   * reserved space is left.
+   */
   async withRoom<T>(step: () => Promise<T>, terms: LoanTerms = {}): Promise<T> {
     for (let tries = 1;; tries++) {
       if (!await this.#mutex.runExclusive(() => this.#lend(terms))) return await step();
@@ -117,7 +133,7 @@ export class ReserveLoans implements AsyncDisposable {
     }
   }
 
-  /** Runs a step that may work on a full disk, and repeats it with a loan if Podman refuses it there. */
+  /** Runs `step` without freeing any space. If Podman refuses it and the disk is full, retries with reserved space. */
   async retryWithRoom<T>(step: () => Promise<T>, terms?: LoanTerms): Promise<T> {
     try {
       return await step();
@@ -128,9 +144,9 @@ export class ReserveLoans implements AsyncDisposable {
   }
 
   /**
-   * Freezes the containers and frees part of the reserve, if the disk is full and there is something to lend.
+   * Freezes the containers and frees part of the reserve, if the disk is full and enough reserved space is left.
    *
-   * @returns whether a loan was made
+   * @returns whether space was freed
    */
   async #lend({ isRoutine, leavesRoom }: LoanTerms): Promise<boolean> {
     const { freezer, log, reserve } = this.#options;

@@ -78,13 +78,16 @@ import { signalAndWait } from "../containers/stop_signal.ts";
 import { deleteVolume, keepVolume } from "../volumes/volume_keepers.ts";
 
 /**
- * Timeout for a step of a pull that downloads no layer, in ms: a slow card takes long to unpack and write gigabytes.
+ * Timeout for a step of a pull that downloads no layer, in ms: a slow SD card takes long to unpack and write gigabytes.
  */
 const PODMAN_PULL_TIMEOUT_MS = 120 * 60_000;
 
 /** How long the files of one image are checked, in ms. Other workloads wait meanwhile. */
 const IMAGE_CHECK_MS = 20_000;
-/** How long to wait for a new container to reach the disk, in ms. Two such waits and a replacement fit in a drain. */
+/**
+ * Timeout for syncing a new container's files to disk, in ms. It is short enough that replacing a container, which
+ * syncs twice, can finish while the agent shuts down.
+ */
 const CONTAINER_SYNC_MS = 5_000;
 /**
  * How many times to try stopping a container that Podman keeps restarting. A try fails only if the container starts and
@@ -112,11 +115,12 @@ interface PodmanEngineOptions {
   /** Makes room on a full disk. Without it, no space is reserved. */
   readonly loans?: ReserveLoans | undefined;
   /**
-   * Saves a container's last log lines before its removal. If set, new containers log to a file, which a system user
-   * can read. The log driver is not part of a container's digest, so no container is recreated to change the driver.
+   * Saves a container's last log lines before its removal. If set, new containers log to a file, because the agent's
+   * account may not read the journal. The log driver is not part of the hash by which the agent detects changed
+   * containers, so no container is recreated to change the driver.
    */
   readonly lastWords?: { save(id: string, ending: Ending): Promise<void> } | undefined;
-  /** Where this process sees the root of Podman's machine, for tests. */
+  /** A prefix for the host paths that Podman reports, for tests in which Podman sees another root directory. */
   readonly machineRoot?: string;
   /** Shorter timeouts, for tests. */
   readonly requestTimeoutMs?: number;
@@ -190,7 +194,8 @@ export class PodmanEngine implements ContainerEngine {
   /** Sends a request that starts Podman's service. The first start after a boot needs room on the disk. */
   async #reach<T>(request: () => Promise<T>): Promise<T> {
     try {
-      // After a failure, the space freed from the reserve stays free, so that Podman can start at the next boot.
+      // On a full disk, free some reserved space so that Podman can start. If the request still fails, leave that space
+      // free, so that Podman can start at the next boot.
       const answer = await (this.#isAnswering ? request() : this.withRoom(request, { leavesRoom: "on-failure" }));
       this.#isAnswering = true;
       return answer;
@@ -205,14 +210,16 @@ export class PodmanEngine implements ContainerEngine {
       const request = { what: "read Podman's cgroups", path: "/libpod/info" };
       return lacksMemoryController(await this.#api.get(request, cgroupInfo));
     } catch (error) {
-      // The request also probes the host, and can fail for unrelated reasons.
+      // `/libpod/info` also examines the host, and can fail for reasons unrelated to cgroups. Assume that memory limits
+      // work.
       ignoreRefusal(error);
       return false;
     }
   }
 
   async list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]> {
-    // Podman would list a container that is still frozen as running.
+    // The agent freezes containers briefly on a full disk. If unfreezing them failed, retry now, because Podman would
+    // list them as running.
     await this.#loans?.retryThaw();
     const label = Object.entries(labels).map(([key, value]) => value === null ? key : `${key}=${value}`);
     const containers: EngineContainer[] = [];
@@ -292,9 +299,9 @@ export class PodmanEngine implements ContainerEngine {
       return found === null || await this.#isTruncated(found.Id, signal) ? null : found.Id;
     } catch (error) {
       if (!isOtherRefusal(error)) throw error;
-      // Podman fails on a damaged image in many ways, even with a panic. For a reference, "missing" is a safe answer:
-      // the image is pulled again, which yields its ID. For an ID, "missing" can get containers removed, so the damage
-      // must be confirmed first.
+      // Podman's errors for a damaged image vary and even include panics, so this error may mean damage. An image given
+      // by name can safely be reported as missing: it is just pulled again. Reporting an image ID as missing can get
+      // containers removed, so in that case confirm the damage first.
       if (image.includes("/") || await this.#isTruncated(image, signal)) return null;
       throw error;
     }
@@ -410,7 +417,7 @@ export class PodmanEngine implements ContainerEngine {
     if (storage === undefined || !await hasStrayDamagedLayer(storage)) return;
     const query = { quick: "true", repair: "true", unreferenced_layer_max_age: "0s" };
     const request = { what: "remove damaged layers", method: "POST", path: "/libpod/system/check", query } as const;
-    // The response is ignored, because the pull may not need the damaged layers.
+    // A failed repair is ignored, because the image being pulled may not need the damaged layers.
     await this.#api.ask({ ...request, timeoutMs: this.#pullTimeoutMs, signal });
   }
 
@@ -435,7 +442,8 @@ export class PodmanEngine implements ContainerEngine {
     };
     const code = await remove();
     if (code <= 2 || await this.imageId(id) !== null) return code <= 1;
-    // Forcing the removal would also remove containers, whoever owns them.
+    // The image is damaged and has several names, so remove the names and try again. A forced removal would also delete
+    // every container that uses the image, even someone else's.
     await this.#api.expect({ what, method: "POST", path: `/libpod/images/${encodeURIComponent(id)}/untag` }, [201]);
     return await remove() <= 1;
   }
@@ -459,7 +467,8 @@ export class PodmanEngine implements ContainerEngine {
         return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
       });
     const answer = await send(await this.networking.withLowPorts(spec, versions)).catch((error) => {
-      // The device's `containers.conf` can make the device's own network the default, and Podman's API does not tell.
+      // Podman refuses the sysctl for low ports on the host network, so retry without it. This cannot be known in
+      // advance: `containers.conf` can make the host network the default, and Podman's API does not report that.
       if (!isHostNetworkRefusal(error)) throw error;
       return send(spec);
     });
@@ -470,7 +479,8 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async start(id: string): Promise<void> {
-    // A new container may be the fix for a full disk, and may have to write before it can delete anything.
+    // On a full disk, the reserved space that is freed for a container's first start stays free. The new container may
+    // have been deployed to clean up the disk, and may need to write before it can delete anything.
     const terms: LoanTerms = this.#unstarted.has(id) ? { leavesRoom: "always" } : { isRoutine: true };
     await this.withRoom(() => this.#start(id), terms);
   }
@@ -483,7 +493,8 @@ export class PodmanEngine implements ContainerEngine {
         throw error;
       });
     });
-    // The first start copies files of the image into new volumes, which no later pull would repair.
+    // The first start copies files from the image into new volumes. Sync them to disk, because pulling the image again
+    // would not repair copies that a power cut has damaged.
     if (this.#unstarted.delete(id)) await this.#trySync();
   }
 
@@ -540,12 +551,13 @@ export class PodmanEngine implements ContainerEngine {
       const query = kill || tries > 0 ? { query: { timeout: "0" } } : {};
       const { status } = await this.#api.expect({ ...request, ...query }, [204, 304, 404]);
       if (status === 404) return;
-      // Podman 4.3 ignores a stop between two runs, which is where a crash loop spends most of its time. It also
-      // forgets a stop that it has accepted, if the run ends by itself at that moment and the next one begins.
+      // Check that the container has really stopped. Podman 4.3 ignores a stop between an exit and the automatic
+      // restart, which is where a crash loop spends most of its time. It also forgets an accepted stop if the container
+      // exits by itself at that moment and is restarted.
       const runs = await inspectContainer(this.#api, id, inspectedRuns);
       if (runs === null || !keepsRunning(runs)) return;
       if (status === 204 && !runs.RestartCount) return;
-      // This prepares the next run without starting it, and such a container can be stopped.
+      // `init` prepares the container's next run without starting it. In that state, Podman obeys the next stop.
       await this.#api.ask({ what, method: "POST", path: `${containerPath(id)}/init` });
     }
     throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: Podman keeps restarting it`);

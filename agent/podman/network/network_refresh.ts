@@ -89,7 +89,8 @@ export function nameServerEdits(container: Inspected, machineRoot: string): File
   const isOnDefaultBridge = nsmode === "bridge" && NetworkSettings?.Networks?.podman !== undefined;
   if (nsmode === "host" || isOnDefaultBridge && network === undefined) {
     const file = readResolvConf(machineRoot + own);
-    // Without pasta, a container on a bridge cannot reach the device's own resolver.
+    // A resolver on the device's loopback address, such as systemd-resolved, counts only on the host network. A bridge
+    // network cannot reach it without pasta, Podman 5's network helper.
     const reachable = { ...device, hasLocalResolver: device.hasLocalResolver && nsmode === "host" };
     if (file === undefined || !isStaleCopy(file, Date.parse(State.StartedAt), reachable)) return [];
     return [{ script: COPY_SCRIPT, args: [headingFor(device)], file: own, settings: { netns: { nsmode } } }];
@@ -98,7 +99,8 @@ export function nameServerEdits(container: Inspected, machineRoot: string): File
   return [...new Set([own, network.resolvConf])].flatMap((path) => {
     const file = readResolvConf(machineRoot + path);
     if (file === undefined || !isStaleBehindPasta(file, device)) return [];
-    // For the shared file, this folder also holds the process ID of aardvark-dns.
+    // Give the script the folder two levels up. For the `resolv.conf` that bridge networks share, that folder also
+    // holds the PID file of Podman's name server, aardvark-dns, which the script must signal.
     const folder = join(path, "../..");
     const settings = { netns: { nsmode: "path", value: network.namespace }, pidns: { nsmode: "host" } };
     return { script: PASTA_SCRIPT, args: [textBehindPasta(device), path.slice(folder.length)], file: folder, settings };
@@ -106,8 +108,8 @@ export function nameServerEdits(container: Inspected, machineRoot: string): File
 }
 
 /**
- * The edit that gives a running container a default route if it has none. The edit leaves a mark among Podman's runtime
- * files, so that each namespace is visited once, however often the agent restarts.
+ * Returns a script to run that adds a default route to a running container that has none. The script leaves a marker
+ * file among Podman's runtime files, so that it runs once per network namespace, even across agent restarts.
  */
 export function routeEdits(container: Inspected, machineRoot: string): FileEdit[] {
   const { CapAdd, NetworkMode } = container.HostConfig;

@@ -86,7 +86,7 @@ export class PodmanNetworking implements Networking {
     const label = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
     const query = { filters: JSON.stringify({ label }) };
     const request = { what: "remove unused networks", method: "POST", path: "/libpod/networks/prune", query } as const;
-    // Podman 3.0 lacks this request.
+    // 404 and 405 are accepted because Podman 3.0 does not have this endpoint.
     await this.#api.expect(request, [200, 404, 405]);
   }
 
@@ -96,12 +96,12 @@ export class PodmanNetworking implements Networking {
   }
 
   /**
-   * Lets every user of a container listen on any port of the container's own network. The setting is not a part of the
-   * container's digest, so no existing container is replaced for it.
+   * Lets every user of a container listen on any port of the container's own network. This sysctl is not part of the
+   * hash by which the agent detects changed containers, so no existing container is recreated to add it.
    */
   async withLowPorts(spec: ContainerSpec, { KernelVersion = "" }: PodmanVersions): Promise<ContainerSpec> {
     if (spec.networkMode === "host") return spec;
-    // An earlier kernel lacks the setting.
+    // Kernels before 4.11 lack the sysctl `ip_unprivileged_port_start`.
     if (isBefore(KernelVersion, 4, 11)) return spec;
     this.#canOpenLowPorts ??= await this.#tryLowPorts(spec.image);
     return this.#canOpenLowPorts === false ? spec : { ...spec, sysctls: { ...LOW_PORTS, ...spec.sysctls } };
@@ -141,7 +141,7 @@ export class PodmanNetworking implements Networking {
     const { extraHosts = [], image, network, sysctls } = given;
     const needsGateway = extraHosts.some(({ address }) => address === HOST_GATEWAY);
     let spec = given;
-    // Before Linux 5.10, a rootless container may lack these settings, and would not start.
+    // Before Linux 5.10, the `QUICK_ARP` sysctls may not exist in a rootless container, which would then not start.
     if (network !== undefined && isBefore(Version, 5, 0) && !isBefore(KernelVersion, 5, 10)) {
       spec = { ...spec, sysctls: { ...QUICK_ARP, ...sysctls } };
     }
@@ -172,7 +172,8 @@ export class PodmanNetworking implements Networking {
     const body = {
       name: PROBE,
       image: engineReference(image),
-      // The runtime insists on a program that exists, and the image may have none. This one is the runtime itself.
+      // The OCI runtime requires an entrypoint that exists, but the image may contain no program. `/proc/self/exe`
+      // always exists: it is the runtime's own binary.
       entrypoint: ["/proc/self/exe"],
       image_volume_mode: "ignore",
       ...settings,
@@ -215,7 +216,8 @@ export class PodmanNetworking implements Networking {
     if (!own) return false;
     const paths = HostConfig.NetworkMode === "bridge" ? [own, join(own, SHARED_RESOLV_CONF)] : [own];
     const files = paths.flatMap((path) => readResolvConf(this.#machineRoot + path) ?? []);
-    // pasta serves no IPv4 if it started while the device had only IPv6. The device's own network has no such fault.
+    // A container on the host network that has only IPv6 name servers needs no restart. Other containers do, because
+    // Podman's network helper, pasta, forwards no IPv4 if it started while the device had only IPv6.
     const isServedByIpv6 = ({ servers, text }: ResolvConf) =>
       HostConfig.NetworkMode === "host" && servers.length === 0 && /^nameserver\s/m.test(text);
     return files.some((file) => predatesNameServers(file, device) && !isServedByIpv6(file));

@@ -20,15 +20,18 @@ export interface ResolvConf {
   readonly writtenMs: number;
 }
 
-/** The device's file, with only the servers that Podman hands to every container: those that are not on loopback. */
+/**
+ * The device's `resolv.conf`, with only the name servers that Podman hands to every container: those that are not on
+ * loopback.
+ */
 export interface DeviceResolvConf extends ResolvConf {
   /** Whether the device first asks a resolver of its own, such as systemd-resolved, which follows changes by itself. */
   readonly hasLocalResolver: boolean;
 }
 
 /**
- * Reads a file, or returns undefined if it is unreadable. Every pass calls this, so it reads synchronously: each
- * asynchronous call would wake two threads of the runtime.
+ * Reads a `resolv.conf`, or returns undefined if it is unreadable. Every pass of the workload loop calls this, so it
+ * reads synchronously: each asynchronous call would wake two threads of the runtime.
  */
 export function readResolvConf(path: string): ResolvConf | undefined {
   try {
@@ -64,16 +67,18 @@ export function predatesNameServers({ servers, text, writtenMs }: ResolvConf, de
   return isOlder && (servers.length === 0 || servers.includes(FALLBACK_NAME_SERVER));
 }
 
-/** Whether a container behind pasta asks other name servers than the device. */
+/** Whether the name servers are out of date in a container that is connected by pasta, Podman 5's network helper. */
 export function isStaleBehindPasta(file: ResolvConf, device: DeviceResolvConf): boolean {
-  // A file without the forwarder names the server of a bridge network or of slirp4netns, or is somebody's own choice.
+  // The servers were copied from the device only if pasta's DNS forwarding address comes first. Otherwise they belong
+  // to a bridge network or to slirp4netns, or were set on purpose, and are not compared with the device's.
   const [first, ...copied] = file.servers;
   return isStale(file, first === PASTA_FORWARDER ? copied : undefined, device);
 }
 
 /** Whether a container with a plain copy of the device's file asks other name servers than the device. */
 export function isStaleCopy(file: ResolvConf, startedMs: number, device: DeviceResolvConf): boolean {
-  // A file that has changed since the start is the choice of the container's program, such as a VPN client.
+  // If the container's program, such as a VPN client, has changed the file since the container started, its name
+  // servers are intentional, and are not compared with the device's.
   return isStale(file, Math.floor(file.writtenMs) <= startedMs ? file.servers : undefined, device);
 }
 

@@ -40,8 +40,8 @@ export function carrierOf(
     architecture,
     os: "linux",
     rootfs: { type: "layers", diff_ids: diffIds },
-    // The carrier has its own history. Otherwise Podman would treat it as the real image's parent, and refuse to remove
-    // it.
+    // This temporary image gets a history that differs from the real image's. Otherwise Podman would take it for the
+    // real image's parent, and refuse to remove it.
     history: layers.map(() => ({ comment: `Holds the layers of ${image} during its pull` })),
   });
   const id = sha256Hex(config);
@@ -49,7 +49,10 @@ export function carrierOf(
   return { id, config, manifest: { mediaType, config: descriptor, layers } };
 }
 
-/** A carrier of layers that Podman has already. Podman finds them by their diff IDs, and asks for none. */
+/**
+ * Builds a temporary image (a carrier) from layers that are already in Podman's storage. Podman recognizes them by
+ * their uncompressed digests, so pulling this image downloads no layer.
+ */
 export function carrierOfStored(stored: readonly StoredLayer[]): Carrier {
   const mediaType = "application/vnd.oci.image.layer.v1.tar";
   const layers = stored.map(({ diffId, sizeBytes }) => ({ mediaType, digest: diffId, size: sizeBytes }));
@@ -69,7 +72,10 @@ export interface LayerFiles {
 
 export const NO_FILES: LayerFiles = { paths: new Map(), areGivenAway: false };
 
-/** Serves one carrier, for one pull. */
+/**
+ * A registry on the loopback interface, from which Podman pulls one temporary image (a carrier) that holds the layers
+ * downloaded by the agent.
+ */
 export class CarrierRegistry implements AsyncDisposable {
   readonly #carrier: Carrier;
   readonly #files: LayerFiles;
@@ -110,7 +116,7 @@ export class CarrierRegistry implements AsyncDisposable {
     const file = layer && await this.#open(layer);
     if (file !== undefined) return new Response(file.readable, { headers: { "content-length": `${layer?.size}` } });
     if (layer !== undefined) this.#refused.add(layer.digest);
-    // Podman would retry, with pauses, after most other codes.
+    // `NAME_UNKNOWN` makes Podman give up at once. After most other error codes it would pause and retry.
     return Response.json({ errors: [{ code: "NAME_UNKNOWN", message: "not downloaded yet" }] }, { status: 404 });
   }
 

@@ -1,6 +1,7 @@
 /**
  * One try to get the layers of an image into Podman's storage: it finds the manifest, downloads the layers that Podman
- * lacks, and hands them over in a carrier. The next try continues from the pull's record and files.
+ * lacks, and hands them over in a temporary image, called a carrier. The next try continues from the pull's record and
+ * files.
  *
  * @module
  */
@@ -27,7 +28,7 @@ const IMAGE_CONFIG_MAX_BYTES = 4 * 1_024 * 1_024;
 
 /** What a pull needs of the engine. */
 export interface LayerStorage extends LeftoverStorage {
-  /** Where this process sees the root of Podman's machine. */
+  /** A prefix for the host paths that Podman reports. It is empty except in tests. */
   readonly machineRoot: string;
   /** Whether Podman has an image, and no power failure has damaged it. */
   isIntact(id: string, signal: AbortSignal): Promise<boolean>;
@@ -63,8 +64,9 @@ export class CarrierPull {
     const discard = (matches: (record: PullRecord) => boolean) => this.#leftovers.discard(matches, onPulled);
     const { found, stored } = await this.#find();
     this.isAnswered = true;
-    // An earlier try already unpacked the carrier, and Podman's own pull then failed, perhaps on a limit or a
-    // signature. The carrier is not offered again, because each offer would add to its history.
+    // Nothing is left to do if an earlier try got all layers into Podman, and only the pull of the real image failed,
+    // perhaps on a rate limit or a signature. Pulling the temporary carrier image again would only lengthen the history
+    // that Podman keeps for it.
     if (stored.isUnpacked && await this.#storage.isIntact(stored.id, signal)) return;
     const diffIds = await this.#diffIdsOf(found);
     const carrier = carrierOf(image, found.manifest, diffIds, architecture);
@@ -78,14 +80,14 @@ export class CarrierPull {
     if (isUnpacked) return;
     const isSuperseded = (other: PullRecord) =>
       other.id !== record.id && (other.image === image || !isWanted(other.image));
-    // A superseded pull that is already unpacked stays for now, because its carrier may hold layers that this pull
-    // needs.
+    // Discard obsolete pulls, but for now keep those whose layers Podman has unpacked: this pull may reuse the layers.
     await discard((other) => isSuperseded(other) && !other.isUnpacked);
     try {
       await this.#fill(found, carrier, record, false);
     } catch (error) {
-      // Only the check before a download knows how much is missing. Otherwise Podman has run out of space while it
-      // unpacked, and the layers may still fit without the agent's copy of them.
+      // `missingBytes` is set only if the check before the download found too little space, and then we give up.
+      // Otherwise the disk filled up while Podman unpacked. Free some space and retry, this time deleting each
+      // downloaded file as Podman reads it.
       if (!(error instanceof DiskFullError) || error.missingBytes > 0) throw error;
       await discard((other) => other.image !== image && isSuperseded(other));
       await this.#pull.makeRoom?.();
@@ -108,7 +110,8 @@ export class CarrierPull {
       try {
         return { found: await new ImageSearch(pull, stored.manifest).find(), stored };
       } catch (error) {
-        // Any other failure may mean that the tag has moved, and that the registry has deleted the stored image.
+        // After a permanent failure, go on to fetch the manifest again: the tag may now point to another image, and the
+        // registry may have deleted the old one.
         if (!isFleetError(error) || isRetryable(error)) throw error;
       }
     }
@@ -118,8 +121,8 @@ export class CarrierPull {
   }
 
   /**
-   * Saves a pull record with the manifest. The record has a provisional ID, because the carrier's ID depends on the
-   * image's configuration, which is not downloaded yet.
+   * Saves a pull record with the manifest. The record has a provisional ID, because its final ID is that of the
+   * temporary carrier image, which depends on the real image's configuration, which is not downloaded yet.
    */
   async #store(manifest: ImageManifest): Promise<PullRecord> {
     const { folder, generation, image } = this.#pull;
@@ -142,8 +145,8 @@ export class CarrierPull {
   }
 
   /**
-   * Gets the carrier into Podman. The carrier is first offered without layer files, so that Podman's requests show
-   * which layers must be downloaded.
+   * Gets the layers into Podman's storage by having Podman pull a temporary image (the carrier) from the agent. The
+   * first pull is served without layer files, so that Podman's requests show which layers must be downloaded.
    */
   async #fill(found: FoundImage, carrier: Carrier, record: PullRecord, areGivenAway: boolean): Promise<void> {
     const { image, signal } = this.#pull;
@@ -155,14 +158,15 @@ export class CarrierPull {
         (watcher) => this.#offer({ ...watcher, image, signal }, carrier, files),
       );
       if (lacking.length === 0) {
-        // A power failure during an earlier offer leaves truncated files. Removing the carrier also removes those
-        // layers.
+        // Podman has all layers, but a power cut during an earlier try may have truncated their files. If so, remove
+        // the temporary carrier image, which removes its layers too, and start over once.
         if (!mayRepair || await this.#storage.isIntact(carrier.id, signal)) return;
         mayRepair = false;
         await this.#storage.removeImage(carrier.id);
         continue;
       }
-      // A second round of downloads is rare. It follows a repair, or the removal of an image during the first round.
+      // Give up if Podman asks only for layers that were already downloaded. In rare cases it asks for additional ones,
+      // because damaged layers were removed above, or an image that shared them was removed during the download.
       if (lacking.every(({ digest }) => needed.has(digest))) throw new LeftToPodman("a downloaded layer has gone");
       for (const layer of lacking) needed.set(layer.digest, layer);
       files = { paths: await this.#download(found, [...needed.values()]), areGivenAway };
@@ -170,7 +174,7 @@ export class CarrierPull {
   }
 
   /**
-   * Has Podman pull the carrier.
+   * Has Podman pull the temporary carrier image from a registry that the agent runs on the loopback interface.
    *
    * @returns the layers that Podman needs besides `files`; none once Podman has the carrier
    */
@@ -185,7 +189,8 @@ export class CarrierPull {
       if (registry.lacking.length > 0) return registry.lacking;
       throw new LeftToPodman(`Podman takes no layers from the agent: ${error.message}`);
     }
-    // Each offer gives the carrier another name, and Podman does not remove an image that has several names.
+    // Untag the temporary image: each pull adds a random name to it, and Podman refuses to remove an image that has
+    // several names.
     const what = `pull ${image}`;
     await api.expect({ what, method: "POST", path: `/libpod/images/${carrier.id}/untag` }, [201], signal);
     return [];

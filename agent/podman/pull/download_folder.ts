@@ -31,7 +31,10 @@ import { Sha256Stream } from "../../../lib/durable/sha256_stream.ts";
 import { storedManifest } from "../../../lib/oci/image_manifest.ts";
 import { anyString } from "../api/podman_answers.ts";
 
-/** The pieces in which a blob is written and read, in bytes. The allocator would keep larger buffers after the pull. */
+/**
+ * The buffer size for writing and reading a blob, in bytes. It is small because the allocator would not return larger
+ * buffers to the system after the pull.
+ */
 export const BLOB_CHUNK_BYTES = 64 * 1_024;
 /** A growing blob is synced after this many bytes, so that a fast link loses little to a power failure. */
 const BLOB_SYNC_BYTES = 1_024 * 1_024;
@@ -41,7 +44,7 @@ const BLOB_SYNC_MS = 10_000;
 const pullRecord = object({
   image: anyString,
   digests: list(anyString, OCI_LAYERS_MAX + 1),
-  /** Whether Podman has unpacked all the image's layers, as part of the carrier image. */
+  /** Whether Podman has unpacked all the image's layers into its storage. */
   isUnpacked: flag,
   /** The manifest that the image's tag pointed to. It is cached because registries count each read as a pull. */
   manifest: optional(storedManifest),
@@ -51,12 +54,15 @@ const pullRecord = object({
   layers: optional(list(anyString, OCI_LAYERS_MAX)),
   /** How many of this pull's requests to Podman may still be running, because the agent has not seen them end. */
   openRequests: optional(integer(0)),
-  /** The image ID that the reference had before the pull. Set only when Podman pulls the real image, not a carrier. */
+  /**
+   * The image ID that the reference had before the pull. Set only when Podman pulls the real image, not the temporary
+   * image that delivers its layers.
+   */
   formerId: optional(nullable(anyString)),
   /** When the pull was discarded, in ms since the epoch. */
   discardedAtMs: optional(integer(0)),
 });
-/** An unfinished pull. If it has a carrier image, its ID is the carrier's. */
+/** The record of an unfinished pull. If a temporary image (a carrier) delivers its layers, `id` is that image's ID. */
 export type PullRecord = Decoded<typeof pullRecord> & { readonly id: string };
 
 function hexOf(digest: string): string {

@@ -35,7 +35,10 @@ import type { RegistryLimits } from "../registry/registry_limits.ts";
  * doubling.
  */
 const BLOB_IDLE_MAX_MS = 5 * 60_000;
-/** How long a blob waits for a busy registry, as a multiple of the longest pause between two tries: a minute. */
+/**
+ * How long a blob's download keeps retrying a busy registry, as a multiple of the longest pause between two tries. By
+ * default this comes to a minute.
+ */
 const BUSY_PAUSES_MAX = 4;
 /** How many bytes may be downloaded twice before the agent concludes that the download cannot be resumed. */
 const BLOB_REPEATED_MAX_BYTES = 256 * 1_024;
@@ -246,7 +249,8 @@ async function* downloadRemainder(
   using run = openRun({ ...context, signal: AbortSignal.any([context.signal, idle.signal]) }, found);
   const session = openSession(context, run, found);
   let receivedAtMs = context.clock.monotonicMs();
-  // Only the transfer reports its bytes. The session's tokens are neither progress nor a repeated part of the blob.
+  // This is called only for bytes of the blob. Responses with authentication tokens must count neither as progress nor
+  // as bytes downloaded twice.
   const onReceived = (sizeBytes: number) => {
     repeatedBytes += sizeBytes;
     receivedAtMs = context.clock.monotonicMs();
@@ -257,7 +261,8 @@ async function* downloadRemainder(
     run: {
       ...run,
       onReceived,
-      // A busy registry is retried until this time. A longer wait ends the try, so that other images can be pulled.
+      // A busy registry is retried until this time. After that the pull fails for now, so that other images can be
+      // pulled.
       get endsAtMs() {
         return receivedAtMs + BUSY_PAUSES_MAX * run.resumeMaxMs;
       },
@@ -268,7 +273,8 @@ async function* downloadRemainder(
     progressMinBytes: 1,
     isWhole: () => downloadedBytes === size,
     send(headers, connection) {
-      // A registry that ignores ranges sends everything again after each break.
+      // Give up once too many bytes have arrived twice. A registry that ignores `Range` headers resends the blob from
+      // its start after every interruption.
       if (isLost()) throw fetchError(subject, "E_FETCH_RANGE", "the registry cannot resume a download", "environment");
       return session.openBlob(digest, headers, connection);
     },

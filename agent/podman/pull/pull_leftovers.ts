@@ -5,9 +5,9 @@
  * listing shows them and no prune removes them. Podman 4.3 cannot remove a layer by itself, and the `system check` of
  * later versions would also remove the layers of other people's pulls.
  *
- * So the agent records the digests of the layers before Podman gets a request. To remove unused layers, it offers a
- * carrier of them, and removes that. Podman decides which layers go with the carrier, so a mistake cannot damage an
- * image.
+ * So the agent records the digests of the layers before Podman gets a request. To remove unused layers, it has Podman
+ * pull a temporary image made of them (a carrier), and removes that image. Podman decides which layers are deleted with
+ * the carrier, so a mistake cannot damage an image.
  *
  * A signature policy that rejects images by default rejects the carrier too, so the agent then cannot remove the layers
  * of a failed pull.
@@ -90,7 +90,10 @@ export class PullLeftovers {
     }
   }
 
-  /** Runs a request by which Podman pulls the carrier of a saved record. */
+  /**
+   * Runs a request by which Podman pulls the temporary image that delivers a pull's layers. The record on disk counts
+   * the request as open until Podman ends it.
+   */
   async whileOffering<T>(record: PullRecord, request: (watcher: PullWatcher) => Promise<T>): Promise<T> {
     const { openRequests = 0 } = record;
     await this.#trySave({ ...record, openRequests: openRequests + 1 });
@@ -115,7 +118,7 @@ export class PullLeftovers {
       const { layers = [] } = record;
       if (layers.includes(digest)) return;
       const extended = record = { ...record, layers: [...layers, digest].slice(-OCI_LAYERS_MAX) };
-      // Podman names many layers at once, and only the latest list needs saving.
+      // Podman reports many layers in quick succession, so skip a queued save if a newer record has replaced this one.
       saved = saved.then(() => extended === record ? this.#trySave(extended) : undefined);
     };
     try {
@@ -138,7 +141,8 @@ export class PullLeftovers {
       ...blankRecord(id, image),
       layers: [...known].slice(-OCI_LAYERS_MAX),
       openRequests: openRequests + 1,
-      // While an earlier request is open, the earlier ID is kept: an image that has appeared since is the agent's own.
+      // Note the image's ID before the pull, to tell later whether the agent added the image. If an earlier request may
+      // still be running, keep the ID noted then, because that request may have added the image since.
       formerId: openRequests > 0 ? formerId : await this.#storage.lookUp(image),
     };
     await this.#trySave(record);
@@ -172,8 +176,8 @@ export class PullLeftovers {
   }
 
   /**
-   * Removes the downloads, carriers and layers of the pulls that match, and whatever Podman has added since to those
-   * that were discarded earlier.
+   * Removes the downloaded files, temporary images and layers of the matching pulls. Also cleans up again after pulls
+   * that were discarded earlier, because Podman may have continued them.
    *
    * @returns the pulls that match
    */
@@ -182,10 +186,11 @@ export class PullLeftovers {
     const kept = records.filter((record) => record.discardedAtMs === undefined && !matches(record));
     const ended = records.filter((record) => !kept.includes(record));
     const matching = ended.filter(({ discardedAtMs }) => discardedAtMs === undefined);
-    // The files go first, because Podman needs a little space even to remove something.
+    // Delete the downloaded files first, because Podman needs a little free space even to remove something.
     await this.#folder.keepOnly(records, kept);
     if (ended.length === 0) return [];
-    // Podman answers only after it has finished the layer that it is unpacking.
+    // Remove the pulls' temporary images first. Podman answers only after it has finished any layer that it is still
+    // unpacking, so the search for unused layers below finds that layer too.
     for (const { id } of matching) await this.#removeCarrier(id);
     let isClean = await this.#removeStrayLayers(ended, kept);
     for (const record of ended) {
@@ -221,8 +226,8 @@ export class PullLeftovers {
   }
 
   /**
-   * Removes a carrier, untagging it if necessary. Each abandoned pull gives the carrier another name, and Podman does
-   * not remove an image with several names.
+   * Removes a carrier (the temporary image that delivers a pull's layers), untagging it if necessary. Each abandoned
+   * pull gives the carrier another name, and Podman does not remove an image with several names.
    */
   async #removeCarrier(id: string): Promise<boolean> {
     if (await this.#storage.removeImage(id)) return true;
@@ -247,8 +252,8 @@ export class PullLeftovers {
   }
 
   /**
-   * Removes a stack of layers by creating a carrier for them and removing the carrier. Podman removes layers only
-   * together with an image, and spares those that something else uses.
+   * Removes a stack of layers by creating a temporary image from them and removing that image. Podman removes layers
+   * only together with an image, and spares those that something else uses.
    */
   async #removeStack(layers: readonly StoredLayer[]): Promise<boolean> {
     const carrier = carrierOfStored(layers);

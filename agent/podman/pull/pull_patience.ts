@@ -21,8 +21,8 @@ export function isManifestStale(
   generation: number | undefined,
   idleMs: number,
 ): boolean {
-  // Only Podman's own pull remains, and Podman reads the tag itself. Under a rate limit, the agent must not use up the
-  // next allowed pull.
+  // Once the layers are unpacked, only Podman's final pull remains, which fetches the manifest itself. If the agent
+  // fetched it too, that could use up the one pull that the registry's rate limit still allows.
   if (record.isUnpacked) return false;
   return record.generation !== generation || idleMs >= PULL_DOUBT_MS;
 }
@@ -33,7 +33,7 @@ interface Interruption {
   readonly isReached: boolean;
   /** Whether part of a layer has arrived, which Podman would download again. */
   readonly hasLayerBytes: boolean;
-  /** How often in a row the registry has just answered, and has then failed to send a blob. */
+  /** The number of consecutive tries in which the registry answered, but the download of a blob then failed. */
   readonly answeredTries: number;
   /** Time since the first interruption without progress, or since Podman's last try, in ms. */
   readonly outageMs: number;
@@ -45,9 +45,10 @@ export function afterInterruption(facts: Interruption): "try-again" | "ask-podma
   const { answeredTries, hasLayerBytes, isReached, outageMs, podmanTries } = facts;
   if (!isReached || outageMs >= PULL_DOUBT_MS) return "ask-podman";
   if (hasLayerBytes || answeredTries === 0) return "report";
-  // Blobs often come from another host, which perhaps only Podman can reach or trusts. A firewall may also block that
-  // host for both, and then each of Podman's tries costs several pulls.
+  // The registry answers, but no layer arrives. Layers often come from another host, which perhaps only Podman can
+  // reach or trusts, so Podman should try. Back off between its tries, because a firewall may block Podman too, and
+  // each try counts as several pulls against the registry's rate limit.
   if (podmanTries > 0 && outageMs < PODMAN_RETRY_MIN_MS * 4 ** (podmanTries - 1)) return "report";
-  // The link may have failed just after the registry's answer, and a second try shows that.
+  // The agent retries once before asking Podman, because the link may simply have failed after the registry answered.
   return answeredTries === 1 ? "try-again" : "ask-podman";
 }

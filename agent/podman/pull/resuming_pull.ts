@@ -3,9 +3,9 @@
  * cannot do. Podman's pull runs afterwards, and still decides what the image is and whether it may run
  * (docs/design/downloads.md#image-pulls).
  *
- * The download runs in the agent's own process. A child process would return its retryState when it ends, but the agent
- * would need the permission to start the runtime, which amounts to all permissions. A worker thread leaves more retryState
- * behind than it saves.
+ * The download runs in the agent's own process. A child process would release its memory when it ends, but the agent
+ * would need the permission to start the runtime, which amounts to all permissions. A worker thread leaves more memory
+ * allocated than it saves.
  *
  * Some faults of Podman and of registries remain:
  *
@@ -13,9 +13,9 @@
  *   some minutes after the agent has hung up.
  * - Podman takes an image's configuration from the first source that delivers the manifest, and its API cannot skip a
  *   mirror. So a mirror that serves only manifests blocks the pull, even if the agent got the layers from the registry.
- * - If Distribution, as a mirror, loses its source in the middle of a layer, it appends its error text to the body.
- *   Only the digest shows that, so the layer starts over. Dropping the last bytes after every break would keep the
- *   worst links from advancing.
+ * - If a mirror that runs the Distribution registry loses its upstream in the middle of a layer, it appends its error
+ *   text to the body. Only the digest shows that, so the layer starts over. Dropping the last bytes after every break
+ *   would keep the worst links from advancing.
  *
  * @module
  */
@@ -49,7 +49,8 @@ import { RegistryLimits } from "../registry/registry_limits.ts";
 import { engineReference } from "../containers/spec_generator.ts";
 
 /**
- * Timeout for reading Podman's settings, in ms. Podman also searches the installed packages, which is slow on a card.
+ * Timeout for reading Podman's settings, in ms. It is long because the same request makes Podman search the installed
+ * packages, which is slow on an SD card.
  */
 const PODMAN_SETTINGS_TIMEOUT_MS = 5 * 60_000;
 
@@ -117,7 +118,8 @@ export class ResumingPull {
     try {
       return await this.#pull(request);
     } catch (error) {
-      // Unwanted pulls were kept for the layers that they may share with this one, but now their disk space is needed.
+      // If the disk is full, discard the unfinished pulls of images that are no longer wanted, and retry. They were
+      // kept only because they might share layers with this image.
       const isInTheWay = (other: PullRecord) => other.image !== image && !isWanted(other.image);
       if (!(error instanceof DiskFullError) || !await this.discard(isInTheWay, onPulled)) throw error;
       return await this.#pull(request);
@@ -179,7 +181,8 @@ export class ResumingPull {
   async #confirm(request: Request): Promise<string> {
     const confirm = () =>
       this.#askPodman(request, (pull) => confirmPull(this.#storage.api, pull, this.#settings.clock));
-    // If Podman has begun a download, the tag has moved meanwhile, or Podman chooses another image than the agent did.
+    // If Podman still has to download a layer, the agent's cached manifest is wrong and must be dropped: the tag now
+    // points to another image, or Podman selects a different image than the agent did.
     const forgetManifest = () => this.#folder.forgetManifest(request.image).catch(() => {});
     let id = await confirm().catch(async (error) => {
       if (error instanceof LostDownloadError) await forgetManifest();
@@ -187,7 +190,7 @@ export class ResumingPull {
     });
     if (id !== undefined) return id;
     await forgetManifest();
-    // The same could happen on every try, so Podman downloads the image itself.
+    // The agent might download the wrong layers again on every try, so let Podman download the image itself.
     await this.#leaveToPodman(request, "Podman needs other layers than it has got");
     id = await confirm();
     if (id === undefined) throw pullFailure(request.image, "Podman still lacks a layer after its download", true);
@@ -284,7 +287,7 @@ export class ResumingPull {
     try {
       return await this.#storage.api.get(request, pullSettings, signal);
     } catch (error) {
-      // The request also probes the host, and can fail for unrelated reasons.
+      // `/libpod/info` also examines the host, and can fail although pulls work. So let Podman do the download.
       ignoreRefusal(error);
       throw new LeftToPodman("Podman reports no settings");
     }

@@ -68,7 +68,8 @@ export async function userLogin(
     if (text === undefined) continue;
     let login: RegistryLogin | undefined;
     for (const name of namespacesOf(source)) login ??= loginOf(text, name, path);
-    // Podman prefers the helper. Without its login, the agent would wait out a limit that does not apply to Podman.
+    // Podman would get its login from the credential helper, which the agent does not run. Throw, so that Podman does
+    // the download: without that login, the agent could hit a rate limit that does not apply to Podman.
     if (JSON.parse(text)?.credHelpers?.[source.registry] !== undefined) {
       throw unusableFileError(path, `its login for ${source.registry} is stored in a credential helper`);
     }

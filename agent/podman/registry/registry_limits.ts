@@ -22,7 +22,7 @@ export const LIMIT_WAIT_MAX_MS = 30 * 60_000;
 
 interface Wait {
   readonly endsAtMs: number;
-  /** How many refusals have come before this one without a long break. */
+  /** The number of rate-limit refusals before this one. The count restarts after a long time without a refusal. */
   readonly earlier: number;
   /** The wait that the registry asked for in `Retry-After`, in ms. */
   readonly askedMs: number | undefined;

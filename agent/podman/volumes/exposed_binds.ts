@@ -14,7 +14,7 @@ async function resolveSymlinks(path: string): Promise<string> {
   try {
     return await Deno.realPath(path);
   } catch {
-    // Podman rejects a path that does not exist.
+    // It is safe to leave a missing path unresolved, because Podman refuses to mount it.
     return path;
   }
 }

@@ -47,7 +47,7 @@ export class FormerOwners {
     }
   }
 
-  /** Restores the owners that these edits have replaced. Starts no editor container if they have replaced none. */
+  /** Restores the owners that these edits have replaced. If they replaced none, no helper container is started. */
   async restore(what: string, edits: readonly VolumeEdit[], folders: DataFolders): Promise<void> {
     for (const [name, folder] of folders) {
       const isNoted = (edit: VolumeEdit) => existsSync(this.#machineRoot + posix.join(folder, "..", noteOf(edit)));
@@ -56,8 +56,9 @@ export class FormerOwners {
   }
 
   /**
-   * Runs a step once for each edit. The editor mounts the folder and not the volume, because Podman 4 copies an image's
-   * files into a volume only for the first container that mounts it.
+   * Runs the shell code `step` once for each edit, in a helper container. That container bind-mounts the volume's
+   * folder instead of mounting it as a volume, because Podman 4 copies an image's files into a volume only for the
+   * first container that mounts it.
    */
   async #run(what: string, step: string, folder: string, edits: readonly VolumeEdit[]): Promise<void> {
     if (edits.length === 0) return;

@@ -86,9 +86,9 @@ export function editsBeforeRemoval(leaving: MountingContainer, others: readonly 
 }
 
 /**
- * Removes the mount points of stopped containers that a new one must not see. A change keeps some old containers until
- * the new containers have passed their trial. If an old container starts again, the runtime creates its mount points
- * again.
+ * Returns the edits that remove the mount points (empty files and folders) that stopped containers have left in a new
+ * container's volumes. Such containers exist because an update keeps some old containers until the new ones have proved
+ * to work. If an old container starts again, the runtime recreates its mount points.
  */
 export function editsBeforeFirstStart(starting: MountingContainer, others: readonly MountingContainer[]): VolumeEdit[] {
   const names = new Set(starting.volumes.values());

@@ -73,13 +73,14 @@ export class PodmanVolumes {
     if (edits.length === 0) return;
     const setting = `set the owner of the volumes of ${id.slice(0, 12)}`;
     if (!container.hasRun && container.isIdle) await this.#formerOwners.note(setting, edits, container.folders);
-    // `init` creates the mount points, and gives a new volume the owner that it has in the image.
+    // Run `init` before changing owners: it creates the mount points, and resets a new volume's owner to the one in the
+    // image.
     if (container.isIdle) {
       await this.#api.expect({ what, method: "POST", path: `${containerPath(id)}/init` }, [204, 304]);
     }
     const edit = this.#edit(setting, edits);
     // If the container has run before, its first start has already set the owner. A failure is then ignored, so that a
-    // disk that is too full for the editor does not keep the container down.
+    // disk that is too full for the helper container that runs `chown` does not keep the application down.
     await (container.hasRun ? edit.catch(ignoreRefusal) : edit);
   }
 

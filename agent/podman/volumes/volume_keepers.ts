@@ -16,7 +16,12 @@ import { containerPath, type PodmanApi } from "../api/podman_api.ts";
 
 const KEEPER_PREFIX = "fleet-volume-keeper-";
 
-/** Gives a volume a keeper, unless it has one. @returns whether a keeper was created */
+/**
+ * Creates a keeper for a volume, unless it has one. A keeper is a container that never runs, and only references the
+ * volume so that Podman does not delete it.
+ *
+ * @returns whether a keeper was created
+ */
 export async function keepVolume(api: PodmanApi, volume: string): Promise<boolean> {
   const what = `protect the volume ${volume.slice(0, 12)}`;
   const users = await containersWith(api, what, volume);
@@ -24,7 +29,7 @@ export async function keepVolume(api: PodmanApi, volume: string): Promise<boolea
   const body = {
     // The name is random, because a creation that a power cut interrupts can leave its name taken.
     name: KEEPER_PREFIX + crypto.randomUUID().slice(0, 8),
-    // Podman asks only that the root exists.
+    // This container never runs, so any existing path will do as its root file system.
     rootfs: "/dev/null",
     command: ["none"],
     httpproxy: false,
@@ -36,7 +41,12 @@ export async function keepVolume(api: PodmanApi, volume: string): Promise<boolea
   return true;
 }
 
-/** Deletes a volume together with its keeper, unless another container has it. @returns whether it was deleted */
+/**
+ * Deletes a volume and the placeholder container (its keeper) that protects it, unless another container uses the
+ * volume.
+ *
+ * @returns whether the volume was deleted
+ */
 export async function deleteVolume(api: PodmanApi, volume: string): Promise<boolean> {
   const what = `remove the volume ${volume.slice(0, 12)}`;
   const users = await containersWith(api, what, volume);
