@@ -1,7 +1,7 @@
 import { assert, assertEquals } from "@std/assert";
 import type { UpgradePhase } from "../../contracts/releases/agent_upgrade.ts";
 import { BUCKETS } from "../../contracts/buckets.ts";
-import { holdDocument } from "../../operator/cache/device_documents.ts";
+import { decodeDeviceDocument } from "../../operator/cache/device_documents.ts";
 import { Interner } from "../../operator/runtime/documents.ts";
 import { bytesOf } from "../../testing/bytes.ts";
 import { sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
@@ -30,13 +30,13 @@ function entryOf(document: unknown, receivedAtMs: number) {
 
 function heartbeatAt(receivedAtMs: number, vitals: Record<string, unknown> = {}) {
   const beat = sampleHeartbeat("d1", { vitals: { freeBytes: {}, ...vitals } });
-  const held = holdDocument(BUCKETS.deviceHeartbeat, entryOf(beat, receivedAtMs), new Interner());
+  const held = decodeDeviceDocument(BUCKETS.deviceHeartbeat, entryOf(beat, receivedAtMs), new Interner());
   return { ...held.value, receivedAtMs };
 }
 
 function upgradeAt(receivedAtMs: number, phase: UpgradePhase) {
   const status = statusOf(attemptOf(1, { deviceId: "d1" }), phase);
-  const { value } = holdDocument(BUCKETS.upgradeStatus, entryOf(status, receivedAtMs), new Interner());
+  const { value } = decodeDeviceDocument(BUCKETS.upgradeStatus, entryOf(status, receivedAtMs), new Interner());
   assert(value);
   return { ...value, receivedAtMs };
 }

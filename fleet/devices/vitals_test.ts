@@ -2,7 +2,7 @@ import { assert, assertEquals } from "@std/assert";
 import { BUCKETS } from "../../contracts/buckets.ts";
 import type { DeviceInfo, Heartbeat } from "../../contracts/devices/device.ts";
 import { CLOCK_SKEW_MAX_MS, INSTALL_RESERVE_BYTES } from "../../contracts/core/limits.ts";
-import { type DeviceBucket, holdDocument } from "../../operator/cache/device_documents.ts";
+import { decodeDeviceDocument, type DeviceBucket } from "../../operator/cache/device_documents.ts";
 import { FleetCache } from "../../operator/cache/fleet_cache.ts";
 import { Interner } from "../../operator/runtime/documents.ts";
 import { ago, FLEET_NOW_MS, sampleDeviceStatus, sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
@@ -75,7 +75,7 @@ Deno.test("the cache counts new processes of one version, and forgets them after
   const put = (bucket: DeviceBucket, document: DeviceInfo | Heartbeat) => {
     const value = new TextEncoder().encode(JSON.stringify(document));
     const entry = { key: info.deviceId, value, revision: 1, receivedAtMs: 0, deleted: false };
-    cache.putDocument(bucket, entry.key, holdDocument(bucket, entry, new Interner()));
+    cache.putDocument(bucket, entry.key, decodeDeviceDocument(bucket, entry, new Interner()));
     return cache.device(entry.key)?.restarts ?? 0;
   };
   const start = (at: number, changes = {}) => put(BUCKETS.deviceInfo, { ...info, startedAt: ago(at), ...changes });

@@ -51,7 +51,7 @@ type Read<B extends DeviceBucket> = Pick<CachedDocument<B>, "beat"> & { readonly
 type Reader<B extends DeviceBucket> = (entry: BusEntry, deviceId: string, interner: Interner) => Read<B>;
 
 /** Decodes a document for the cache. A malformed one is cached as its problem. */
-export function holdDocument<B extends DeviceBucket>(
+export function decodeDeviceDocument<B extends DeviceBucket>(
   bucket: B,
   entry: BusEntry,
   interner: Interner,

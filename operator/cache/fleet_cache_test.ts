@@ -3,7 +3,7 @@ import { BUCKETS } from "../../contracts/buckets.ts";
 import { sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { digest } from "../../testing/samples/operator_samples.ts";
 import { Interner } from "../runtime/documents.ts";
-import { type DeviceBucket, holdDocument } from "./device_documents.ts";
+import { decodeDeviceDocument, type DeviceBucket } from "./device_documents.ts";
 import { FleetCache } from "./fleet_cache.ts";
 
 const A1 = "00000000-0000-4000-8000-000000000001";
@@ -11,7 +11,7 @@ const INTERNER = new Interner();
 
 function hold<B extends DeviceBucket>(bucket: B, document: unknown, key = "d1") {
   const value = new TextEncoder().encode(typeof document === "string" ? document : JSON.stringify(document));
-  return holdDocument(bucket, { key, value, revision: 7, receivedAtMs: 9, deleted: false }, INTERNER);
+  return decodeDeviceDocument(bucket, { key, value, revision: 7, receivedAtMs: 9, deleted: false }, INTERNER);
 }
 
 const INFO = {
@@ -127,7 +127,7 @@ Deno.test("a new address does not make an agent look as if it had just started",
       JSON.stringify({ ...INFO, inventory: { addresses: [address] }, ...changes }),
     );
     const entry = { key: "d1", value, revision: receivedAtMs, receivedAtMs, deleted: false };
-    cache.putDocument(BUCKETS.deviceInfo, "d1", holdDocument(BUCKETS.deviceInfo, entry, INTERNER));
+    cache.putDocument(BUCKETS.deviceInfo, "d1", decodeDeviceDocument(BUCKETS.deviceInfo, entry, INTERNER));
     const info = cache.device("d1")?.documents[BUCKETS.deviceInfo]?.value;
     return [info?.inventory?.addresses?.[0], info?.receivedAtMs];
   };

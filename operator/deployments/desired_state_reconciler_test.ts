@@ -19,7 +19,7 @@ import { deployment } from "../../testing/samples/operator_samples.ts";
 import { ScriptedDevice } from "../../testing/scripted/scripted_device.ts";
 import { scriptedGroups } from "../../testing/scripted/scripted_groups.ts";
 import { DeploymentCache } from "../cache/deployment_cache.ts";
-import { holdDocument } from "../cache/device_documents.ts";
+import { decodeDeviceDocument } from "../cache/device_documents.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";
 import { deviceSpecGroups, type GroupSource } from "../cache/group_source.ts";
 import { Interner } from "../runtime/documents.ts";
@@ -232,7 +232,7 @@ Deno.test("a device without a resource keeps its entries, unless it was seen del
   await new ScriptedDevice(world.bus, "d1").publishInfo();
   const info = await (await world.bus.bucket(BUCKETS.deviceInfo)).get("d1");
   if (info !== null) {
-    world.fleet.putDocument(BUCKETS.deviceInfo, "d1", holdDocument(BUCKETS.deviceInfo, info, new Interner()));
+    world.fleet.putDocument(BUCKETS.deviceInfo, "d1", decodeDeviceDocument(BUCKETS.deviceInfo, info, new Interner()));
   }
   await world.see("d1");
   assertEquals(await world.reconcile("d1"), null);

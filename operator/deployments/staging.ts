@@ -45,7 +45,7 @@ import { assignInWindow, type WindowAssignment } from "../../fleet/windows/entry
 import { recoverInWindow, standingInWindow, type WindowStanding } from "../../fleet/windows/waiting.ts";
 import { type DeploymentCache, deviceEntry, type KnownDeployment } from "../cache/deployment_cache.ts";
 import { readEntry, readReport } from "../cache/deployment_documents.ts";
-import { holdDocument } from "../cache/device_documents.ts";
+import { decodeDeviceDocument } from "../cache/device_documents.ts";
 import { isSameSpec } from "../cache/fleet_cache.ts";
 import { adjustTargetForClockStep } from "../rollout/after_step.ts";
 import { type RolloutContext, type RolloutKind, Rollouts } from "../rollout/rollouts.ts";
@@ -289,7 +289,7 @@ export class Staging {
       entry: desired === null ? undefined : deviceEntry(readEntry(desired, uid, interner).cached),
       report: report === null ? undefined : readReport(report, id, uid, interner).cached,
       heartbeatAtMs: heartbeat ? receivedByMs(heartbeat, fleet.clockStep) : undefined,
-      info: info === null ? undefined : holdDocument(BUCKETS.deviceInfo, info, interner).value,
+      info: info === null ? undefined : decodeDeviceDocument(BUCKETS.deviceInfo, info, interner).value,
     });
   }
 }

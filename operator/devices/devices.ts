@@ -32,7 +32,7 @@ import { soonest } from "../../lib/async.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { isSameWrite } from "../../lib/bus/position.ts";
 import type { Deletion } from "../../lib/informer.ts";
-import { affectsStatus, DEVICE_BUCKETS, type DeviceBucket, holdDocument } from "../cache/device_documents.ts";
+import { affectsStatus, decodeDeviceDocument, DEVICE_BUCKETS, type DeviceBucket } from "../cache/device_documents.ts";
 import type { DeviceRecord, ResourceChange } from "../cache/fleet_cache.ts";
 import { deviceSpecGroups } from "../cache/group_source.ts";
 import { deviceMatchesStore, readDevice } from "../cache/stored_device.ts";
@@ -191,7 +191,7 @@ export class Devices implements DeviceAccess {
     const record = fleet.device(id);
     const before = record?.documents[bucket] ?? null;
     if (before !== null && isSameWrite(before, entry)) return;
-    const document = holdDocument(bucket, entry, interner);
+    const document = decodeDeviceDocument(bucket, entry, interner);
     const upgradeBefore = record?.documents[BUCKETS.upgradeStatus]?.value;
     fleet.putDocument(bucket, id, document);
     if (bucket === BUCKETS.upgradeStatus) {

@@ -14,7 +14,7 @@ import { sampleHeartbeat } from "../../testing/fleetctl/memory_fleet.ts";
 import { release } from "../../testing/samples/operator_samples.ts";
 import { ScriptedDevice } from "../../testing/scripted/scripted_device.ts";
 import { scriptedGroups } from "../../testing/scripted/scripted_groups.ts";
-import { type DeviceBucket, holdDocument } from "../cache/device_documents.ts";
+import { decodeDeviceDocument, type DeviceBucket } from "../cache/device_documents.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";
 import { Releases } from "../releases/releases.ts";
 import { documentBytes, Interner } from "../runtime/documents.ts";
@@ -115,7 +115,7 @@ class World {
     if (device !== null) this.cache.putDevice(device);
     for (const name of buckets) {
       const entry = await (await this.bus.bucket(name)).get(id);
-      this.cache.putDocument(name, id, entry === null ? null : holdDocument(name, entry, this.#interner));
+      this.cache.putDocument(name, id, entry === null ? null : decodeDeviceDocument(name, entry, this.#interner));
     }
   }
 

@@ -9,7 +9,7 @@ import { getHeartbeat, heartbeatEvents } from "../../fleet/access/heartbeat_copi
 import type { BusEntry } from "../../lib/bus/port.ts";
 import { WatchProgress } from "../../lib/bus/watch_progress.ts";
 import type { Source } from "../../lib/informer.ts";
-import { type CachedDocument, type DeviceBucket, holdDocument } from "../cache/device_documents.ts";
+import { type CachedDocument, decodeDeviceDocument, type DeviceBucket } from "../cache/device_documents.ts";
 import type { DeviceRecord } from "../cache/fleet_cache.ts";
 import type { OperatorContext } from "../controller/context.ts";
 
@@ -108,6 +108,6 @@ export class DocumentReader {
     const { bucket, interner } = this.#context;
     const [bound, key] = [await bucket(name), deviceKey(id)];
     const entry = await (name === BUCKETS.deviceHeartbeat ? getHeartbeat(bound, key) : bound.get(key));
-    return entry === null ? null : holdDocument(name, entry, interner);
+    return entry === null ? null : decodeDeviceDocument(name, entry, interner);
   }
 }

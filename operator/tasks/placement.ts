@@ -25,7 +25,7 @@ import {
   TargetCollector,
 } from "../../fleet/tasks/targets.ts";
 import { EventLoopSlice } from "../../lib/async.ts";
-import { holdDocument } from "../cache/device_documents.ts";
+import { decodeDeviceDocument } from "../cache/device_documents.ts";
 import type { DeviceRecord } from "../cache/fleet_cache.ts";
 import type { GroupAnswers } from "../cache/group_source.ts";
 import { Interner } from "../runtime/documents.ts";
@@ -103,7 +103,7 @@ async function withCurrentInfo(
   selected: ReadonlyMap<string, Device>,
 ): Promise<TargetCandidate> {
   const entry = await (await bucket(BUCKETS.deviceInfo)).get(deviceKey(found.id));
-  const info = entry === null ? null : holdDocument(BUCKETS.deviceInfo, entry, new Interner()).value;
+  const info = entry === null ? null : decodeDeviceDocument(BUCKETS.deviceInfo, entry, new Interner()).value;
   const kept = selected.get(found.id)?.status?.capabilities;
   return { ...found, capabilities: knownCapabilities(info?.updater?.capabilities, kept, info !== null) };
 }

@@ -5,7 +5,7 @@ import { TASK_DEADLINE_MAX_S } from "../../contracts/core/limits.ts";
 import { EmbeddedStore } from "../../fleet/stores/embedded.ts";
 import { loadLeftOut, loadPlan } from "../../fleet/tasks/plan.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { holdDocument } from "../cache/device_documents.ts";
+import { decodeDeviceDocument } from "../cache/device_documents.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";
 import { Interner } from "../runtime/documents.ts";
 import { planRun } from "./planner.ts";
@@ -34,7 +34,7 @@ async function planner(devices: readonly string[]) {
     await infos.put(name, new TextEncoder().encode(JSON.stringify({ ...info, deviceId: name, ...updater })));
     const entry = await infos.get(name);
     if (isHeard && entry !== null) {
-      fleet.putDocument(BUCKETS.deviceInfo, name, holdDocument(BUCKETS.deviceInfo, entry, interner));
+      fleet.putDocument(BUCKETS.deviceInfo, name, decodeDeviceDocument(BUCKETS.deviceInfo, entry, interner));
     }
   };
   for (const device of devices) {

@@ -26,7 +26,7 @@ import { attemptKey, splitAttemptKey } from "../../fleet/tasks/workload.ts";
 import type { Bus, KvBucket } from "../../lib/bus/port.ts";
 import { Informer } from "../../lib/informer.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { holdDocument } from "../../operator/cache/device_documents.ts";
+import { decodeDeviceDocument } from "../../operator/cache/device_documents.ts";
 import { FleetCache } from "../../operator/cache/fleet_cache.ts";
 import { deviceSpecGroups } from "../../operator/cache/group_source.ts";
 import { Interner } from "../../operator/runtime/documents.ts";
@@ -167,7 +167,11 @@ export class TaskWorld implements AsyncDisposable {
     await infos.put(deviceId, bytesOf({ ...info, deviceId, updater, ...changes }));
     const entry = await infos.get(deviceId);
     assert(entry !== null);
-    this.fleet.putDocument(BUCKETS.deviceInfo, deviceId, holdDocument(BUCKETS.deviceInfo, entry, new Interner()));
+    this.fleet.putDocument(
+      BUCKETS.deviceInfo,
+      deviceId,
+      decodeDeviceDocument(BUCKETS.deviceInfo, entry, new Interner()),
+    );
   }
 
   /** Changes fields of a device's spec, and replaces its labels if any are given. */

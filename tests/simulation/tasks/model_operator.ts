@@ -9,7 +9,7 @@ import { isFleetError } from "../../../contracts/core/errors.ts";
 import { EmbeddedStore } from "../../../fleet/stores/embedded.ts";
 import { systemUpgrade } from "../../../fleet/tasks/system_upgrade.ts";
 import { silentLogger } from "../../../lib/log.ts";
-import { holdDocument } from "../../../operator/cache/device_documents.ts";
+import { decodeDeviceDocument } from "../../../operator/cache/device_documents.ts";
 import { FleetCache } from "../../../operator/cache/fleet_cache.ts";
 import type { GroupAnswers } from "../../../operator/cache/group_source.ts";
 import { Interner } from "../../../operator/runtime/documents.ts";
@@ -112,7 +112,7 @@ export class ModelOperator {
     }
     for (const id of [...this.#fleet.deviceIds]) if (!there.has(id)) this.#fleet.dropDevice(id, null);
     await (await this.bus.bucket(BUCKETS.deviceInfo)).snapshot("*", (entry) => {
-      const info = holdDocument(BUCKETS.deviceInfo, entry, this.#interner);
+      const info = decodeDeviceDocument(BUCKETS.deviceInfo, entry, this.#interner);
       this.#fleet.putDocument(BUCKETS.deviceInfo, entry.key, info);
     });
   }
