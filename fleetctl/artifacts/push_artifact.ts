@@ -31,7 +31,7 @@ import type { RegistryAccess } from "./registry_access.ts";
  * chunk that was being sent.
  */
 export const PUSH_PIECE_BYTES = 4 * 1_024 * 1_024;
-/** Largest chunk that a registry may require, in bytes: it is held in memory. */
+/** Largest chunk that a registry may require, in bytes: it is kept in memory. */
 export const PUSH_PIECE_MAX_BYTES = 32 * 1_024 * 1_024;
 /** Maximum number of times a file's upload is started before the link counts as down. */
 export const PUSH_STARTS_MAX = 3;

@@ -112,7 +112,7 @@ export async function predictChange<K extends ResourceKind>(
   return fleetImpact(before, after, [], fleet.nowMs(), await readRolloutSources(fleet, { before, after }));
 }
 
-/** A resource as the store would hold it after these fields were set. */
+/** A resource as the store would keep it after these fields were set. */
 export function withSpec<R extends StagedResource>(resource: R, fields: Partial<StagedResource["spec"]>): R {
   const spec = { ...resource.spec, ...fields };
   return { ...resource, metadata: withGeneration(resource, spec), spec };

@@ -1,5 +1,5 @@
 /**
- * What the operator would want on each device, before and after a change, if no rollout held the device back.
+ * What the operator would want on each device, before and after a change, if no rollout delayed the device.
  *
  * @module
  */

@@ -37,7 +37,7 @@ const DISPENSABLE_KINDS: readonly ResourceKind[] = ["FleetDeployment", "TaskSche
 export interface MovedResource<K extends ResourceKind = ResourceKind> extends ResourceInput<K> {
   readonly kind: K;
   readonly annotations?: Annotations;
-  /** Holds what the operator cannot work out again, such as the releases that have failed on a device. */
+  /** Contains what the operator cannot work out again, such as the releases that have failed on a device. */
   readonly status?: ResourceOf[K]["status"];
 }
 

@@ -146,7 +146,7 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
     return exitCode;
   }
 
-  // Every revocation is saved first, so that it holds even if the store or the folder fails afterwards.
+  // Every revocation is saved first, so that it stands even if the store or the folder fails afterwards.
   const revocation = defined({ reason, revokedAt: new Date(fleet.nowMs()).toISOString() });
   if (logins !== null) { for (const name of names) await revokeDevice(logins, name, keysOf(name), revocation); }
   // Prints the secrets to rotate for all devices before retiring any. Retiring a device deletes its desired state,

@@ -262,7 +262,7 @@ async function readStored(context: CommandContext) {
   return { stored: lists.flat(), unreadable };
 }
 
-/** The resources as the store would hold them. Each keeps the identity that the file gives it. */
+/** The resources as the store would keep them. Each keeps the identity that the file gives it. */
 function predictImport(items: readonly MovedResource[], stored: FleetState, nowMs: number): FleetState {
   const existing = new Map(stored.map((one) => [qualifiedName(one.kind, one.metadata.name), one]));
   const created = { ...PLACEHOLDER_METADATA, creationTimestamp: new Date(nowMs).toISOString() };

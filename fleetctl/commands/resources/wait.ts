@@ -38,7 +38,7 @@ import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { isSelected, reportNotFound } from "../listing.ts";
 
-/** Largest `--timeout` of `fleetctl wait`, in s: two weeks, well within what a timer can hold. */
+/** Largest `--timeout` of `fleetctl wait`, in s: two weeks, well within what a timer supports. */
 const WAIT_TIMEOUT_MAX_S = 1_209_600;
 
 const HELP = `

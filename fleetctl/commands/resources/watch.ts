@@ -140,7 +140,7 @@ class ChangeTable<K extends ResourceKind> {
   readonly #kind: K;
   readonly #options: WatchOptions;
   readonly #context: CommandContext;
-  /** The first listing, which is held back to be sorted and measured. Null once it is printed. */
+  /** The first listing, which is buffered to be sorted and measured. Null once it is printed. */
   #initial: Map<string, ResourceOf[K]> | null = new Map();
   /** The measures of each column over all rows so far, so that columns only grow. */
   #measures: readonly Measure[] = [];
