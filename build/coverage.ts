@@ -17,10 +17,10 @@ const USAGE = `usage: ./dev coverage [FOLDER] [--unit | --all]
 
 Runs the tests of ./dev test, and reports the branches and lines that they cover, and the files that none of them loads.
 It also writes coverage/lcov.info, from which an editor shows the missed lines. Code that runs only in a built program
-does not count.
+does not count, and Deno counts branches only in functions that ran.
 
   FOLDER   report on this folder, such as operator/tasks; default: the whole product
-  --unit   run only the unit tests; with a folder, only the tests in that folder, which takes seconds
+  --unit   run only the unit tests; with a folder, only the tests in that folder, which is much quicker
   --all    run every test
 `;
 
