@@ -7,6 +7,7 @@
 import { CURRENT_SYSTEMS, ensureImage, LAB_SYSTEMS } from "../tests/lab/lab_image.ts";
 import { LAB_VARIABLE, machineProblem } from "../tests/lab/lab_machine.ts";
 import { DEFAULT_ROUNDS } from "../tests/lab/power_cuts/cut_request.ts";
+import { isMeantFor } from "../tests/lab/scenario.ts";
 import { SCENARIOS } from "../tests/lab/scenarios/all.ts";
 import { CUT_OPTIONS_USAGE, type DeviceRequest } from "./device_request.ts";
 import { type DeviceCommand, runDeviceCommand, runDeviceTests } from "./device_tests.ts";
@@ -38,6 +39,7 @@ function runScenarios(request: DeviceRequest): Promise<boolean> {
     filter: filterOf(request),
     environment: { [LAB_VARIABLE]: "1" },
     request,
+    runsOn: (name, system) => SCENARIOS.some((scenario) => scenario.name === name && isMeantFor(scenario, system)),
   });
 }
 

@@ -28,6 +28,11 @@ export interface Scenario {
   run(lab: LabFleet, note: NoteFigure): Promise<void>;
 }
 
+/** Whether a scenario runs on a system. */
+export function isMeantFor(scenario: Scenario, system: LabSystem): boolean {
+  return scenario.system === undefined || scenario.system === system;
+}
+
 /** Phases in which a transaction can be caught. */
 export const PHASES = ["preparing", "stopping", "starting", "rolling-back"] as const;
 /** One of {@link PHASES}. */
