@@ -33,7 +33,8 @@ containerTest("deployment undo takes a held and paused change back from the devi
     "at once: 10 devices that ran it successfully before\n",
   );
   await world.untilCondition("Ready AllReady");
-  assertEquals(world.pasts, { "a": 3, "a missing a": 10 });
+  assertEquals(world.orders, { "a": 3, "a missing a": 10 });
+  assertEquals(world.pasts, { a: 13 });
   assertStringIncludes(await fleetctl(world, "deployment undo web"), "no stable workload is left");
   assertEquals((await fleetctl(world, "deployment retry web --dry-run")).includes("at once"), false);
   const status = await fleetctl(world, "deployment status web");
@@ -104,16 +105,16 @@ containerTest("reports on another spec are marked as such after a rollback, a re
   await world.untilCondition("Held BrakeApplied");
   await world.run(2);
   const rows = () => fleetctl(world, "deployment devices web");
-  assertMatch(await rows(), /failed +failed +RolledBack/);
+  assertMatch(await rows(), /failed +failed +ContainerFailed .* rolled back/);
   assertMatch(await rows(), /pending +ready \(other spec\)/);
   assertMatch(await fleetctl(world, "get deployments"), /Held +0\/11 +1 +10 /);
-  const away = devices.find(({ id }) => world.pastOf(id) === "a flaky");
+  const away = devices.find(({ id }) => world.pastOf(id) === "a flaky a");
   assert(away !== undefined);
   away.isOnline = false;
   for (const verb of ["retry", "undo"]) {
     await fleetctl(world, `deployment ${verb} web`);
     await world.run(5);
-    assertMatch(await rows(), /pending +failed \(other spec\) +RolledBack/);
+    assertMatch(await rows(), /pending +failed \(other spec\) +ContainerFailed .* rolled back/);
   }
   assertMatch(await fleetctl(world, "get deployments"), /Pending +10\/11 +1 +0 +- /);
   assertEquals((await fleetctl(world, `describe device ${away.id}`)).includes("cannot run"), false);

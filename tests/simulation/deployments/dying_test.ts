@@ -1,7 +1,7 @@
 import { assertEquals, assertMatch } from "@std/assert";
 import { conditionOf } from "../../../fleet/resources/conditions.ts";
 import type { ModelDevice } from "../releases/simulated_fleet.ts";
-import { type ContainerFleet, containerTest as test, image } from "./container_fleet.ts";
+import { type ContainerFleet, containerTest as test, HEALTH_CHECK, image } from "./container_fleet.ts";
 
 /** Three devices that ran `a`, and have passed the soak of `tag`. */
 async function changedTo(world: ContainerFleet, tag: string): Promise<void> {
@@ -37,7 +37,7 @@ test("a workload that cuts four in ten devices off before they are ready gets no
   await world.operator();
   await world.deploy({ ...image("a"), soakSeconds: 0 });
   await world.untilCondition("Ready AllReady");
-  for (const id of ["d0", "d1", "d2", "d3"]) world.fragile.add(id);
+  for (const id of ["d0", "d1", "d2", "d3"]) world.host(id).isFragile = true;
   await world.deploy(image("cut"));
   await world.untilCondition("Held DevicesSilent");
   assertEquals(world.pasts, { "a cut": 10, "a": 2 });
@@ -45,21 +45,22 @@ test("a workload that cuts four in ten devices off before they are ready gets no
 
 test("the brake lifts when the containers recover, and devices that join then get the workload", async (world) => {
   await changedTo(world, "b");
-  world.failure = "ContainerPaused";
+  const engines = world.devices.map(({ id }) => world.host(id).podman);
+  for (const podman of engines) podman.setPaused(true);
   await world.untilCondition("Held BrakeApplied");
   assertMatch((await world.deployment()).status?.rollout?.hold?.message ?? "", /^3 of 3 finished changes failed/);
-  world.failure = undefined;
-  await world.run(3);
+  for (const podman of engines) podman.setPaused(false);
+  await world.run(6);
   await world.add("joiner");
   await world.run(4);
   assertEquals([world.pastOf("joiner"), (await world.deployment()).status?.lastGoodGeneration], ["b", 2]);
 });
 
 /** A device that has soaked for half of its ten seconds. */
-async function halfSoaked(world: ContainerFleet, id: string): Promise<ModelDevice> {
+async function halfSoaked(world: ContainerFleet, id: string, workload = image("a")): Promise<ModelDevice> {
   const device = await world.add(id);
   await world.operator();
-  await world.deploy({ ...image("a"), soakSeconds: 10 });
+  await world.deploy({ ...workload, soakSeconds: 10 });
   await world.untilCondition("Ready Soaking");
   await world.run(5);
   return device;
@@ -70,7 +71,7 @@ function reboot(device: ModelDevice, bootId = "after a power cut"): void {
 }
 
 for (const [id, who, hold] of [["c1", "a canary", "CanaryRestarted"], ["d1", "a first wave", "WaveFailed"]] as const) {
-  test(`a deployment is held if ${who} reboots twice, although its report stays the same`, async (world) => {
+  test(`a deployment is held if ${who} reboots twice, although it stays ready`, async (world) => {
     const device = await halfSoaked(world, id);
     reboot(device);
     await world.run(3);
@@ -86,19 +87,27 @@ for (const [id, who, hold] of [["c1", "a canary", "CanaryRestarted"], ["d1", "a 
   });
 
   test(`the containers of ${who} soak anew when their report comes later than the boot`, async (world) => {
-    reboot(await halfSoaked(world, id));
-    await world.run(3);
-    await world.run(2);
-    world.restartContainers(id);
+    reboot(await halfSoaked(world, id, image("a", HEALTH_CHECK)));
+    world.setHealth("starting");
+    await world.run(5);
+    world.setHealth("healthy");
     await world.run(9);
     assertEquals(conditionOf(await world.deployment(), "Ready")?.reason, "Soaking");
     await world.untilCondition("Ready AllReady");
   });
 }
 
-test("a deployment is held if a canary's containers start again without a reboot", async (world) => {
+test("a deployment is held if a canary's container crashes once", async (world) => {
   await halfSoaked(world, "c1");
-  world.restartContainers("c1");
+  world.crashContainers();
+  await world.untilCondition("Held CanaryFailed");
+  const { status } = await world.deployment();
+  assertEquals(status?.rollout?.hold?.message, "canary c1 failed: app: restarted 1 time without running stably");
+});
+
+test("a deployment is held if a canary's containers start again without a reboot", async (world) => {
+  await halfSoaked(world, "c1", image("a", HEALTH_CHECK));
+  await world.restartWithAgents();
   await world.untilCondition("Held CanaryRestarted");
   const { status } = await world.deployment();
   assertEquals(status?.rollout?.hold?.message, "canary c1 restarted a container during its soak");

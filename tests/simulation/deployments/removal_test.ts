@@ -227,7 +227,7 @@ removalTest("a workload that came with the misspelt group still goes to the cana
   await world.run(400);
   await world.deploy({ allowedGroups: ["edge"] });
   await world.untilCondition("Held CanaryFailed");
-  assertEquals(world.pasts, { ...KEPT, "a missing": 1 });
+  assertEquals(world.orders, { ...KEPT, "a missing": 1 });
 });
 
 removalTest("narrowing, losing the last device, and deletion remove at once", async (world) => {
@@ -316,7 +316,7 @@ for (const [what, edit] of Object.entries({ "a misspelt group": TYPO, "an unsupp
     await world.run(200);
     await world.deploy(REVERT);
     await world.run(200);
-    assertEquals(world.pasts, { ...KEPT, "a missing": 1 });
+    assertEquals(world.orders, { ...KEPT, "a missing": 1 });
     await world.untilCondition("Held CanaryFailed");
   });
 
@@ -330,7 +330,9 @@ for (const [what, edit] of Object.entries({ "a misspelt group": TYPO, "an unsupp
     assertEquals((await world.deployment()).status?.lastGoodGeneration, 1);
     await world.deploy(REVERT);
     await world.run(400);
-    assertEquals(world.pasts, { ...KEPT, "a crash": 1 });
+    assertEquals(world.orders, { ...KEPT, "a crash": 1 });
+    // The canary has rolled back by itself.
+    assertEquals(world.pasts, { ...KEPT, "a crash a": 1 });
   });
 }
 
@@ -532,7 +534,7 @@ pilotTest("a held rollout is still held after the typo has been reverted", async
   await world.run(200);
   await world.deploy(BOTH);
   await world.run(200);
-  assertEquals(world.pasts, { ...KEPT, "a missing": 1 });
+  assertEquals(world.orders, { ...KEPT, "a missing": 1 });
 });
 
 removalTest("regrouping a device is said to leave no target only if it was the last", async (world) => {

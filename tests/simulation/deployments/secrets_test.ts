@@ -10,10 +10,10 @@ import { MemoryBucket } from "../../../testing/fakes/memory_bucket.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { deployment } from "../../../testing/samples/operator_samples.ts";
-import { type ContainerFleet, containerTest } from "./container_fleet.ts";
+import { DATA_VOLUME } from "../fleet/old_agent.ts";
+import { type ContainerFleet, containerTest, image } from "./container_fleet.ts";
+import { TODAYS_SUPPORT } from "./container_host.ts";
 import { bytesOf } from "../../../testing/bytes.ts";
-
-const NEW_AGENT = { workloads: { schema: 4, enabled: true } };
 
 function workload(tag: string) {
   const deviceEnv = { SITE: { from: "label", label: "site", default: "" } } as const;
@@ -39,8 +39,8 @@ const set = (world: ContainerFleet, value: string, scope = "--group edge") =>
 
 /** All devices run `a+one`. */
 async function running(world: ContainerFleet, devices: number, canaries: string[] = []) {
-  for (const id of canaries) await world.add(id, NEW_AGENT);
-  await world.addMany(devices, NEW_AGENT);
+  for (const id of canaries) await world.add(id);
+  await world.addMany(devices);
   await set(world, "one");
   await world.deploy(workload("a"));
   const operator = await world.operator();
@@ -68,7 +68,7 @@ containerTest("a secret that is changed after the clock was set back still stops
   await world.run(5);
   await set(world, "typo1");
   await world.untilCondition("Held CanaryFailed");
-  assertEquals(world.pasts, { "a+one b+one b+typo1": 1, "a+one b+one": 3 });
+  assertEquals(world.pasts, { "a+one b+one b+typo1 b+one": 1, "a+one b+one": 3 });
 });
 
 containerTest(
@@ -76,19 +76,19 @@ containerTest(
   async (world) => {
     await running(world, 3, ["c0"]);
     await world.operator();
-    const [late] = await world.addMany(1, NEW_AGENT);
+    const [late] = await world.addMany(1);
     await settled(world);
     assert(late !== undefined);
     late.isOnline = false;
     await world.run(10);
     assertStringIncludes(await set(world, "two", "--group edge --dry-run"), "deployment/web restarts app on 5 devices");
     await set(world, "two");
-    await world.run(10);
+    await world.run(14);
     assertMatch(await fleetctl(world, "secret list"), /key +secret +group edge +5 +1 .* admin/);
     for (const typo of ["typo1", "typo2", "typo3", "typo4"]) await set(world, typo);
     await world.untilCondition("Held CanaryFailed");
     late.isOnline = true;
-    await world.add("joined", NEW_AGENT);
+    await world.add("joined");
     await world.run(5);
     assertEquals([world.pastOf(late.id), world.pastOf("d1"), world.pastOf("joined")], [
       "a+one a+two",
@@ -128,7 +128,6 @@ async function advised(world: ContainerFleet): Promise<string[]> {
 
 containerTest("after an undo has removed a secret, the advice is to set it again, and that works", async (world) => {
   await running(world, 3, ["c0"]);
-  world.needsSecrets = true;
   assertStringIncludes(await fleetctl(world, "secret undo key --group edge"), "so this undo removes it");
   await world.untilCondition("Held CanaryFailed");
   assertStringIncludes(await fleetctl(world, "status"), "The removal of the secret key of group edge is held");
@@ -149,7 +148,7 @@ containerTest("a device that falls back on its group's secret causes no advice t
   await fleetctl(world, "secret delete key --device d0 --yes");
   await world.run(3);
   assertEquals(world.pastOf("d0"), "a+one a+own a+one");
-  world.failure = "ContainerRestarts";
+  world.crashContainers();
   await world.untilCondition("Degraded DevicesFailed");
   await world.run(3);
   assertEquals(await advised(world), ["secret set key --device d0"]);
@@ -159,8 +158,9 @@ containerTest("an undo that fails too causes no advice to undo again, which woul
   await running(world, 3, ["c0"]);
   await set(world, "two");
   await settled(world);
-  world.failure = "ContainerRestarts";
   await fleetctl(world, "secret undo key --group edge");
+  await world.run(3);
+  world.crashContainers();
   await world.untilCondition("Degraded DevicesFailed");
   await world.run(3);
   assertEquals(await advised(world), ["secret set key --group edge"]);
@@ -168,7 +168,6 @@ containerTest("an undo that fails too causes no advice to undo again, which woul
 
 containerTest("a workload that is held for a missing secret names the command that sets it", async (world) => {
   await running(world, 3, ["c0"]);
-  world.needsSecrets = true;
   await world.deploy({
     podmanV0: { containers: [{ name: "app", image: "registry.example/app:b", secrets: [{ name: "token" }] }] },
   });
@@ -245,7 +244,7 @@ containerTest("no secret or label lets a held workload reach more devices", asyn
   await running(world, 13);
   await world.deploy(workload("missing"));
   await world.untilCondition("Held WaveFailed");
-  const reached = () => world.devices.filter(({ id }) => world.pastOf(id).includes("missing")).map(({ id }) => id);
+  const reached = () => world.devices.filter(({ id }) => world.ordersOf(id).includes("missing")).map(({ id }) => id);
   const first = reached();
   await world.edit(first[0] ?? "", { site: "north" });
   await world.run(5);
@@ -316,7 +315,7 @@ containerTest("values that differ after a restore go to the canary first", async
   for (const { id } of world.devices) await world.edit(id, { site: "typo", canary: String(id === "c0") });
   await world.operator();
   await world.untilCondition("Held CanaryFailed");
-  assertEquals(world.pasts, { "a+one a+one+typo": 1, "a+one": 2 });
+  assertEquals(world.pasts, { "a+one a+one+typo a+one": 1, "a+one": 2 });
 });
 
 containerTest("a corrected secret reaches the devices whose crashes hold a new workload", async (world) => {
@@ -332,11 +331,11 @@ containerTest("a corrected secret reaches the devices whose crashes hold a new w
 });
 
 containerTest("an older agent and a device on hold keep what they run until they can take a secret", async (world) => {
-  const old = await world.add("old", { workloads: { schema: 3, enabled: true } });
-  await world.addMany(2, NEW_AGENT);
-  await world.deploy({
-    podmanV0: { containers: [{ name: "app", image: "registry.example/app:a", secrets: [{ name: "key" }] }] },
-  });
+  const old = await world.addWithOldAgent("old");
+  await world.addMany(2);
+  for (const { id } of world.devices) world.host(id).podman.secrets.add("key");
+  // With this volume, the old agent and its successor run the same container.
+  await world.deploy(image("a", { secrets: [{ name: "key" }], volumes: [DATA_VOLUME] }));
   await world.operator();
   await settled(world);
   await set(world, "typo");
@@ -349,7 +348,8 @@ containerTest("an older agent and a device on hold keep what they run until they
   await set(world, "one");
   await world.run(5);
   assertEquals(await delivered(world), ["d2"]);
-  Object.assign(old, NEW_AGENT).restart();
+  old.workloads = TODAYS_SUPPORT;
+  old.restart();
   await world.run(5);
   assertEquals(world.pastOf("old"), "a a+one");
 });
@@ -357,7 +357,8 @@ containerTest("an older agent and a device on hold keep what they run until they
 containerTest(
   "a device that leaves a group loses that group's secret, although its deployment stays",
   async (world) => {
-    await world.addMany(2, NEW_AGENT);
+    await world.addMany(2);
+    world.host("d0").podman.secrets.add("key");
     for (const id of ["d0", "d1"]) await world.edit(id, {}, ["edge", "alpha"]);
     await set(world, "alpha", "--group alpha");
     await world.deploy(workload("a"));
@@ -391,7 +392,6 @@ containerTest("secret set --wait fails on a typo, also the second time, and pass
 
 containerTest("secret set --wait outlasts the hold that its value is about to end", async (world) => {
   await running(world, 2, ["c0"]);
-  world.needsSecrets = true;
   await world.deploy({
     podmanV0: { containers: [{ name: "app", image: "registry.example/app:b", secrets: [{ name: "token" }] }] },
   });
@@ -466,7 +466,7 @@ containerTest("a value that no device has tried reaches one wave of those that m
   await settled(world);
   for (const { id } of world.devices) await world.edit(id, {}, ["edge", "alpha"]);
   await world.run(5);
-  assertEquals(world.pasts, { "a+one a+two a+typo": 10, "a+one a+two": 2 });
+  assertEquals(world.pasts, { "a+one a+two a+typo a+two": 10, "a+one a+two": 2 });
 });
 
 containerTest(
@@ -487,7 +487,7 @@ containerTest(
 );
 
 containerTest("the secret of a group that is offline gets its own waves when the group returns", async (world) => {
-  await world.addMany(27, NEW_AGENT);
+  await world.addMany(27);
   const west = world.devices.slice(12);
   for (const { id } of west) await world.edit(id, {}, ["west"]);
   for (const group of ["edge", "west"]) await set(world, "one", `--group ${group}`);
@@ -500,8 +500,8 @@ containerTest("the secret of a group that is offline gets its own waves when the
   await set(world, "two");
   await world.run(20);
   for (const device of west) device.isOnline = true;
-  await world.untilCondition("Held DevicesRestarting");
-  assertEquals(world.pasts, { "a+one a+two": 12, "a+one a+typo": 10, "a+one": 5 });
+  await world.untilCondition("Held BrakeApplied");
+  assertEquals(world.pasts, { "a+one a+two": 12, "a+one a+typo a+one": 10, "a+one": 5 });
   assertEquals((await world.deployment()).status?.valueChange?.group, "west");
 });
 
@@ -535,7 +535,7 @@ containerTest("a secret that an earlier operator held together with a workload w
 
   await world.operator();
   await world.run(20);
-  assertEquals(world.pasts, { "a+one flaky+one": 10, "a+one": 5 });
+  assertEquals(world.pasts, { "a+one flaky+one a+one": 10, "a+one": 5 });
   await fleetctl(world, "deployment undo web");
   await settled(world);
   assert(world.devices.every(({ id }) => world.pastOf(id).endsWith("a+two")));
@@ -544,7 +544,7 @@ containerTest("a secret that an earlier operator held together with a workload w
 containerTest(
   "a typo for a small group stops in the first wave, although a large group's secret is right",
   async (world) => {
-    await world.addMany(54, NEW_AGENT);
+    await world.addMany(54);
     for (const { id } of world.devices.slice(42)) await world.edit(id, {}, ["west"]);
     for (const group of ["edge", "west"]) await set(world, "one", `--group ${group}`);
     await world.deploy({ ...workload("a"), allowedGroups: ["edge", "west"] });
@@ -555,8 +555,8 @@ containerTest(
     await set(world, "typo", "--group west");
     await world.run(3);
     await world.deploy({ paused: false });
-    await world.untilCondition("Held DevicesRestarting");
-    assertEquals(world.pasts, { "a+one a+two": 5, "a+one a+typo": 5, "a+one": 44 });
+    await world.untilCondition("Held BrakeApplied");
+    assertEquals(world.pasts, { "a+one a+two": 5, "a+one a+typo a+one": 5, "a+one": 44 });
   },
 );
 
@@ -592,7 +592,7 @@ containerTest(
     await set(world, "two");
     await world.run(10);
     assertMatch(await fleetctl(world, "secret list"), /group edge +3 +0 /);
-    await world.add("late", NEW_AGENT);
+    await world.add("late");
     await world.run(10);
     assertEquals(world.pasts, { "a+one a+two": 3, "a+two": 1 });
   },
@@ -619,7 +619,7 @@ for (const [what, tag, value] of [["a version", "b", "one"], ["a secret", "a", "
     await settled(world);
     await set(world, value);
     await settled(world);
-    await world.add("newer", NEW_AGENT);
+    await world.add("newer");
     await settled(world);
     const [before, late] = [world.pasts, world.devices.slice(-2)];
     for (const device of late) device.isOnline = false;
@@ -646,7 +646,7 @@ containerTest(
     await recordResume(world.bucket(BUCKETS.taskHistory));
     await world.store.create("FleetDeployment", { name: "other", labels: {}, spec: { ...spec, paused: true } });
     await world.operator();
-    await world.add("newer", NEW_AGENT);
+    await world.add("newer");
     await world.run(8);
     // It reports on `web` now. A generation would make it remove the containers of `other`.
     const keys = await snapshotMap(world.bucket(BUCKETS.desiredState), "newer.>");
@@ -656,7 +656,7 @@ containerTest(
     await world.run(65);
     await world.deploy({ ...workload("b"), soakSeconds: 600 });
     await world.run(4);
-    await world.add("new", NEW_AGENT);
+    await world.add("new");
     await world.run(4);
     assertEquals(world.pastOf("new"), "a+one");
   },

@@ -1,9 +1,10 @@
 import { assertEquals } from "@std/assert";
 import { type ContainerFleet, containerTest as test, image } from "./container_fleet.ts";
+import { TODAYS_SUPPORT } from "./container_host.ts";
 
 function disablePodman(world: ContainerFleet, isDisabled: (id: string, index: number) => boolean): void {
   for (const [index, device] of world.devices.entries()) {
-    device.workloads = { enabled: !isDisabled(device.id, index), schema: 4 };
+    device.workloads = { ...TODAYS_SUPPORT, enabled: !isDisabled(device.id, index) };
     device.restart();
   }
 }
@@ -40,10 +41,10 @@ test("devices that cannot run a change get no place while others wait for one", 
   await world.run(2);
   await world.deploy({ ...image("flaky"), soakSeconds: 0 });
   await world.untilCondition("Stalled Held");
-  assertEquals(world.pasts, { "": 1, "flaky": 10 });
+  assertEquals(world.orders, { "": 1, "flaky": 10 });
   await world.deploy(image("a"));
   await world.run(5);
-  assertEquals(world.pasts, { "a": 1, "flaky a": 10 });
+  assertEquals(world.orders, { "a": 1, "flaky a": 10 });
 });
 
 test("a change that no device can run reaches one wave, so that the others do not all start it later", async (world) => {
@@ -53,10 +54,10 @@ test("a change that no device can run reaches one wave, so that the others do no
   await world.run(2);
   await world.deploy({ ...image("flaky"), soakSeconds: 0 });
   await world.run(5);
-  assertEquals([world.pasts, (await world.deployment()).status?.failed], [{ "": 14, "flaky": 10 }, 10]);
+  assertEquals([world.orders, (await world.deployment()).status?.failed], [{ "": 14, "flaky": 10 }, 10]);
   disablePodman(world, () => false);
   await world.untilCondition("Stalled Held");
-  assertEquals(world.pasts, { "": 14, "flaky": 10 });
+  assertEquals(world.orders, { "": 14, "flaky": 10 });
   await world.deploy(image("a"));
   await world.untilCondition("Ready AllReady");
 });

@@ -3,14 +3,12 @@ import { assert, assertEquals, assertMatch } from "@std/assert";
 import { busFleet } from "../../../fleet/access/bus_fleet.ts";
 import { MemoryFleet } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
-import { type ContainerFleet, containerTest, image } from "./container_fleet.ts";
-
-const NEW_AGENT = { workloads: { schema: 4, enabled: true } };
+import { type ContainerFleet, containerTest, HEALTH_CHECK, image } from "./container_fleet.ts";
 
 function workload(tag: string) {
   const deviceEnv = { TILL: { from: "label", label: "till", default: "" } } as const;
   const container = { name: "app", image: `registry.example/app:${tag}`, secrets: [{ name: "key" }], deviceEnv };
-  return { podmanV0: { containers: [container] } };
+  return { podmanV0: { containers: [{ ...container, ...HEALTH_CHECK }] } };
 }
 
 /** Returns all that it printed. @param input Its standard input */
@@ -27,8 +25,8 @@ const set = (world: ContainerFleet, value: string, scope = "--group edge") =>
 
 /** Three devices and the canary `c0` run `a+one`, and their window opens in five hours or so. */
 async function running(world: ContainerFleet): Promise<void> {
-  await world.add("c0", NEW_AGENT);
-  for (const id of ["d0", "d1", "d2"]) await world.add(id, NEW_AGENT);
+  await world.add("c0");
+  for (const id of ["d0", "d1", "d2"]) await world.add(id);
   await set(world, "one");
   const hour = new Date(world.clock.nowMs() + 6 * 3_600_000).toISOString().slice(11, 13);
   await world.deploy({ ...workload("a"), window: { start: `${hour}:00`, end: `${hour}:30`, timeZone: "UTC" } });
@@ -45,9 +43,9 @@ async function settled(world: ContainerFleet): Promise<void> {
 containerTest("containers that fail on a stable version wait for the window, until it is skipped", async (world) => {
   await running(world);
   await world.deploy(workload("b"));
-  world.failure = "ContainerUnhealthy";
+  world.setHealth("unhealthy");
   await world.run(10);
-  world.failure = undefined;
+  world.setHealth("healthy");
   await world.run(10);
   assertEquals(world.pasts, { "a+one": 4 });
   await fleetctl(world, "deployment skip-window web");
@@ -74,7 +72,7 @@ containerTest("a device that an unstable change has broken gets its fix outside 
   await world.untilCondition("Held CanaryFailed");
   await world.deploy(workload("b"));
   await world.run(20);
-  assertEquals(world.pasts, { "a+one typo+one b+one": 1, "a+one": 3 });
+  assertEquals(world.pasts, { "a+one typo+one a+one b+one": 1, "a+one": 3 });
 });
 
 containerTest("skip-window covers a secret that was set a moment before, and no later one", async (world) => {

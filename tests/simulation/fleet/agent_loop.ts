@@ -4,8 +4,7 @@
  *
  * @module
  */
-import { CONTAINER_PROVEN_MS, UNUSED_IMAGES_KEPT, WORKLOAD_RESYNC_MS } from "../../../agent/config.ts";
-import { Blockers } from "../../../agent/reporting/heartbeat.ts";
+import { CONTAINER_PROVEN_MS, WORKLOAD_RESYNC_MS } from "../../../agent/config.ts";
 import type { DeploymentView } from "../../../agent/workloads/report/deployment_view.ts";
 import {
   applySnapshot,
@@ -13,17 +12,15 @@ import {
   NO_DESIRED_STATE,
   readSnapshot,
 } from "../../../agent/workloads/desired_state.ts";
-import { NOTHING_KEPT } from "../../../agent/workloads/kept_workloads.ts";
-import { MutationGate } from "../../../agent/workloads/mutation_gate.ts";
 import { plainState } from "../../../agent/workloads/desired/plain_workload.ts";
-import { WorkloadLoop } from "../../../agent/workloads/loop/workload_loop.ts";
+import type { WorkloadLoop } from "../../../agent/workloads/loop/workload_loop.ts";
 import { type BucketName, BUCKETS, deploymentStatusKey } from "../../../contracts/buckets.ts";
-import { defined } from "../../../contracts/core/defined.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
-import { silentLogger } from "../../../lib/log.ts";
 import { contentIn, type Deployment, DEPLOYMENTS, type Kind, RESOURCES, type Subject } from "./changes.ts";
+import { asOldAgentReads, asOldAgentReports } from "./old_agent.ts";
 import type { Pace } from "./pace.ts";
 import { type Container, type Hardware, Podman } from "./podman.ts";
+import { KeptInMemory, startLoop } from "./start_loop.ts";
 import { TickClock } from "./tick_clock.ts";
 
 /** An agent or a container. */
@@ -88,7 +85,7 @@ export class AgentLoop {
   #processStartedAtMs = 0;
   #desiredState = NO_DESIRED_STATE;
   #plain = NO_DESIRED_STATE;
-  #kept = NOTHING_KEPT;
+  readonly #kept = new KeptInMemory();
 
   constructor(machine: Host, world: Mailbox) {
     this.#machine = machine;
@@ -194,36 +191,18 @@ export class AgentLoop {
   #startLoop(): WorkloadLoop {
     const { bootId, id, runs } = this.#machine;
     this.#processStartedAtMs = runs.release.startedAtMs;
-    const gate = new MutationGate();
-    gate.open();
-    const loop = new WorkloadLoop({
+    return startLoop({
       deviceId: id,
       bootId,
       engine: this.#podman,
-      exposedBinds: () => Promise.resolve(undefined),
-      gate,
       desiredState: () => this.#plain,
       readDelivered: (version) => Promise.resolve(this.#world.delivered(id, version)),
       statuses: { show: (views, isWhole) => this.#show(views, isWhole) },
-      blockers: new Blockers(),
       clock: this.#podman.clock,
-      log: silentLogger,
-      backoff: { random: () => 0.99 },
+      kept: this.#kept,
       resyncMs: WORKLOAD_RESYNC_MS,
-      kept: {
-        read: () => Promise.resolve(this.#kept),
-        write: (kept) => {
-          this.#kept = kept;
-          return Promise.resolve(true);
-        },
-      },
-      unusedImages: UNUSED_IMAGES_KEPT,
       provenMs: CONTAINER_PROVEN_MS,
-      onProgress: () => {},
     });
-    // Nobody catches this, so a defect of the loop ends the test.
-    loop.run(new AbortController().signal);
-    return loop;
   }
 
   #noteOrder(kind: Deployment, entry: DesiredStateEntry | undefined): void {
@@ -294,28 +273,4 @@ export class AgentLoop {
 
 function isSameSpell(before: DeploymentView, view: DeploymentView): boolean {
   return (["phase", "generation", "values", "version", "revision"] as const).every((key) => before[key] === view[key]);
-}
-
-/**
- * An older agent knows no windows, keeps a container that crashes after its trial, and waits for no migration. Today's
- * agent treats a workload in that way if it has a writable volume and no `rollBack`.
- */
-function asOldAgentReads(entry: DesiredStateEntry): DesiredStateEntry {
-  const read = defined({ ...entry, rollBack: undefined, startBy: undefined, next: undefined });
-  if (entry.workload.kind !== "containers") return read;
-  const volumes = [{ type: "named" as const, source: "data", target: "/data" }];
-  const containers = entry.workload.containers.map((container) => ({ ...container, volumes }));
-  return { ...read, workload: { ...entry.workload, containers } };
-}
-
-function asOldAgentReports(view: DeploymentView): DeploymentView {
-  const containers = view.containers.map(({ name, state }) => ({ name, state }));
-  return defined({
-    ...view,
-    healthy: undefined,
-    serving: undefined,
-    version: undefined,
-    revision: undefined,
-    containers,
-  });
 }

@@ -9,11 +9,7 @@ import type { Clock } from "../../../lib/deadline.ts";
 export class TickClock implements Clock {
   readonly #sleepers = new Map<() => void, number>();
 
-  constructor(readonly nowMs: () => number) {}
-
-  monotonicMs(): number {
-    return this.nowMs();
-  }
+  constructor(readonly nowMs: () => number, readonly monotonicMs: () => number = nowMs) {}
 
   sleep(ms: number, signal?: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -24,13 +20,13 @@ export class TickClock implements Clock {
         if (signal?.aborted) reject(signal.reason);
         else resolve();
       };
-      this.#sleepers.set(wake, this.nowMs() + ms);
+      this.#sleepers.set(wake, this.monotonicMs() + ms);
       signal?.addEventListener("abort", wake);
     });
   }
 
   tick(): void {
-    const nowMs = this.nowMs();
+    const nowMs = this.monotonicMs();
     for (const [wake, dueMs] of this.#sleepers) if (dueMs <= nowMs) wake();
   }
 }
