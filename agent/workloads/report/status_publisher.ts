@@ -42,6 +42,8 @@ interface StatusPublisherOptions {
 export class StatusPublisher {
   readonly #options: StatusPublisherOptions;
   readonly #documents = new Map<string, OwnDocument<DeploymentStatus>>();
+  /** The last status of each deployment, which still tells when its phase began if the server has lost it. */
+  readonly #latest = new Map<string, DeploymentStatus>();
   #views: readonly DeploymentView[] | null = null;
   #whole = false;
   #bucket: KvBucket | null = null;
@@ -146,6 +148,7 @@ export class StatusPublisher {
       await bucket.delete(deploymentStatusKey(this.#options.deviceId, deploymentId));
       published.delete(deploymentId);
       this.#documents.delete(deploymentId);
+      this.#latest.delete(deploymentId);
     }
   }
 
@@ -178,7 +181,9 @@ export class StatusPublisher {
     for (let tries = 0; tries < 2; tries++) {
       const present = await document.read();
       const at = new Date(clock.nowMs()).toISOString();
-      const since = present !== null && continues(present, view) ? present.since : at;
+      // The operator would take a new `since` for a restart of the containers.
+      const before = present ?? this.#latest.get(deploymentId);
+      const since = before !== undefined && continues(before, view) ? before.since : at;
       const next = defined({
         schema: 1,
         deviceId,
@@ -188,6 +193,7 @@ export class StatusPublisher {
         bootId,
         since,
       });
+      this.#latest.set(deploymentId, { ...next, updatedAt: at });
       if (present !== null && canonicalJson(present) === canonicalJson({ ...next, updatedAt: present.updatedAt })) {
         return;
       }

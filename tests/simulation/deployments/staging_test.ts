@@ -342,11 +342,6 @@ for (
     await world.run(4);
     // With the entries and the good workloads both gone, only the devices know the last good one.
     assertEquals(world.pasts, lost.length === 3 ? { "a": 2, "a b": 1, "": 1 } : { "a": 3, "a b": 1 });
-    if (lost.length === 1 && lost[0] === deploymentStatus) {
-      // A known fault: an agent dates a lost report anew, and the operator takes the new date for a restart.
-      await world.untilCondition("Held CanaryRestarted");
-      await world.deploy({ acknowledgedHold: (await world.deployment()).status?.rollout?.hold?.id ?? "" });
-    }
     await world.deploy({ soakSeconds: 1 });
     await world.untilCondition("Ready AllReady");
   });
