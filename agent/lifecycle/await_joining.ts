@@ -1,6 +1,6 @@
 /**
- * Keeps the service manager informed while a device waits to join, which may take days. A service that takes that long
- * to start delays the boot, so the agent sends READY early. The service's status still names a startup step.
+ * Keeps systemd informed while a device waits to join, which can take days. The agent reports READY early so as not to
+ * hold up the boot, but its status text still shows that it is starting.
  *
  * @module
  */
@@ -13,7 +13,7 @@ import { takeLock } from "./run_startup.ts";
 import type { AgentPorts } from "./session.ts";
 import { feedWatchdog, LoopProgress } from "./watchdog.ts";
 
-/** The ports that need no device id. */
+/** The interfaces to the host that the agent can use before it has joined the fleet and got a device id. */
 export type HostPorts = Pick<
   AgentPorts,
   "client" | "clock" | "fileSystem" | "lock" | "log" | "notifier" | "watchdogMs"

@@ -1,7 +1,8 @@
 /**
- * Joins the fleet with a token, and from then on logs in with the device's key. The server refuses a login without a
- * reason, so a device that keeps being refused asks why on a second connection, and then pauses for longer each time.
- * No answer makes the device give up its key or its id.
+ * Joins the fleet with a token, and from then on logs in with the device's key.
+ *
+ * NATS gives no reason when it refuses a login. After repeated refusals, the device asks for the reason on a second
+ * connection, and backs off. Whatever the answer, the device keeps its key and its id.
  *
  * @module
  */
@@ -22,8 +23,8 @@ import type { JoiningFiles, LoginPause, Member } from "./joining_files.ts";
 const FIRST_PAUSE_FACTOR = 10;
 const PAUSE_GROWTH = 1.5;
 /**
- * Longest pause between requests to join while the device awaits approval, in ms. At this interval, the requests cost
- * as much as heartbeats.
+ * Longest pause between requests to join while the device awaits approval, in ms. At this interval, the requests cause
+ * about as much traffic as an approved device's heartbeats.
  */
 export const WAITING_PAUSE_MAX_MS = 2 * 60_000;
 /** Longest pause between the requests of a device that the server has refused, in ms. */
@@ -228,7 +229,7 @@ export class Joining implements LoginHooks, Disposable {
     if (pause?.bootId !== bootId) return;
     // The clock may have been set back since the pause was stored.
     const leftMs = Math.min(pause.endMs - clock.nowMs(), pause.lengthMs);
-    // The stored pause ended long ago, so its refusal no longer counts, and the backoff starts over.
+    // The saved backoff expired long ago. Ignore it, so that the next refused login starts with the shortest pause.
     if (leftMs < -REFUSED_PAUSE_MAX_MS) return;
     this.#pauseMs = pause.lengthMs;
     this.#refusalsLeft = 1;

@@ -1,7 +1,8 @@
 /**
- * Keeps the device's access token fresh: it is renewed at startup, well before it expires, and if NATS refuses it. A
- * mere reconnect reuses it, or a restart of the broker would send the whole fleet to the issuer. The agent discards a
- * token only when it has a newer token, because a refused login may just mean that the auth callout is down.
+ * Renews the device's access token at startup, well before it expires, and when NATS refuses it.
+ *
+ * Reconnects reuse the token, so that a NATS restart does not make the whole fleet request new ones. A refused token is
+ * kept until a new one arrives, because NATS also refuses valid tokens while the login service is down.
  *
  * @module
  */
@@ -33,7 +34,7 @@ export const TOKEN_RETRY_MAX_MS = 5 * 60_000;
  */
 export const TOKEN_RENEWAL_GRACE_MS = 10 * 60_000;
 
-/** Where the token survives a restart of the agent, in case the issuer is unreachable then. */
+/** Where the access token is saved, so that a restarted agent can log in even if the token's issuer is unreachable. */
 interface TokenStore {
   readonly fileSystem: FileSystem;
   readonly directory: string;
@@ -115,7 +116,8 @@ export class TokenKeeper implements TokenSource, Disposable {
   get lockoutMs(): number | null {
     const { clock } = this.#options;
     if (this.#problem === null || this.token === "" || clock.monotonicMs() < this.#graceUntilMs) return null;
-    // Whole seconds: the two clocks jitter, and the operator rewrites the device's status for each new value.
+    // Round to whole seconds. Otherwise clock jitter would change the result each time, and every change makes the
+    // control plane rewrite the device's status.
     return Math.floor((clock.nowMs() + this.#leftMs()) / 1_000) * 1_000;
   }
 

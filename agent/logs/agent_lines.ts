@@ -1,5 +1,6 @@
 /**
- * The agent's own recent log lines. They are kept in memory, because the agent's account may not read the journal.
+ * The agent's own recent log lines. They are kept in memory, because the agent has no permission to read systemd's
+ * journal.
  *
  * @module
  */
@@ -21,7 +22,7 @@ export class AgentLines {
     return this.#kept.lines;
   }
 
-  /** A logger that writes to `log`, and keeps the lines from `level` up. */
+  /** Returns a logger that forwards to `log`, and also stores lines of `level` or higher in memory. */
   wrapLogger(log: Logger, level: LogLevel): Logger {
     const sink = (line: string) => {
       // A client that follows the log identifies a line by its time, but the clock has only milliseconds. So lines of

@@ -51,7 +51,10 @@ export interface EngineContainer {
   readonly state: string;
   /** Last start, in s since the epoch; 0 if never started. */
   readonly startedAtS: number;
-  /** Last exit, in s since the epoch; 0 or older than the start while running and after a power failure. */
+  /**
+   * When the container last exited, in s since the epoch. If its latest run is still going or ended in a power failure,
+   * this is 0 or the time of an earlier exit.
+   */
   readonly exitedAtS: number;
   readonly exitCode: number;
   /**
@@ -93,9 +96,11 @@ export interface ContainerNetwork {
 
 export interface ContainerSpec extends ContainerContent {
   readonly name: string;
-  /** The network to join, set for a container with `sharedNetwork`. It is created if it is missing. */
+  /** The network to join if the container sets `sharedNetwork`. A missing network is created. */
   readonly network?: ContainerNetwork;
-  /** Existing volumes to use instead of new ones, at the paths that the image declares and `volumes` leaves free. */
+  /**
+   * Existing volumes to reuse for the image's `VOLUME` paths. A mount in `volumes` at the same path takes precedence.
+   */
   readonly inheritedVolumes?: readonly AnonymousVolume[];
 }
 
@@ -129,8 +134,9 @@ export interface Networking {
    */
   refresh(id: string): Promise<boolean>;
   /**
-   * Whether the host name `name`, which a running container maps to `host-gateway`, no longer resolves to an address
-   * that reaches the device, and recreating the container would fix that.
+   * Whether a running container must be recreated because its address for the device is out of date.
+   *
+   * @param name The host name that the container maps to the device with `host-gateway`
    */
   hasStaleGateway(id: string, name: string): Promise<boolean>;
 }
@@ -138,15 +144,18 @@ export interface Networking {
 export type PullProgress = NonNullable<DeploymentStatus["containers"][number]["pull"]>;
 
 /**
- * Called for each image that a pull has added, even if the pull was aborted or has failed afterwards, and perhaps more
- * than once. Once the promise resolves, the engine stops tracking the image.
+ * Tells the caller that a pull has added an image, even if the pull later failed or was aborted. It can be called more
+ * than once per image. Once the promise resolves, cleaning up the image is the caller's job.
  */
 export type OnPulled = (id: string, image: string) => Promise<void>;
 
 export interface PullOptions {
   /** A login for the image's registry, used instead of the device's own login. */
   readonly login?: RegistryLogin | undefined;
-  /** The deployment's generation. When it changes, an unfinished pull reads the image's tag again. */
+  /**
+   * The version number of the deployment's spec. When it changes, a resumed pull asks the registry again which image
+   * the tag points to.
+   */
   readonly generation?: number | undefined;
   /** Called whenever more data has been downloaded. */
   readonly onProgress?: (progress: PullProgress) => void;
@@ -176,10 +185,11 @@ export interface ContainerEngine {
   inspect(id: string, signal?: AbortSignal): Promise<ContainerDetails>;
   /** The size of the files that a container has written outside its volumes, in bytes. It can take seconds. */
   layerBytes(id: string): Promise<number>;
-  /** Whether hardware that a running container has at one of these paths has been unplugged since its start. */
+  /** Whether any hardware at `paths`, such as `/dev/ttyUSB0`, has been unplugged since the container started. */
   hasLostHardware(container: EngineContainer, paths: readonly string[]): Promise<boolean>;
   /**
-   * Whether another version of the engine has created a container. True if an older agent has not noted the version.
+   * Whether the container was created by a different Podman version than the current one. Also true if it has no
+   * version label, as older agents set none.
    */
   isFromOtherVersion(container: EngineContainer): Promise<boolean>;
   /** Empties each log of these containers that exceeds the size limit. Cheap if no log does. */
@@ -196,17 +206,18 @@ export interface ContainerEngine {
    */
   imagesSharingDamage(id: string): Promise<string[]>;
   /**
-   * Pulls an image, writes it to the disk and returns its ID. The next pull continues one that was aborted or has
-   * failed, unless its error is a `LostDownloadError`. The engine reuses the layers that it has, even damaged ones,
-   * until the last image with them is removed. Only one pull may run at a time.
+   * Pulls an image, writes it to the disk and returns its ID. Pulls must not overlap.
+   *
+   * An interrupted download resumes at the next call, except after a `LostDownloadError`. Podman reuses local layers
+   * even if they are damaged, so to repair a layer, first remove every image that contains it.
    */
   pull(image: string, signal: AbortSignal, options?: PullOptions): Promise<string>;
   /**
-   * Removes what unfinished pulls have left of the images that are not wanted. The engine may go on with an aborted
-   * pull, so call this regularly. No pull may be running.
+   * Deletes the partial downloads of unwanted images. Call this regularly, because Podman can keep downloading after a
+   * pull is aborted. Do not call it during a pull.
    */
   discardDownloads(isWanted: (image: string) => boolean, onPulled?: OnPulled): Promise<void>;
-  /** Removes the layers that a failed pull has unpacked, and keeps its downloads. No pull may be running. */
+  /** Removes the layers that a failed pull has unpacked, but keeps its downloads. Do not call this during a pull. */
   discardLayers(image: string): Promise<void>;
   /** The space left for images, in bytes; null if unknown. */
   freeBytes(): Promise<number | null>;
@@ -249,13 +260,16 @@ export interface ContainerEngine {
    * reserve for every operation except a pull.
    */
   reserveSpace(): Promise<void>;
-  /** Whether the engine's disk has too little space or too few inodes left to start a container. It is cheap. */
+  /** Whether the disk has too little space or too few inodes left to start a container. This check is fast. */
   isDiskFull(): boolean;
-  /** Runs a small write of the agent's own, with the reserved space if the disk is full. */
+  /**
+   * Runs `step`, which writes a small file for the agent. If the disk is full, frees the emergency reserve of space for
+   * it.
+   */
   withRoom<T>(step: () => Promise<T>): Promise<T>;
   /**
-   * Restores the former owners of the volumes that were given to a stopped container's user, as removing the container
-   * would. The container's next start changes the owners again.
+   * Starting a container can make its user the owner of its volumes. This gives a stopped container's volumes back to
+   * their previous owners, as removing the container would. The next start changes the owners again.
    */
   restoreOwners(id: string): Promise<void>;
   /** Deletes a volume with its data, unless it is missing or a container has it. @returns whether it was deleted */

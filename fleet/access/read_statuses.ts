@@ -76,8 +76,8 @@ export async function readDeploymentStatuses(bus: Bus, ids: readonly string[]) {
 }
 
 /**
- * Implements {@link FleetAccess.followDeploymentStatuses}. While the watches are not current, the returned function
- * reads the bucket directly, so it neither waits for them nor hides why the bucket cannot be read.
+ * Returns a function that reads deployment statuses from a cache, which NATS watches keep up to date. While the cache
+ * is behind, the function reads from NATS directly, so the caller promptly gets either fresh data or the real error.
  */
 export function followDeploymentStatuses(
   bus: Bus,

@@ -50,8 +50,8 @@ export function containersOf({ deployments = [], metadata, status }: Row, nowMs:
 }
 
 /**
- * Computes a container's uptime. The device's clock may be wrong, so it measures only the time from the start to the
- * report, and the broker's clock measures the rest.
+ * Computes a container's uptime: its uptime when the device reported, plus the time since NATS received the report.
+ * This avoids comparing the device's clock, which could be wrong, with the server's.
  */
 function uptimeMs(startedAt: string | undefined, { receivedAtMs, updatedAt }: ReceivedStatus, nowMs: number) {
   if (startedAt === undefined) return undefined;
@@ -116,7 +116,9 @@ export const RESTARTS_COLUMN: Column<Row> = numberColumn("RESTARTS", (row) => {
   return containers.length === 0 ? undefined : containers.reduce((sum, { restarts = 0 }) => sum + restarts, 0);
 }, "busy");
 
-/** Whether the old container runs in place of a new one that has not started, or has been rolled back. */
+/**
+ * Whether the previous container is still the one running, because its replacement has not started or was rolled back.
+ */
 function isOldRunning(
   { nextImage, startedAt }: DeploymentStatus["containers"][number],
   report: DeploymentStatus,

@@ -41,7 +41,9 @@ export interface DeviceDetails {
   readonly deployments: Listing<readonly DeploymentOnDevice[]>;
   /** The deployments that target the device. */
   readonly placed: readonly FleetDeployment[];
-  /** Whether the release of the device's last upgrade is known to be paused or held. */
+  /**
+   * Whether the agent release that the device last tried has been paused or has stopped by itself. False if unknown.
+   */
   readonly isReleaseStopped: boolean;
   /** What the device installed shortly before it fell silent, latest first. Empty unless it is silent. */
   readonly recentChanges?: readonly RecentChange[];
@@ -147,7 +149,7 @@ function systemUpgradeFields(
   const { completedAt, failedCommand, firstHeartbeat, journalUnit, startedAt, summary = {} } = status;
   const namesText = (group?: PackageGroup) => group?.names.length ? partialList(group.names, group.count) : undefined;
   const elapsed = completedAt && duration(Date.parse(completedAt) - Date.parse(startedAt));
-  // The task counts a success only once a heartbeat has followed it.
+  // A system upgrade counts as successful only once the device has sent a heartbeat after it.
   const heartbeat = firstHeartbeat === undefined
     ? toned("none yet; the task is waiting for one", "busy")
     : `${firstHeartbeat.at} (first after the upgrade)`;
@@ -208,7 +210,7 @@ function deploymentsBlock({ deployments: { found, problem }, nowMs }: DeviceDeta
   ]);
 }
 
-/** Whether a device has yet to report a result for the workload in its entry. */
+/** Whether a device has yet to report a result for the version of the deployment that it was last sent. */
 export function isReportOutdated({ desired, entry, status }: DeploymentOnDevice): boolean {
   return desired.kind === "value" &&
     entryState(entry ?? { generation: desired.value.generation }, foundReport({ status })) === "pending";

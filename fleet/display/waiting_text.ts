@@ -1,5 +1,5 @@
 /**
- * What a rollout waits for, in the same words in previews, lists, descriptions and findings.
+ * Describes what a rollout is waiting for. All commands share this module, so that they use the same wording.
  *
  * @module
  */
@@ -15,8 +15,8 @@ type StagedResource = AgentRelease | FleetDeployment;
 export function awaitedBy({ metadata: { generation }, status }: StagedResource): readonly Awaited[] {
   if (status === undefined || (status.observedGeneration ?? generation) !== generation) return [];
   if (status.rollout?.waitingFor !== undefined) return status.rollout.waitingFor;
-  // A missing rollout counts as succeeded. The rollout of a secret or label disappears once the value has proved stable
-  // in one time zone, although devices in other zones still wait for their change window.
+  // Treat a missing rollout as succeeded. The rollout of a changed secret or label is removed once it has succeeded in
+  // one time zone, even if devices elsewhere still wait for their change window.
   const { hold, phase = "Succeeded" } = status.rollout ?? {};
   // Name the change window only once the rollout is over. Until then, devices may be waiting for their wave instead.
   const isOver = hold === undefined && isStable({ phase });
@@ -29,7 +29,7 @@ export function isAwaited(resource: StagedResource, ...reasons: AwaitedReason[])
   return awaitedBy(resource).some(({ reason }) => reasons.includes(reason as AwaitedReason));
 }
 
-/** Describes what a rollout waits for, such as `the soak (until 2026-06-02T04:01:30Z); 1 device on hold (till-7)`. */
+/** Describes what a rollout waits for, with device names and end times. Several causes are separated by semicolons. */
 export function waitingText(awaited: readonly Awaited[] = []): string | undefined {
   return joined(awaited.map((one) => withDetail(subjectOf(one), detailOf(one))), "; ");
 }

@@ -21,12 +21,14 @@ export const SLOW_ONE_IN = 5;
 export const LOST_ONE_IN = 2;
 
 /**
- * How a device counts in its wave.
+ * A device's progress in its wave.
  *
- * * `busy`: the attempt is under way. After an hour without progress, an online device is `late`.
- * * `paused`: the device is offline, or fails in an outage. After an hour it is `gone`, unless it is switched off at
- *   its usual hours.
- * * `failed`: the attempt has ended without a pass, for any reason.
+ * * `passed`: it has applied the change successfully.
+ * * `busy`: it is applying the change.
+ * * `late`: it is online, but has made no progress for an hour.
+ * * `paused`: it is offline, or an outage has interrupted it.
+ * * `gone`: it has been `paused` for an hour, and is not just switched off at its usual hours.
+ * * `failed`: it has finished without success, for any reason.
  */
 type Role = "passed" | "busy" | "late" | "paused" | "gone" | "failed";
 
@@ -37,28 +39,35 @@ export interface Place {
   readonly role: Role;
 }
 
-/** The current state of one wave. Several cohorts can share its limit on devices. */
+/**
+ * The current state of one wave. It draws its devices from one or more cohorts, which are groups of similar devices.
+ */
 export interface Wave {
   readonly cohorts: readonly Cohort[];
   readonly number: number;
   readonly size: number;
   readonly places: readonly Place[];
-  /** The devices whose attempts say nothing about the change. They do not count against the wave's size. */
+  /** Devices with an inconclusive result, such as a failed download. They do not count towards the wave's size. */
   readonly spared: readonly Place[];
   /** How many of the wave's failed or absent devices a person has accepted with `proceed`. */
   readonly excused: number;
   /** The devices that are waiting to join the wave. */
   readonly waiting: readonly Member[];
-  /** Whether already failing devices are kept out of `waiting`, because no device of the wave has passed. */
+  /**
+   * Whether the wave is turning away devices that were failing before the rollout. That ends once one of its devices
+   * succeeds.
+   */
   readonly refusesFailing: boolean;
 }
 
-/** The waves that have a limit. The last wave has none, and lists no devices. */
+/**
+ * Returns a rollout's current waves. Omits the final wave, which takes all remaining devices and so has no device list.
+ */
 export function wavesOf(record: RolloutRecord, facts: WaveFacts): Wave[] {
   const limited = record.cohorts?.filter(({ size }) => size !== undefined) ?? [];
   const architecture = ({ name }: Cohort) => name.split(" ")[0];
-  // Cohorts of the same architecture share their first wave. Devices of unknown architecture share it with every
-  // cohort, because they may turn out to have any architecture.
+  // A cohort is a group of similar devices. All cohorts of one architecture share a single first wave. A cohort of
+  // unknown architecture could belong to any of them, so it shares with all.
   const shareFirstWave = (a: Cohort, b: Cohort) =>
     a.wave === 1 && b.wave === 1 &&
     (architecture(a) === architecture(b) || architecture(a) === UNKNOWN_ARCHITECTURE);
@@ -72,9 +81,9 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
   const all = cohorts.flatMap((cohort) => judgePlaces(cohort, facts));
   const excused = cohorts.reduce((sum, { excused = 0 }) => sum + excused, 0);
   const hasPass = all.some(({ role }) => role === "passed");
-  // A device with an inconclusive result, such as a failed download, is replaced in the wave by another. Previously
-  // healthy devices are replaced only once some device has passed, and at most `size` of them: if the change starts
-  // nowhere, or too many devices cannot start it, the change itself may be at fault.
+  // Devices with an inconclusive result, such as a failed download, make room in the wave for others. But the change
+  // itself could be causing those results. So replace no healthy device until one device has succeeded, and at most
+  // `size` healthy devices afterwards.
   const spared = selectSpared(all, record, hasPass && !isHoldInherited(record) ? size : 0);
 
   const listed = new Set(record.cohorts?.flatMap(placesOf));
@@ -83,8 +92,9 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
     target.stage === "due" && names.includes(target.cohort) && target.prior !== "ranWell" && !target.isOnHold &&
     !listed.has(id) && isTurnOf(record, id, target.skipsCanaries);
   const candidates = facts.targets.entries().filter(needsPlace).toArray();
-  // A device that was already failing, or cannot run the change now, may still start it later by itself. So until some
-  // device has passed, such devices are admitted only up to the wave's size, counting those that were replaced.
+  // Impaired devices (already failing, or unable to run the change) get replaced in the wave, but can still start the
+  // change later. Admitting them endlessly could spread a bad change. So until one device has succeeded, stop admitting
+  // them once `size` devices have been picked.
   const takesImpaired = hasPass || all.length - excused < size;
   return {
     cohorts,
@@ -99,9 +109,10 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
 }
 
 /**
- * Selects the devices whose attempts say nothing about the change, so that other devices can replace them.
+ * Selects the devices to replace in a wave because their result is inconclusive, as after a failed download.
  *
- * @param healthyMax How many may be selected that were neither failing nor unfit before
+ * @param healthyMax The maximum number of healthy devices to select. Devices that were already failing, or cannot run
+ * the change, are not limited
  */
 function selectSpared(places: readonly Place[], { phase }: RolloutRecord, healthyMax: number): Set<Place> {
   // Devices that are added after the rollout has succeeded are often switched off for shipping as soon as they are set
@@ -150,24 +161,26 @@ export function roomIn({ places, size, spared }: Wave): number {
 }
 
 /**
- * Whether `devices` is at most 1/`oneIn` of the wave's devices, after subtracting the failures that a person has
- * accepted with the `proceed` command.
+ * Whether `devices` is a small enough share of the wave: with `oneIn` = 5, at most a fifth. Failures that a person has
+ * accepted (`excused`) are subtracted from `devices` first.
  */
 export function areAtMost({ excused, places }: Wave, devices: number, oneIn: number): boolean {
   return (devices - excused) * oneIn <= places.length;
 }
 
 /**
- * The wave's devices that are no longer expected to pass. Devices interrupted by going offline or by an outage
- * (`paused`) are included only if they are few. If they are many, the wave waits for them, because what looks like an
- * outage may be harm done by the change.
+ * Returns the devices that the wave no longer waits for: those that have failed or have long been unreachable. Recently
+ * interrupted devices are included only if there are few. If there are many, the change itself could have cut them off.
  */
 export function lostIn(wave: Wave): Place[] {
   const areFew = areAtMost(wave, placesWithRole(wave, "paused").length, SLOW_ONE_IN);
   return areFew ? placesWithRole(wave, "failed", "gone", "paused") : placesWithRole(wave, "failed", "gone");
 }
 
-/** Whether a wave has passed: four in five of its devices have, or half have and the rest are in {@link lostIn}. */
+/**
+ * Whether enough of a wave's devices have succeeded. Normally 80% must. If the wave has given up on all the others, 50%
+ * is enough.
+ */
 export function hasPassed(wave: Wave): boolean {
   const unfinished = wave.places.length - placesWithRole(wave, "passed").length;
   return areAtMost(wave, unfinished, lostIn(wave).length === unfinished ? LOST_ONE_IN : SLOW_ONE_IN);

@@ -11,14 +11,16 @@ import { STABLE_VERSIONS_MAX } from "../../contracts/history/stable_versions.ts"
 import { LIST_MAX_BYTES } from "../rollout/stable.ts";
 
 /**
- * The estimated size of a desired-state entry without its workload. It includes the key, the headers and a share of the
- * device's generation record.
+ * The estimated storage overhead of assigning a deployment to one device: the NATS key, the headers and version
+ * bookkeeping. The container specs are counted separately.
  */
 const ENTRY_BYTES = 768;
 /** The estimated size of a device's report on a deployment. Each container adds `CONTAINER_REPORT_BYTES`. */
 const REPORT_BYTES = 512;
 const CONTAINER_REPORT_BYTES = 192;
-/** The estimated base size of a rollout's record. The record also lists the devices of waves of 10, 100 and 1,000. */
+/**
+ * The estimated size of a rollout's stored state, without the device lists of its waves (up to 10 + 100 + 1,000 ids).
+ */
 const RECORD_BYTES = 1_024;
 const LISTED_DEVICE_BYTES = 32;
 const LISTED_DEVICES_MAX = 1_110;
@@ -37,12 +39,12 @@ export function isLarger(workload: PodmanV0, before: PodmanV0): boolean {
   return jsonBytes(workload) > jsonBytes(before) + SLIGHT_GROWTH_BYTES;
 }
 
-/** The buckets whose use grows with a deployment's targets. */
+/** The NATS buckets in which a deployment needs more space the more devices it targets. */
 export const DEPLOYMENT_BUCKETS = [BUCKETS.desiredState, BUCKETS.deploymentStatus, BUCKETS.releaseRollout] as const;
 
 /**
- * Estimates how many bytes a deployment needs in each bucket. The list of stable versions is counted as it will be
- * after a few changes.
+ * Estimates how many bytes a deployment needs in each NATS bucket. This includes room for the earlier versions that
+ * will be kept for an undo.
  */
 export function deploymentNeeds(
   workload: PodmanV0,

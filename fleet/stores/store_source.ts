@@ -1,5 +1,5 @@
 /**
- * Adapts a store's watch to its two kinds of reader: informers, and commands that show changes.
+ * Streams resource changes from the store to in-memory caches (informers) and to commands that display changes.
  *
  * @module
  */
@@ -14,7 +14,10 @@ import type {
   UnreadableResource,
 } from "../ports/resource_store.ts";
 
-/** A resource under its name, or why the stored document is malformed. A malformed resource still exists. */
+/**
+ * A stored resource, with its name as `key`. If it cannot be decoded, `problem` says why, and it does not count as
+ * deleted.
+ */
 export type StoreEntry<K extends ResourceKind> =
   & { readonly key: string; readonly deleted: false }
   & (
@@ -22,7 +25,7 @@ export type StoreEntry<K extends ResourceKind> =
     | { readonly resource?: undefined; readonly problem: string; readonly remains?: UnreadableResource<K> }
   );
 
-/** The resources of one kind, as an informer's source. */
+/** Adapts the store's watch of one resource kind so that it can feed an in-memory cache (an informer). */
 export function storeSource<K extends ResourceKind>(
   store: Pick<ResourceStore, "watch">,
   kind: K,
@@ -40,8 +43,10 @@ export function storeSource<K extends ResourceKind>(
 export type ResourceEvent<K extends ResourceKind> = StoreChange<K> | { readonly kind: "current" };
 
 /**
- * Watches a kind for display. Unlike an informer it goes at its reader's pace and throws instead of retrying. Resources
- * that vanish are yielded as deleted, so never use it to decide what to remove.
+ * Yields the changes to resources of one kind, as fast as the caller reads them. Throws on failure, without retrying.
+ *
+ * Use this only for display, never to decide what to remove: a resource that the store has merely lost is also reported
+ * as deleted.
  */
 export async function* watchResources<K extends ResourceKind>(
   store: Pick<ResourceStore, "watch">,
@@ -62,7 +67,7 @@ export async function* watchResources<K extends ResourceKind>(
   }
 }
 
-/** A store's event in the informer's terms. */
+/** Converts a store's watch event to the format that the in-memory cache (the informer) reads. */
 export function sourceEvent<K extends ResourceKind>(event: StoreEvent<K>): SourceEvent<StoreEntry<K>> {
   switch (event.kind) {
     case "put":

@@ -112,8 +112,7 @@ export function renderPreview(
     const order = indentLines(startLines(start ? [start] : [], paint, resource));
     return `${resource} ${action} (dry run)\n${diff}${effects.get(resource) ?? ""}${order}`;
   });
-  // The rollouts left in `starts` have no document among the manifests. They are printed too, because devices in the
-  // manifests would join them.
+  // Also print the rollouts of resources that are not being applied. Adding or editing a device can make it join them.
   parts.push(...startLines([...starts.values()], paint).map((line) => `${line}\n`));
   const viable = tasks.filter((task) => earlyFailure(task) === undefined);
   const upgraded = new Set(viable.flatMap(({ devices, reboot }) => reboot ? [] : devices));
@@ -131,12 +130,12 @@ export function releasePreviewLines({ changes, kind, name }: ApplyResult, impact
   ];
 }
 
-/** How many causes one line names. */
+/** The maximum number of causes to list on one line of the preview. */
 const NAMED_MAX = 5;
 
 /**
- * Explains why an itemized release or deployment would start on no device, keyed by its qualified name. A resource that
- * all its targets already run gets no explanation.
+ * Returns the reason for each release or deployment that would start on no device, keyed by a name such as
+ * `deployment/web`. Omits those whose devices are all up to date.
  */
 export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpact): Map<string, string> {
   const starts = new Map(rollouts.map((start) => [qualifiedName(start.kind, start.name), start]));

@@ -44,9 +44,9 @@ export interface RolloutStart {
   readonly onHold?: number;
   /** How many devices would be sent this version at once, but are failing because of a secret or label. */
   readonly failingValues?: number;
-  /** How many devices would wait only for a slot of `maxInFlight`. */
+  /** How many devices would wait only because `maxInFlight` limits how many update at once. */
   readonly queued: number;
-  /** How many devices would wait for the canaries, a later wave, or the end of the rollout's pause or hold. */
+  /** How many devices would wait for the canaries, for a later wave, or for a stopped rollout to continue. */
   readonly waiting: number;
   /** The rollout's step: the `canaries`, the `first` or a `later` wave, or `open` once no wave limits the rollout. */
   readonly step: "canaries" | "first" | "later" | "open";
@@ -55,7 +55,7 @@ export interface RolloutStart {
   readonly hold?: RolloutHold;
   /** What the rollout would wait for. Set only if no device would be applying the change. */
   readonly waitingFor?: readonly Awaited[];
-  /** The devices that may change only in their window. */
+  /** The forecast for the devices that must wait for their change window. */
   readonly window?: WindowPreview;
 }
 
@@ -65,11 +65,11 @@ export interface RolloutForecast {
   /** Whether the preview shows this rollout. It does not if the change affects only another release. */
   readonly isShown: boolean;
   /**
-   * Whether the change unblocks devices: it ends the rollout's pause or hold, retries the rollout, or edits or skips
-   * its change window.
+   * Whether the change can let waiting devices start, for example by resuming the rollout, retrying it or skipping its
+   * change window.
    */
   readonly isRenewed: boolean;
-  /** Whether a pause or a hold lets no device start. */
+  /** Whether no device can start, because a person has paused the rollout or it has stopped by itself. */
   readonly isStopped: boolean;
   /** Whether a device has yet to be given the change. */
   readonly isAltered: (deviceId: string) => boolean;
@@ -231,8 +231,8 @@ function* linesOf(start: RolloutStart, paint: Paint): Iterable<string> {
   if (queued > 0) yield `as maxInFlight allows: ${counted(queued, "device")}`;
   if (waiting > 0) yield `${whenTheRestStart(start)}: ${counted(waiting, "device")}`;
   if (onHold) yield paint(`on hold, so only when that ends: ${counted(onHold, "device")}`, "busy");
-  // Leaves out the causes that other lines of the preview already give: a closed change window, and devices that hold
-  // up no other device.
+  // Do not repeat what other lines of the preview say, such as that the change window is closed. If no device is
+  // waiting, only report canaries that are switched off during their window.
   const causes = waitingFor?.filter(({ reason }) =>
     waiting > 0 ? reason !== "Window" : reason === "CanariesOffInWindow"
   );

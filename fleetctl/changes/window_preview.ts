@@ -1,5 +1,5 @@
 /**
- * The part of a preview that says when devices change under a window, and which ones may not.
+ * Previews the effect of a change window: when devices would update, and which devices could miss the update.
  *
  * @module
  */
@@ -20,7 +20,7 @@ import type { PredictedTarget } from "./rollout_targets.ts";
 
 export type WindowPreview = WindowStatus & Partial<Forecast>;
 
-/** Predicts when devices change under a deployment's window. Undefined if no device would wait for a window. */
+/** Predicts when a deployment's change window lets its devices update. Undefined if no device has to wait for it. */
 export function windowPreview(
   resource: StagedResource,
   targets: ReadonlyMap<string, PredictedTarget>,

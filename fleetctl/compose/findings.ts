@@ -1,13 +1,13 @@
 /**
- * What the conversion has to say about the keys of a Compose file.
+ * The notes, warnings and errors that are reported while a Compose file is converted to a manifest.
  *
  * @module
  */
 
 export interface Finding {
   /**
-   * A `warning` names a risk in what was carried over. A `loss` changes what the stack does, and fails the command unless
-   * it is waived. An `error` always fails it.
+   * The severity. A `warning` means that a setting was converted but is risky. A `loss` means that the application
+   * would behave differently, and fails the command unless `--waive` accepts it. An `error` always fails the command.
    */
   readonly kind: "note" | "warning" | "loss" | "error";
   /** `FILE:LINE` */
@@ -18,7 +18,10 @@ export interface Finding {
   readonly message: string;
 }
 
-/** What `--waive` accepts for a loss: `web.privileged` or `privileged`; `networks.back` or `networks`. */
+/**
+ * Returns the two `--waive` arguments that accept an unsupported Compose setting: one for this occurrence
+ * (`web.privileged`), and one for all occurrences (`privileged`).
+ */
 export function waiversOf({ path: [section, name, key] }: Finding): [exact: string, general: string] {
   if (section === "services") return [`${name}.${key}`, `${key}`];
   return [typeof name === "string" ? `${section}.${name}` : `${section}`, `${section}`];

@@ -19,10 +19,11 @@ export function isBelow(path: string, folder: string): boolean {
 }
 
 /**
- * Reports the writes through other mounts that `mount` would show under Docker, but not on a device.
+ * Reports writable mounts that overlap `mount`. Under Docker, their writes are visible through `mount`. On a device,
+ * they are not.
  *
  * @param all The local mounts of all services
- * @param carried What the manifest contains for `mount`
+ * @param carried What was copied from the source of `mount` into the manifest
  */
 export function reportOverlap(
   mount: LocalMount,
@@ -34,20 +35,24 @@ export function reportOverlap(
   for (const writer of all.filter(({ field, readOnly }) => !readOnly && field !== mount.field)) {
     const isInside = isBelow(writer.source, mount.source) && !isMountedWithin(writer.source, mount, all);
     const isAround = isBelow(mount.source, writer.source) && !isMountedWithin(mount.source, writer, all);
-    // Two mounts of one folder share a volume, but those of one file are two copies.
+    // On a device, each mount of a single file gets its own copy, so writes are not shared. Mounts of a folder do share
+    // a volume.
     const isCopy = writer.source === mount.source && carried === "file";
     if (!isInside && !isAround && !isCopy) continue;
     const problem = `would not show what ${serviceOf(writer)} writes to ${writer.target}`;
     const message = mount.field.file.budget.spendOnText(`${problem}; mount the same folder in both, or add :ro there`);
-    // The service is assumed to need the other mount's files if they lie inside its folder, or if that folder is empty
-    // and so can have no other purpose.
+    // Guess whether this service needs to see the writes. It probably does if they go to a path inside its folder. It
+    // also does if its folder is empty, since there is no other reason to mount an empty folder.
     const isNeeded = isInside || carried === "nothing";
     if (isNeeded && serviceOf(writer) !== serviceOf(mount)) mount.field.loss(message);
     else mount.field.note(message);
   }
 }
 
-/** Whether the service of `outer` also mounts `source` by itself, at the place where `outer` would show it. */
+/**
+ * Whether a service mounts both a folder (`outer`) and a path inside it (`source`) in matching places, such as `./app`
+ * at `/app` and `./app/data` at `/app/data`.
+ */
 function isMountedWithin(source: string, outer: LocalMount, all: readonly LocalMount[]): boolean {
   outer.field.file.budget.spend({ sizeBytes: all.length });
   const target = posix.join(outer.target, source.slice(outer.source.length));

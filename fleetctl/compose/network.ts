@@ -63,7 +63,9 @@ function networksOf(service: Field): Field[] {
   return service.get("networks").pairs();
 }
 
-/** Reports networks that keep services apart, and reads the declarations of those in use. */
+/**
+ * Reports Compose network settings that a deployment cannot reproduce, such as isolating two services from each other.
+ */
 export function checkNetworks(declared: Field, services: readonly Field[]): void {
   const joined = services.filter((service) => !service.get("network_mode").text()).map((service) => {
     const names = networksOf(service).map(({ key }) => key);
@@ -93,8 +95,8 @@ function portsOf(field: Field) {
   const ports = field.items().flatMap((item) => item.attempt(() => convertPortRange(item)) ?? []);
   const lowest = ports.reduce((lowest, { hostPort }) => Math.min(lowest, hostPort), Infinity);
   if (lowest < 1_024) {
-    // `--lowest-port` replaces a device's current setting, and raising it could break another deployment's port. The
-    // note therefore excepts devices that already allow a lower port.
+    // The note says "unless" because `--lowest-port` overwrites the device's setting. Raising it from 80 to 443, for
+    // example, would break another deployment that uses port 80.
     const command = shell`install.sh --lowest-port ${lowest}`;
     field.note(`root must allow low ports on each device, unless it already allows a lower one: ${command}`);
   }

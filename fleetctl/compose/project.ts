@@ -20,7 +20,7 @@ export interface ProjectOptions {
   readonly files: readonly string[];
   /** The env files. The default is `.env` beside the first Compose file. */
   readonly envFile?: readonly string[];
-  /** Stands in for the shell's environment, which `fleetctl` may not read. */
+  /** Variables to use in place of the shell's environment, which `fleetctl` has no permission to read. */
   readonly env?: ReadonlyMap<string, string>;
   readonly profile?: readonly string[];
 }

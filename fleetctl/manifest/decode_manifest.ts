@@ -11,8 +11,8 @@ import type { ResourceOf } from "../../fleet/ports/resource_store.ts";
 import { checkManifest, type Manifest, type ManifestProblem } from "../../lib/manifest/check_manifest.ts";
 
 /**
- * A validated manifest document. Spec fields that commands set, such as `paused`, get no default if the document omits
- * them, so that their stored values can be kept.
+ * A validated manifest document. Fields such as `paused` stay undefined if the manifest omits them. A default would
+ * overwrite what a command such as `pause` has stored.
  */
 export interface InputOf<K extends ResourceKind, Spec = ResourceOf[K]["spec"]> {
   readonly kind: K;
@@ -27,7 +27,10 @@ export interface InputOf<K extends ResourceKind, Spec = ResourceOf[K]["spec"]> {
   readonly uid?: string;
   /** If set, the document is refused once the stored spec has changed to another generation. */
   readonly generation?: number;
-  /** Checked only if there is no generation, because it also changes with every status write. */
+  /**
+   * If set, the stored resource must still have this version. Ignored if `generation` is set, because the version also
+   * changes with every status update and would cause needless conflicts.
+   */
   readonly resourceVersion?: string;
 }
 

@@ -20,8 +20,10 @@ export function stampOf({ author, fleet }: CommandContext) {
 }
 
 /**
- * Returns the record with a new value, or the same record if it has that value already. The version is a keyed hash of
- * the value. So a value that is set again after a restore gets the version that the devices have, and restarts nothing.
+ * Returns the secret with a new value, or the same object if the value is unchanged.
+ *
+ * The version is a keyed hash, so equal values get equal versions. Re-entering a value after restoring a backup
+ * therefore restarts no container that already uses it.
  */
 export async function withNewValue(secret: StoredSecret, value: SecretValue, context: CommandContext) {
   const { versionKey = randomBytes(32).toString("hex") } = secret;
@@ -44,7 +46,10 @@ export async function ownSecrets(device: string, { fleet, terminal }: CommandCon
   }
 }
 
-/** Names a secret whose value a revoked device knows, with the command that gives `device` a new value. */
+/**
+ * Formats a secret's name and the command that sets it again for `device`. Used when a revoked device knows the old
+ * value.
+ */
 export function setAgainText(secret: SecretRef, device: string): string {
   const command = secret.type === "login"
     ? shell`fleetctl secret set --registry ${secret.name} --username USER --device ${device}`
@@ -66,12 +71,17 @@ export async function copySecretTo(secret: SecretRef, device: string, context: C
   await terminal.out(`${secretText(secret)} passed on to ${device}\n`);
 }
 
-/** Whether the value dates from before a revocation, so that whoever has the device may know it. */
+/**
+ * Whether a secret's value was set before its device was revoked. If so, whoever holds the device could have read it.
+ */
 export function isExposed({ setAt }: { readonly setAt: string }, revokedAt: string): boolean {
   return Date.parse(setAt) <= Date.parse(revokedAt);
 }
 
-/** Deletes the exposed values, including earlier values that an undo could restore. */
+/**
+ * Deletes the values of a secret that a revoked device could have read, including old values that an undo could
+ * restore.
+ */
 export async function dropExposed(ref: SecretRef, revokedAt: string, { fleet }: CommandContext): Promise<void> {
   const { replace, secret } = await fleet.secrets.open(ref);
   const versions = secret.versions.filter((version) => !isExposed(version, revokedAt));

@@ -54,7 +54,9 @@ function versionIn({ document }: DeviceEntry, { name, type }: Pick<SecretRef, "n
   return memberOf(type === "secret" ? document.values?.secrets : document.logins, name);
 }
 
-/** The ids of the `devices` that use a secret. Those in `earlier` have not reported that they use its current value. */
+/**
+ * Device ids: `devices` holds all users of a secret, and `earlier` those that have not yet confirmed its latest value.
+ */
 type Users = Record<"devices" | "earlier", Set<string>>;
 
 /** Finds the devices that use each secret. A secret that no device uses has no entry in the result. */
@@ -96,19 +98,19 @@ function effectOn({ device, entry }: Use, changed: KnownSecret, catalog: SecretC
 }
 
 /**
- * Says when each paused or windowed deployment would apply a new value, keyed by its name. Each text completes "it
- * restarts the containers …".
+ * Maps the name of each deployment that would not apply a changed secret at once to a phrase that says when it would,
+ * such as "once the deployment is resumed".
  */
 export function delaysOf(deployments: readonly FleetDeployment[], isUndo: boolean): Map<string, string> {
   return new Map(deployments.flatMap(({ metadata: { name }, spec }) => {
     if (spec.paused) return [[name, "once the deployment is resumed"]];
-    // An undo does not wait for the window: a device returns at once to values that it has run successfully.
+    // An undo ignores the change window: a device returns at once to a secret value that has worked on it before.
     return spec.window === undefined || isUndo ? [] : [[name, "in their change window"]];
   }));
 }
 
 export interface Preview {
-  /** One line for each deployment and effect. */
+  /** The text to print: one line for each effect, such as a restart, on each deployment. */
   readonly lines: readonly string[];
   /** Whether any device would restart containers, get or lose a registry login, or keep using a deleted value. */
   readonly touchesDevices: boolean;

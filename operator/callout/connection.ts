@@ -7,16 +7,18 @@ import { natsAuth, type NatsSettings, type ServerCheck } from "../../lib/bus/nat
 import type { Logger } from "../../lib/log.ts";
 
 const BOUNDS = {
-  // Reconnect quickly, because no device can log in while the auth callout is disconnected.
+  // Reconnect quickly: this service approves logins for NATS, so no device can log in while it is disconnected.
   reconnectMaxMs: 250,
-  // Frequent heartbeats let a watch notice soon that the server has dropped it. Until then it misses revocations.
+  // Detect a dropped NATS watch quickly, because this service does not learn of revoked devices while its watch is
+  // down.
   watchHeartbeatMs: 1_000,
 };
 
 /**
- * Opens one of the callout's connections, however long that takes, and logs its state.
+ * Connects the service that approves device logins to NATS. Retries indefinitely, and logs the connection's state.
  *
- * @param serverCheck The default also suits the account without JetStream, where the cluster's leader answers with an error
+ * @param serverCheck How to test that a server reaches its cluster. The default looks up a bucket. That works even in
+ * an account without JetStream, because the error reply comes from the cluster's leader
  */
 export async function connectCallout(
   nats: NatsSettings,

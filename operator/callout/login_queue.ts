@@ -1,14 +1,17 @@
 /**
- * Waiting login requests, newest first.
+ * A queue of login requests that serves the newest first.
  *
- * The server waits only so long for an answer. Once a backlog is longer than that, a callout that works in order
- * answers nothing but requests that have timed out, and their retries keep it that way.
+ * NATS times out a login that is not answered soon. With a long backlog, serving the oldest first would answer only
+ * expired requests, and the devices' retries would keep the backlog from ever clearing.
  *
  * @module
  */
 import type { Clock } from "../../lib/deadline.ts";
 
-/** Maximum size of all waiting requests, in bytes: about 11,000 usual ones, or what one core answers in time. */
+/**
+ * Maximum total size of the queued login requests, in bytes. It fits about 11,000 typical requests, which is as many as
+ * one core can answer before they time out.
+ */
 export const CALLOUT_QUEUE_MAX_BYTES = 32 * 1_024 * 1_024;
 /**
  * The maximum number of login requests handled at once: enough to keep a core busy while signatures are checked on

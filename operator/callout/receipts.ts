@@ -1,5 +1,6 @@
 /**
- * What callouts derive from the secret that they share: the ids of new devices, and the receipts that prove them.
+ * Generates the ids and receipts of new devices. A receipt is a signed text that a device presents at login to prove
+ * its id. Both are derived from a secret that all instances of the login service share.
  *
  * @module
  */
@@ -13,7 +14,7 @@ const ID_LETTERS = "0123456789abcdefghjkmnpqrstvwxyz";
 
 export type Membership = Pick<KeyRecord, "deviceId" | "fleetId" | "tokenId">;
 
-/** What a receipt says, whether or not it is valid. */
+/** Parses the ids in a receipt, the signed text that a device gets when it joins. Does not check the signature. */
 export function claimedMembership(receipt: string): Membership {
   const [fleetId = "", tokenId = "", deviceId = ""] = receipt.split("_");
   return { deviceId, fleetId, tokenId };
@@ -28,8 +29,8 @@ export class Receipts {
   }
 
   /**
-   * Derives a new device's id from its key. The id is the same at every callout and every try, yet no client can choose
-   * a key that yields an existing device's id.
+   * Derives a new device's id from its key, so that every server and every retry produces the same id. The hash uses a
+   * server secret, so a client cannot search for a key that yields another device's id.
    */
   deviceId(prefix: string, key: string): string {
     const bytes = this.#mac(`id ${key}`).subarray(0, ID_SUFFIX_CHARS);
@@ -41,7 +42,10 @@ export class Receipts {
     return `${facts}_${this.#mac(`receipt ${key} ${facts}`).toString("hex")}`;
   }
 
-  /** Returns the membership that a receipt proves, or null unless a callout issued the receipt for this key. */
+  /**
+   * Checks a receipt, the signed text that a device gets when it joins. Returns the ids in it, or null if it is forged
+   * or was issued for another key.
+   */
   verify(key: string, receipt: string): Membership | null {
     const membership = claimedMembership(receipt);
     const [given, expected] = [Buffer.from(receipt), Buffer.from(this.issue(key, membership))];

@@ -1,5 +1,5 @@
 /**
- * Status writes: only on a change, and at a bounded rate per resource.
+ * Writes the statuses of resources. Skips unchanged statuses, and limits how often each resource is written.
  *
  * @module
  */
@@ -41,7 +41,8 @@ export class StatusWriter<K extends ResourceKind> {
     if (waitMs > 0) return waitMs;
     this.throttle.mark(uid);
     const written = await this.#store.replaceStatus(this.#kind, name, next, resourceVersion);
-    // The winner of a race is not fetched here: it must come through the informer, which reacts to a changed spec.
+    // After a write conflict, do not fetch the newer resource here. It must arrive through the watch, because that is
+    // what triggers the handling of a changed spec.
     if (written.ok) this.#onWritten(written.resource);
     return written.ok || wasObserved(written) ? null : this.throttle.waitMs(uid);
   }

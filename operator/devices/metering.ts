@@ -38,7 +38,8 @@ export async function deliverMetering(
   const bytes = documentBytes({ schema: DEVICE_SCHEMA, metered } satisfies MeteringOrder);
   const isDone = isNeeded ? stored !== null && Buffer.compare(stored.value, bytes) === 0 : stored === null;
   if (isDone) return true;
-  // An operator whose watch lags must not undo what another has delivered.
+  // Read the setting again, because the cached device could be stale. Acting on it could undo a newer setting that
+  // another control plane process has already sent.
   if (((await store.get("Device", name))?.spec.metered ?? false) !== metered) return false;
   const written = isNeeded
     ? await compareAndSet(orders, key, bytes, stored?.revision ?? null)

@@ -1,6 +1,6 @@
 /**
- * Reading bucket documents into caches, and writing them back. Devices write their own keys, so any document may be
- * malformed, and a large fleet sends the same values 100,000 times.
+ * Helpers for caching and writing the documents in NATS buckets. They tolerate malformed documents, since devices can
+ * write anything. They also deduplicate values, since 100,000 devices often report the same ones.
  *
  * @module
  */
@@ -14,15 +14,21 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { LOG_STATES_MAX, type Logger } from "../../lib/log.ts";
 
 /**
- * The maximum number of interned strings, not counting the allowance per device. It is far more than the number of
- * versions in a fleet.
+ * The base capacity of the cache that deduplicates strings such as version numbers. No fleet has nearly this many
+ * versions.
  */
 export const INTERNED_TEXTS_MAX = 10_000;
-/** How many more distinct problems the log keeps track of for each device: one for each of the device's documents. */
+/**
+ * The log remembers errors so as not to repeat them. Each device adds room for this many: one per document that it
+ * writes.
+ */
 const LOG_STATES_PER_DEVICE = 4;
-/** Time after which a document that is still written malformed is logged again, in ms. */
+/** How long to wait before logging the same error about a malformed document again, in ms. */
 export const MALFORMED_LOG_WINDOW_MS = 24 * 3_600_000;
-/** How many more values may be interned for each device, which may have its own deployment with a name and a UID. */
+/**
+ * Extra room in the cache of shared strings for each device. A device can have its own deployment, which adds two
+ * strings: a name and a UID.
+ */
 export const INTERNED_TEXTS_PER_DEVICE = 2;
 
 /** A decoded value, or why it is malformed. */
@@ -30,7 +36,9 @@ export type Decoding<T> =
   | { readonly value: T; readonly problem?: undefined }
   | { readonly value?: undefined; readonly problem: string };
 
-/** Turns `E_DECODE` into a problem short enough to cache. Other errors pass through. */
+/**
+ * Runs `decode`. If it throws `E_DECODE`, returns the error's message, shortened for caching. Rethrows other errors.
+ */
 export function tryDecode<T>(decode: () => T): Decoding<T> {
   try {
     return { value: decode() };
@@ -40,15 +48,16 @@ export function tryDecode<T>(decode: () => T): Decoding<T> {
   }
 }
 
-/** How many distinct problems the log of a fleet keeps track of. */
+/** Returns how many distinct errors the log remembers in order to suppress repeats. */
 export function logStatesMax(fleetSize: number): number {
   return LOG_STATES_MAX + LOG_STATES_PER_DEVICE * fleetSize;
 }
 
 /**
- * Counts malformed documents, and logs each problem of a document once per {@link MALFORMED_LOG_WINDOW_MS}. When it can
- * remember no more problems, it stops logging new ones. If it forgot old ones instead, it would log every malformed
- * heartbeat again.
+ * Counts malformed documents, and logs each distinct error once per {@link MALFORMED_LOG_WINDOW_MS}.
+ *
+ * It remembers a limited number of errors, and logs no new ones when full. Evicting old errors instead would make
+ * recurring ones look new, and flood the log.
  */
 export class MalformedLog {
   readonly #log: Logger;
@@ -95,7 +104,8 @@ export class MalformedLog {
 
 /** Keeps one copy of equal immutable values. */
 export class Interner {
-  // Separate maps: a text from a device could equal the key of an object.
+  // Strings and objects are cached separately. In one map, a string that a device sends could collide with the cache
+  // key of an object.
   readonly #texts = new Map<string, string>();
   readonly #values = new Map<string, unknown>();
   readonly #sizeMax: number;
@@ -124,7 +134,8 @@ export class Interner {
     const known = values.get(key);
     if (known !== undefined) return known;
     const value = make();
-    // Devices may send new values forever. Starting over costs one more copy of each value that is still in use.
+    // Empty the cache when it is full, since devices can send new values forever. This is cheap: each value still in
+    // use just gets allocated once more.
     if (values.size >= this.#sizeMax) values.clear();
     values.set(key, value);
     return value;
@@ -136,7 +147,9 @@ export function documentBytes(document: unknown): Uint8Array {
   return new TextEncoder().encode(canonicalJson(document));
 }
 
-/** Writes a key if it is still at `revision`, or, for null, if it has no value. */
+/**
+ * Writes a key only if its revision still equals `revision`. If `revision` is null, writes only if the key is absent.
+ */
 export function compareAndSet(
   bucket: KvBucket,
   key: string,

@@ -1,8 +1,8 @@
 /**
- * Freezes the targets of a run into a plan.
+ * Creates a task run's plan: the list of its target devices, which never changes afterwards.
  *
- * Of two competing planners, the second adopts the first one's plan. A failing group source or an updater that has not
- * reported yet is never mistaken for "no targets". Nothing is frozen after the deadline.
+ * If two processes plan the same run, both use the plan that was stored first. A failed group lookup or a missing
+ * device report delays planning rather than yielding an empty list. No plan is created after the run's deadline.
  *
  * @module
  */
@@ -46,7 +46,10 @@ type PlanOutcome =
 
 type PlannerContext = Pick<TaskContext, "deployments" | "fleet" | "groups" | "store" | "bucket" | "time" | "log">;
 
-/** Reasons for leaving a device out that waiting would not change. */
+/**
+ * The reasons for skipping a device that are definite. With any other reason, planning waits a while for the device to
+ * report.
+ */
 const SETTLED_REASONS: ReadonlySet<string> = new Set<LeftOutReason>([
   "CannotUpgradeSystem",
   "CannotReboot",
@@ -54,7 +57,10 @@ const SETTLED_REASONS: ReadonlySet<string> = new Set<LeftOutReason>([
   "OnHold",
 ]);
 
-/** Finds or creates plans, and tracks by the monotonic clock how long each run has waited for one. */
+/**
+ * Reads or creates each task run's plan, the fixed list of its target devices. Also times how long each run has waited
+ * for it.
+ */
 export class Planner {
   readonly #context: TaskContext;
   readonly #lostSinceMs = new Map<string, number>();
@@ -106,7 +112,10 @@ export class Planner {
     return planned;
   }
 
-  /** Gives a lagging replica time to catch up before the plan is declared lost. */
+  /**
+   * Handles a task plan that cannot be read. Retries for a while before failing the run, in case a NATS replica is just
+   * behind.
+   */
   #handleMissingPlan(runId: string, error: string): PlanOutcome {
     const nowMs = this.#context.clock.monotonicMs();
     const sinceMs = this.#lostSinceMs.get(runId) ?? nowMs;
@@ -126,7 +135,8 @@ export async function planRun(context: PlannerContext, run: TaskRun, mayWait = f
   const limits = { expiresAtMs: runDeadlineMs(run), targetsMax: FLEET_SIZE_MAX };
   const decide = (found: Pick<PlanningFacts, "targets" | "lacksCanary" | "isUnsettled">) =>
     decidePlanning({ nowMs: context.time.nowMs(), ...limits, ...found });
-  // A run past its deadline must fail even while gathering its targets keeps throwing.
+  // Check the deadline before looking up the target devices. Otherwise a lookup that keeps throwing would keep an
+  // expired run from ever failing.
   const early = decide({ targets: null });
   if (early.kind === "fail") return await fail(context, run, early.reason, []);
   const targets = await gatherTargets(context, run);
@@ -163,7 +173,8 @@ async function freeze(
   });
   const plans = await bucket(BUCKETS.taskPlan);
   await putAll(plans, [...chunks, ...leftOutDocuments({ runId, nonce, isPlanned: true }, leftOut)]);
-  // Revision 0 rather than create(), which would also succeed over a deleted manifest.
+  // Expecting revision 0 succeeds only if the key has never been written. `create()` also accepts a deleted key, so it
+  // could plan the same run twice.
   const written = await plans.update(runKey(runId), documentBytes(manifest), 0);
   if (wasObserved(written)) return { kind: "later", afterMs: null };
   if (written.ok) {
@@ -173,7 +184,7 @@ async function freeze(
   }
   const plan = await readPlan(context, runId);
   if (plan !== null) return { kind: "frozen", plan };
-  // Another planner won, but its plan has not reached this replica.
+  // Another process stored a plan for this run first, but the NATS replica that answered does not have it yet.
   throw new FleetError(`Cannot read the plan of ${name} yet`, {
     code: "E_TASK_PLAN_UNSETTLED",
     retry: "transient",
@@ -199,7 +210,8 @@ async function fail(
 }
 
 /**
- * Writes the chunks of a plan. They need no compare-and-set: the nonce keeps the documents of different planners apart.
+ * Writes the chunks of a task's device list. Concurrent writers cannot overwrite each other, because each writer puts
+ * its own random nonce in the keys.
  */
 async function putAll(plans: KvBucket, documents: readonly PlanChunkDocument[]): Promise<void> {
   for (let from = 0; from < documents.length; from += PLAN_CHUNKS_AT_ONCE) {
@@ -233,10 +245,12 @@ function failureText({ spec, status }: TaskRun, reason: TaskRunReason, leftOut: 
   }
 }
 
-/** What a history record and a plan's manifest have in common. Only the manifest has `runCreatedAt`. */
+/**
+ * Decodes the identity of a task run from either its history record or its stored plan. Only plans have `runCreatedAt`.
+ */
 const trace = object({ runId: uuid, name: resourceName, createdAt: instant, runCreatedAt: optional(instant) });
 
-/** Provides the lookups that tell whether a run is a restored copy of an earlier run, and so must not start. */
+/** Returns the lookups that detect a task run restored from a backup. Starting such a run would repeat an old task. */
 function runOrigins(
   { bucket, fleet, store }: Pick<TaskContext, "bucket" | "fleet" | "store">,
   { metadata }: TaskRun,
@@ -259,7 +273,8 @@ function runOrigins(
     },
     async namesakeCreatedAt() {
       const times: string[] = [];
-      // Search the plans too: a run that was active when its Kubernetes cluster was lost has no history record yet.
+      // Only finished runs are in the history. Search the task plans too, to find a run that was interrupted by the
+      // loss of its Kubernetes cluster.
       for (const name of [BUCKETS.taskHistory, BUCKETS.taskPlan]) {
         await (await bucket(name)).snapshot("*", (entry) => {
           const run = reportedValue(decodeEntry(entry, trace, documentMaxBytes(name)));

@@ -1,5 +1,5 @@
 /**
- * Requests to Podman whose refusals and malformed responses become the engine's errors.
+ * Sends requests to Podman's API, and turns error responses and malformed responses into `E_ENGINE_*` errors.
  *
  * @module
  */

@@ -1,6 +1,6 @@
 /**
- * What the workload loop remembers about each slot between passes: failures and their backoff, and rolled-back
- * replacements.
+ * Remembers each container's failures and rollbacks, and decides when to try again. They are tracked per slot: a
+ * container name within a deployment, which stays the same when the container is replaced.
  *
  * @module
  */
@@ -13,17 +13,17 @@ import type { Problem } from "../plan/plan_containers.ts";
 import { slotKey, type SlotPlan } from "../plan/plan_slots.ts";
 
 /**
- * Number of early tries to replace a serving container with the same new one. Each failure costs seconds of downtime,
- * so there are only enough to get past a transient fault.
+ * How often a container update is tried before retries slow down to once a day. Each failed try interrupts the old
+ * container for seconds, so this is just enough to get past a transient fault.
  */
 export const REPLACE_TRIES_MAX = 3;
-/** Interval between the early replacement tries, in ms. */
+/** Delay before each of the first few retries of a container update that was rolled back, in ms. */
 export const REPLACE_RETRY_MS = 60 * 60_000;
-/** Interval between later replacement tries, in ms: the agent never gives up. */
+/** Delay between retries of a container update that keeps being rolled back, in ms. The agent never gives up. */
 const REPLACE_RETRY_LATE_MS = 24 * 60 * 60_000;
 
 interface Rollback {
-  /** The deployment's generation; a new one resets the count. */
+  /** The version number of the deployment's spec at the rollback. `tries` starts over when the spec changes. */
   readonly generation: number;
   readonly problem: Problem;
   readonly tries: number;
@@ -31,9 +31,9 @@ interface Rollback {
 }
 
 interface Attempts {
-  /** See {@link targetOf}. */
+  /** Identifies the container spec that the agent is trying to run. "gone" if it is trying to remove the container. */
   readonly target: string;
-  /** Tries since the slot was last stable. */
+  /** How often the agent has acted on the container since it last ran stably. */
   tries: number;
   notBeforeMs: number;
   failure: Problem | null;
@@ -51,7 +51,10 @@ export interface SlotAttemptsOptions {
   readonly retryMaxMs?: number;
 }
 
-/** Identifies what a slot should hold. A new target resets its attempts. */
+/**
+ * Returns a fingerprint of the desired container, or "gone" if it is to be removed. A new fingerprint resets the
+ * backoff.
+ */
 function targetOf({ owner, wanted }: Pick<SlotPlan, "owner" | "wanted">): string {
   return wanted === undefined ? "gone" : digestsOf(owner);
 }
@@ -60,7 +63,7 @@ function digestsOf({ specs }: Ownership): string {
   return JSON.stringify(specs);
 }
 
-/** When a rolled-back replacement may be retried. */
+/** Returns the earliest time to retry a container update that has been rolled back `tries` times. */
 function nextTryMs(tries: number, nowMs: number): number {
   return nowMs + (tries < REPLACE_TRIES_MAX ? REPLACE_RETRY_MS : REPLACE_RETRY_LATE_MS);
 }
@@ -102,7 +105,9 @@ export class SlotAttempts {
     });
   }
 
-  /** Drops slots that are gone, and resets those that are stable. All times are monotonic. */
+  /**
+   * Forgets containers that are gone, and resets the retry count of those that run stably. `nowMs` is monotonic time.
+   */
   observe(slots: readonly SlotPlan[], nowMs: number): void {
     const keys = new Set(slots.map(({ key }) => key));
     for (const key of this.#slots.keys()) if (!keys.has(key)) this.#slots.delete(key);
@@ -125,7 +130,7 @@ export class SlotAttempts {
     return attempts;
   }
 
-  /** Whether a slot is backing off. */
+  /** Whether the agent must still wait before it acts on this container again. */
   isBackingOff(slot: SlotPlan, nowMs: number): boolean {
     return this.#ensureAttempts(slot).notBeforeMs > nowMs;
   }
@@ -142,8 +147,8 @@ export class SlotAttempts {
   }
 
   /**
-   * Makes the changes that were rolled back after a failed start due at once, because a removed container may have
-   * freed a port that they need.
+   * Allows an immediate retry of the updates that were rolled back because the new container did not start. Called
+   * after another container is removed, which could have freed a port that they need.
    */
   retryStarts(nowMs: number): void {
     for (const { rollback } of this.#slots.values()) {
@@ -152,8 +157,10 @@ export class SlotAttempts {
   }
 
   /**
-   * Lets failed containers be retried at once when a fix may have arrived: a deployment in `renewed` has a new revision
-   * or new secrets or labels, or a new registry login may make a failed pull succeed.
+   * Clears retry delays when a fix could have arrived.
+   *
+   * @param renewed The deployments with a new revision, secret or label. All their containers can be retried at once
+   * @param hasNewLogin Whether there is a new registry login. If so, failed pulls can be retried at once
    */
   renew({ hasNewLogin, renewed }: { hasNewLogin: boolean; renewed: readonly string[] }): void {
     for (const [key, attempts] of this.#slots) {
@@ -165,8 +172,8 @@ export class SlotAttempts {
   }
 
   /**
-   * Clears the failures of the slots whose pull has made progress. If such a pull fails again, it gets the shortest
-   * pause.
+   * Resets the backoff of containers whose failed image pull is making progress again. A further failure is then
+   * retried after the shortest delay.
    */
   recordPullProgress(slots: readonly SlotPlan[], images: ReadonlySet<string>): void {
     for (const slot of slots.filter(({ wanted }) => wanted !== undefined && images.has(wanted.image))) {
@@ -180,7 +187,8 @@ export class SlotAttempts {
   recordFailure(slot: SlotPlan, failure: Problem, nowMs: number): void {
     const attempts = this.#ensureAttempts(slot);
     attempts.failure = failure;
-    // The old container does not start either, so a retry cannot interrupt any service, and need not wait long.
+    // After a rollback, retries are rare so as not to disturb the old container. If that container does not start
+    // either, there is nothing to disturb, so drop the long delay.
     if (failure.reason === "StartFailed") attempts.rollback = null;
     attempts.unstableMs = nowMs;
     this.#pause(attempts, nowMs, attempts.tries++);
@@ -201,7 +209,7 @@ export class SlotAttempts {
     return attempts.rollback.notBeforeMs > nowMs;
   }
 
-  /** Whether the last attempt at this target failed for want of an intact image. */
+  /** Whether the last attempt to run this container failed because its image was missing or damaged. */
   lacksImage(owner: Ownership): boolean {
     const attempts = this.#slots.get(slotKey(owner.deploymentId, owner.container));
     return attempts?.target === digestsOf(owner) && attempts.failure?.reason === "ImageUnavailable";
@@ -214,13 +222,13 @@ export class SlotAttempts {
       : nowMs + backoffMs(failures, { minMs: retryMinMs, maxMs: retryMaxMs, random });
   }
 
-  /** The slot's last failed step or rollback, if it still applies. */
+  /** Returns why the container last failed or was rolled back. Null if that problem no longer applies. */
   failureOf(slot: SlotPlan): Problem | null {
     const { failure, rollback } = this.#ensureAttempts(slot);
     return failure ?? (rollback?.generation === slot.owner.generation ? rollback.problem : null);
   }
 
-  /** Whether steps have been attempted for the current target. */
+  /** Whether the agent has already tried to bring this container to its desired state. */
   tried(slot: SlotPlan): boolean {
     return this.#ensureAttempts(slot).tries > 0;
   }

@@ -1,5 +1,5 @@
 /**
- * Pulls one image, and prunes the pulled images that fall out of use, or are in the way on a full disk.
+ * Pulls images, and removes them again when they are no longer used or the disk is full.
  *
  * @module
  */
@@ -23,7 +23,7 @@ const LOST_RETRY_MIN_MS = 60_000;
  * always breaks is thus tried seven times on the first day.
  */
 const LOST_RETRY_FACTOR = 4;
-/** The longest wait after a full disk or a lost download, in ms. */
+/** The longest delay before retrying a pull that filled the disk or could not be resumed, in ms. */
 const DOWNLOAD_RETRY_MAX_MS = 24 * 60 * 60_000;
 /**
  * A pull that failed on a full disk is retried at once when this many bytes have been freed. The amount is more than a
@@ -31,8 +31,8 @@ const DOWNLOAD_RETRY_MAX_MS = 24 * 60 * 60_000;
  */
 const FULL_RETRY_FREED_BYTES = 64 * 1_024 * 1_024;
 /**
- * The minimum number of bytes that must have been freed before an image that had no room to unpack is downloaded again,
- * even after its retry delay.
+ * After an image had no room to unpack, at least this many bytes must be freed before it is downloaded again. Waiting
+ * alone is not enough.
  */
 const FULL_RETRY_FREED_MIN_BYTES = 1_024 * 1_024;
 
@@ -47,14 +47,14 @@ type LoginFor = (image: string) => Promise<RegistryLogin | undefined>;
 interface Reserved {
   /** The image references of the desired containers, each with its deployment's generation. */
   readonly wanted: ReadonlyMap<string, number>;
-  /** Whether `wanted` is complete. */
+  /** Whether `wanted` lists the images of all the device's deployments. */
   readonly isAllKnown: boolean;
   readonly kept: KeptImages;
 }
 
 /**
- * The backoff after a failed pull that is costly to repeat: its download broke and cannot be resumed, or the disk
- * filled up and no image was left to remove.
+ * Delays the retry of a failed pull that is expensive to repeat. It applies after a broken download that cannot be
+ * resumed, and after the disk has filled up.
  */
 interface PullBackoff {
   /**
@@ -196,8 +196,8 @@ export class FetchedImages {
   }
 
   /**
-   * Pulls an image, and if it turns out to be damaged, removes it and pulls it again. It stays damaged while a
-   * container still uses the damaged layer. An intact image that was already on the device is not tracked.
+   * Pulls an image. A damaged image is removed and pulled again, which repairs it unless a container still uses the
+   * damaged layer. If the device already had the image intact, it is not recorded for later cleanup.
    *
    * @throws `E_ENGINE_*`
    */
@@ -275,8 +275,8 @@ export class FetchedImages {
   }
 
   /**
-   * Throws the last error if an image's pull must still wait. A wait that has ended is marked as over for good, because
-   * the new download will use up the freed space that ended the wait.
+   * Rethrows the last pull's error if it is too early to retry. Otherwise clears the wait. If it were not cleared, a
+   * wait that ended because disk space was freed would come back as the new download fills that space.
    */
   async #throwIfWaiting(image: string): Promise<void> {
     const last = this.#backoffs.get(image);
@@ -303,15 +303,15 @@ export class FetchedImages {
   }
 
   /**
-   * Removes images that no workload needs. With `isSpare`, it removes those of earlier workloads, which are kept to
-   * speed up an undo. Without `isSpare`, it removes all the others.
+   * Removes unused images.
    *
+   * @param isSpare If true, removes only the images that were kept to speed up an undo. If false, leaves those alone
    * @returns whether any image was removed
    */
   async #removeUnneeded(isSpare: boolean): Promise<boolean> {
     const before = this.#images.length;
     for (const { id, image } of this.#images) {
-      // The reservations are read again for each image, since the workload loop may change them meanwhile.
+      // Read `#reserved` again for each image, because the set of needed images can change while a removal is awaited.
       const { kept, wanted } = this.#reserved;
       if (wanted.has(image) || kept.needed.has(id) || kept.spare.has(id) !== isSpare) continue;
       await this.#remove(id).catch((error) => {
