@@ -126,7 +126,7 @@ export class RetryWindow {
   }
 }
 
-/** Why the agent did not become READY. Class `environment` exits with 75, any other with 1. */
+/** The agent failed to start. The exit code is 75 if `failureClass` is `environment`, and 1 otherwise. */
 export class StartupError extends FleetError {
   readonly step: ReadinessStep;
 

@@ -22,7 +22,8 @@ interface BinaryPackage {
 /** Matches the package name of a kernel image, and captures the kernel's release. */
 const KERNEL_IMAGE = /^linux-image-(?:unsigned-)?(\d.*?)(?:-unsigned)?$/;
 /**
- * Matches sources such as `linux-signed-amd64` and `linux-meta-raspi`, which only wrap the kernel that advisories name.
+ * Matches source packages that only wrap the kernel, such as `linux-signed-amd64` and `linux-meta-raspi`. Security
+ * advisories use the name of the wrapped package instead.
  */
 const KERNEL_WRAPPER = /^linux-(?:signed(?:-amd64|-arm64|-i386)?|meta)(?=-|$)/;
 
@@ -43,7 +44,8 @@ export function packageListOf(status: string, kernel: RunningKernel): PackageLis
 }
 
 /**
- * The running kernel, both as `linux` and under its own source. The version is unknown if no package has that kernel.
+ * Returns `name=version` pairs for the running kernel: one for `linux`, and one for its source package, such as
+ * `linux-raspi`. The version is empty if neither `uname` nor an installed package reveals it.
  */
 function kernelPairs(images: readonly BinaryPackage[], { release, build }: RunningKernel): string[] {
   const running = images.find(({ name }) => KERNEL_IMAGE.exec(name)?.[1] === release);

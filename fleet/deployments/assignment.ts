@@ -45,7 +45,7 @@ import {
 import { canWithdraw, type DeploymentStanding, isEntryUndelivered, ranWell, standingOf } from "./standing.ts";
 import { namesHeldSecret, valuesFor, valuesWith } from "./values.ts";
 
-/** Whether a rollout lets a device start. While that is `undecided`, the device's entry stays as it is. */
+/** Whether a rollout lets a device install its change. While `undecided`, the device's desired state is left alone. */
 type Turn = "open" | "closed" | "undecided";
 
 /**
@@ -55,7 +55,10 @@ type Turn = "open" | "closed" | "undecided";
 export interface Assignment {
   readonly put?: StagedEntry;
   readonly withdraw?: true;
-  /** Set if the device may run the deployment without an entry, so that it must not be told to remove anything. */
+  /**
+   * Set if the device might be running the deployment although its desired state does not list it. The device must then
+   * not be told to remove anything.
+   */
   readonly mayRun?: true;
   /**
    * The rollout decision on which this assignment is based, such as `["version", "open"]` for "may start the new
@@ -65,8 +68,8 @@ export interface Assignment {
 }
 
 /**
- * What is known about a device, including its progress and whether it may start, in both the rollout of the workload
- * and the rollout of secrets and labels.
+ * A device whose desired state is being computed. It takes part in two rollouts: one for the workload, and one for
+ * secrets and labels. For each, `standing` gives its progress and `turns` says whether it is allowed to start.
  */
 interface Assignee extends WorkloadView {
   readonly standing: DeploymentStanding;
@@ -91,9 +94,9 @@ export function assignEntry(
   };
   const turns = { version: turnOf("version"), values: turnOf("values") };
   const assignee = { ...view, standing, turns, isOnline: status?.liveness === "Online" };
-  // In two cases, skip the updates that do not wait for a wave. If a restore has lost track of what the device runs, it
-  // must stay as it is until its wave. And an edited secret or label cannot be sent before its rollout has begun,
-  // because the device's entry must name that rollout.
+  // Skip `stableWorkload`, `stableValues` and `presentSettings`, which do not wait for a wave, in two cases:
+  // - After a restore, we do not know what the device runs. It must stay as it is until its wave.
+  // - A secret or label was edited, and its rollout has not begun. The desired state would have to name that rollout.
   const moves = unknown !== undefined || standing.edit !== undefined
     ? [withdrawChange, presentWorkload, latestValues]
     : [withdrawChange, presentWorkload, stableWorkload, latestValues, stableValues, presentSettings];
@@ -112,18 +115,21 @@ export function assignEntry(
   return { ...assignment, put: defined({ ...put, schema, logins }) };
 }
 
-/** Withdraws a change from an offline device that has lost its turn, so that it does not start when it returns. */
+/**
+ * Takes back a change that an offline device has not received, if the rollout no longer allows it to start. Otherwise
+ * the device would install the change when it reconnects.
+ */
 function withdrawChange(deployment: StagedDeployment, view: Assignee): Move {
   const { entry, report, standing, turns } = view;
   if (entry === undefined || !isEntryUndelivered(view) || !canWithdraw(deployment, view)) return undefined;
-  // If the device runs the entry's workload already, then only the values are new to it.
+  // If the device already runs this workload, the undelivered change can only be to its secrets and labels (`values`).
   const part = report?.generation === entry.generation ? "values" : "version";
   const isBeingRolledOut = standing[part]?.toldAtMs !== undefined;
   const isUnstableWorkload = part === "version" && !isStableVersion(deployment, entry.version);
   if (!(isBeingRolledOut || isUnstableWorkload) || turns[part] !== "closed") return undefined;
   const reliesOn = [part, "closed"] as const;
   const running = report && reportedEntry(deployment, view, report);
-  // If the device is failing, the entry being withdrawn records what is blamed for that failure. Carry that over.
+  // Withdrawing the change must not alter what a failing device's failure is blamed on (`suspect`).
   const suspect = isFailing(deployment, view) ? suspectOf(deployment, entry) : "version";
   if (running) return { put: withDeviceHistory(deployment, view, running, suspect), reliesOn };
   const stable = stableEntry(deployment);
@@ -138,7 +144,7 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   // sent to an offline device and later withdrawn, the device would be reset to the outdated workload in the backup.
   if (view.unknown !== undefined && (!isOnline || view.heartbeatAtMs === undefined)) return undefined;
   const present = workloadEntry(resource, resource.spec, workloadGeneration);
-  // A retry would change nothing on an offline device that has the workload.
+  // Do not send a retry to an offline device that already has this version, because it would change nothing.
   if (!isOnline && entry !== undefined && entry.version === present.version && hasAnswered(entry, report)) return;
   const put = withWorkload(deployment, view, present);
   const isSafe = isOnline || isStableVersion(deployment) || couldWithdraw(deployment, view, put);
@@ -147,7 +153,7 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
 
 /** Whether `put`, once written for an offline device, could still be withdrawn if the rollout were stopped. */
 function couldWithdraw(deployment: StagedDeployment, view: WorkloadView, put: StagedEntry): boolean {
-  // The device has never reported, so only its stored entry, and not the new one, shows what it may be running.
+  // Without a report, the only clue to what the device runs is what it was sent earlier, so ignore `put`.
   if (view.report === undefined) return canWithdraw(deployment, view);
   return canWithdraw(deployment, { ...view, entry: { ...entryContent(put), receivedAtMs: view.report.receivedAtMs } });
 }
@@ -175,8 +181,8 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
   // may fix the device, and cannot make it worse.
   if (valuesMayFix(report) && isSuspectUnstable(deployment, view)) {
     const suspect = suspectOf(deployment, entry);
-    // Count the device in the current rollout of secrets and labels (`round`) only if those broke it. If the workload
-    // broke it, its failure must not stop that rollout.
+    // `round` ties the device's result to a rollout of secrets and labels. Update it only if a secret or label broke
+    // the device. A failure caused by the workload must not stop that rollout.
     const fixed = defined({ ...next, round: suspect === "values" ? round : entry.round });
     return { put: withDeviceHistory(deployment, view, fixed, suspect) };
   }
@@ -192,11 +198,12 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
   if (entry === undefined || deployment.resource.spec.paused) return undefined;
   const { stable: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   if (sameJson(values, entry.document.values)) return undefined;
-  // An offline device keeps an unstable change in its entry, so that its silence still counts against that change.
+  // Leave an offline device alone if its last change is still unproven. That change could be why it is offline, and
+  // another update would hide that cause.
   if (!isOnline && isSuspectUnstable(deployment, view)) return undefined;
   const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
-  // Stable secrets and labels do not wait for a wave. `reliesOn` is set only so that the operator checks, before it
-  // writes, that its copy of the rollout's record is current, and so that the values are still stable.
+  // These secrets and labels have already been rolled out successfully, so the device need not wait for a wave.
+  // `reliesOn` only makes the operator confirm, before it writes, that its copy of the rollout's state is current.
   return { put: withDeviceHistory(deployment, view, withValues(entry, values), suspect), reliesOn: ["values", "open"] };
 }
 
@@ -211,8 +218,8 @@ function presentSettings({ resource }: StagedDeployment, { entry, isOnline, repo
 }
 
 /**
- * Builds an entry with the newest stable workload, which devices run while they wait for their wave. Undefined if the
- * spec's own workload is stable, because new devices would otherwise get that workload without going through waves.
+ * Builds the desired state for devices that wait for their wave: the last workload that was rolled out successfully.
+ * Returns undefined if the spec itself names a proven workload, because new devices would then skip its waves.
  */
 function stableEntry(deployment: StagedDeployment): DesiredDeployment | undefined {
   const [stable] = deployment.stable;
@@ -224,7 +231,7 @@ function withValues(entry: EntryContent, values: DeviceValues | undefined): Stag
   return defined({ ...entry.stored, values, changedAtMs: undefined });
 }
 
-/** The entry with another workload. The device keeps its values. */
+/** Builds the desired state that switches a device to the workload in `document`, keeping its secrets and labels. */
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
   const { entry, report } = view;
   // Never send the same generation number twice in a row, which could happen after a restore. An older agent reports
@@ -236,15 +243,15 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   const values = valuesWith(deployment, view, document.podmanV0);
   const retried = isRetry ? report.generation : undefined;
   const next = defined({ ...document, generation, values, retried, round: entry?.round });
-  // A retry restarts nothing on a device that has not failed. So keep the time of the device's last real change and
-  // what is blamed for a failure, instead of treating the retry as a new change.
+  // Retrying a rollout restarts nothing on a device that has not failed, so it is not a new change for that device.
+  // Keep the recorded time of the last change, and keep the `suspect` (what to blame if the device fails).
   const isSame = entry?.version === document.version && sameJson(values, entry?.document.values);
   if (isRetry && isSame && entry !== undefined && report.phase !== "failed") {
     const atMs = hasAnswered(entry, report) ? changedAtMs(entry, report) : entry.changedAtMs ?? entry.receivedAtMs;
     return withDeviceHistory(deployment, view, defined({ ...next, changedAtMs: atMs }), suspectOf(deployment, entry));
   }
   const suspect = nextSuspect(deployment, view, "version");
-  // A failing device is being sent a version that is known to work. If it keeps failing, blame the device itself.
+  // If a failing device keeps failing on a version that works elsewhere, blame the device and not the version.
   const isCleared = suspect === "version" && isFailing(deployment, view) &&
     isStableVersion(deployment, document.version);
   return withDeviceHistory(deployment, view, next, isCleared ? "device" : suspect);

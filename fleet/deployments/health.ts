@@ -1,7 +1,6 @@
 /**
- * A device is *healthy* for a deployment if the containers that it has run and pass their checks, whichever version
- * they are. That is independent of progress: a device that waits for a fix may be unhealthy, and a device on which a
- * change has failed may still serve with its previous containers.
+ * Decides whether a deployment is healthy on a device: its containers are running and pass their health checks. Their
+ * version does not matter. For example, a device whose update failed is healthy if its old containers still work.
  *
  * @module
  */
@@ -15,15 +14,15 @@ type Entry = Pick<EntryContent, "ranWell" | "wasUnhealthy">;
 /** The health of all of a device's deployments together. `Installing` means that none of them has run yet. */
 export type WorkloadHealth = "Healthy" | "Installing" | "Unhealthy";
 
-/** The reasons in a device's `status.applications` that apply to all of its deployments, whatever their reports say. */
+/** Faults that take down every deployment on a device. Maps `status.applications.reason` to a message. */
 const DEVICE_FAULTS: Readonly<Record<string, string>> = {
   PodmanUnreachable: "the agent cannot reach Podman",
   InstallOverdue: "the device has been installing its first deployment for over an hour",
 };
 
 /**
- * Whether a deployment is unhealthy by the device's last report. A device that is installing a change stays as it was
- * before, so that a fix hides no outage.
+ * Whether the device's last report shows the deployment as unhealthy. During an update the earlier health still
+ * applies, so that an outage stays visible while its fix is being installed.
  */
 export function isUnhealthy(
   entry: Entry | undefined,
@@ -33,8 +32,8 @@ export function isUnhealthy(
   const { healthy, serving } = serviceOf(report);
   if (healthy !== undefined) return !healthy;
   if (report.phase === "ready") return false;
-  // From here on, the report does not tell how the containers in service are. The device is in the middle of a change,
-  // has refused its entry, or has an older agent.
+  // The report does not say whether the containers are healthy, so infer it. This happens during an update, after the
+  // device has rejected an update, and with older agents.
   if (entry?.wasUnhealthy) return true;
   if (report.phase !== "failed" || serving === "restored") return false;
   // A failed download or a refusal leaves the previous containers running, if there were any.
@@ -50,7 +49,7 @@ export function deviceFault(
   return error === undefined ? undefined : { reason, error, atMs: Date.parse(since) };
 }
 
-/** Whether a deployment is down on a device, by its report or by a fault of the whole device. */
+/** Whether a deployment is down on a device: it is unhealthy, or the device has a fault such as unreachable Podman. */
 export function isDownOn(
   status: DeviceStatus | undefined,
   entry: Entry | undefined,

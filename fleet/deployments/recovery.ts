@@ -18,8 +18,8 @@ import { entryContent, reportedEntry } from "./entries.ts";
 import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 
 /**
- * For how long after a restore from backup a new rollout is suspected of repeating a change that was made after the
- * backup, in ms. Devices may already run such a change, although no record says so.
+ * A restore from backup forgets recent changes, so users apply them again. If a rollout starts within this many ms of a
+ * restore, we assume that devices might already be running its change.
  */
 const REPEATED_WITHIN_MS = 24 * 3_600_000;
 
@@ -31,8 +31,8 @@ export function recover(deployment: StagedDeployment, view: WorkloadView): Workl
   }
   const running = reportedEntry(deployment, view, report);
   if (running?.version !== deploymentChange(deployment.resource).content) {
-    // The device reports a workload other than the spec's. If its desired state was lost (`isUncounted`), it may still
-    // run that workload. Otherwise the report is left over from when the device was last a target, and is ignored.
+    // The device reports a different workload than the spec has. If the server lost the device's desired state
+    // (`isUncounted`), the report could still be true. Otherwise it is an old leftover, and is ignored.
     return isUncounted ? { ...view, unknown: "version" } : view;
   }
   const content = entryContent(running);
@@ -49,9 +49,9 @@ export function areLatestValues(digest: string | undefined, workload: PodmanV0, 
 }
 
 /**
- * Whether a device may be running the deployment although there is no report from it: the report was lost, or the
- * device joined after the restored backup was made. Such a late joiner cannot be told from a new device, so in the
- * rollouts just after a restore, new devices must wait for their wave too.
+ * Whether a device might be running the deployment although we have no report from it. Its report could have been lost,
+ * or a restored backup could predate the device. In the second case it looks exactly like a new device. So shortly
+ * after a restore, this returns true for new devices too, and they must wait for their wave.
  */
 function mayRunUnreported(deployment: StagedDeployment, deviceId: string): boolean {
   const { records: { version: record }, resumedAtMs } = deployment;

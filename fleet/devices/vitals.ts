@@ -23,7 +23,9 @@ export const AGENT_STEADY_AFTER_MS = 30 * 60_000;
  * reboot cause fewer.
  */
 export const RESTARTS_IN_A_ROW_MIN = 4;
-/** A status records a new measurement of a disk only if a part has changed by this share of the whole. */
+/**
+ * The disk usage in a device's status is updated only when one of its figures changes by this fraction of the total.
+ */
 const DISK_USE_STEP = 0.05;
 
 /** A hash that identifies an agent process. */
@@ -31,7 +33,7 @@ export function processNumber({ bootId, startedAt }: { readonly bootId: string; 
   return bootNumber(bootId + startedAt) >>> 2;
 }
 
-/** A hash that identifies a boot, so that a reboot during a rollout's soak can be detected. */
+/** Hashes the boot ID. A rollout compares these hashes to detect a reboot during a device's trial period. */
 export function bootMark({ bootId }: { readonly bootId: string }): number {
   return bootNumber(bootId) >>> 2;
 }
@@ -117,7 +119,7 @@ interface VitalsFacts {
   readonly nowMs: number;
   readonly info: AgentProcess | null;
   readonly heartbeat: HeartbeatReport | null;
-  /** The restarts that this operator has seen since the agent was last steady. */
+  /** How many agent restarts the operator has seen. The count resets once the agent has stayed up for a while. */
   readonly restarts?: number | undefined;
 }
 
@@ -135,9 +137,10 @@ export type VitalsStatus = Pick<
 >;
 
 /**
- * Computes the fields of a device's next status that come from its heartbeat. Only an operator process that saw the
- * agent restart repeatedly can set `restartingSince`. But all processes keep and clear that field based on the same
- * documents, so they never undo each other's writes.
+ * Computes the fields of a device's status that come from its heartbeat.
+ *
+ * Several operator processes can run this without undoing each other's writes. Only a process that saw the agent
+ * restart repeatedly sets `restartingSince`, but all of them use the same stored data to decide when to clear it.
  */
 export function nextVitals(
   previous: DeviceStatus | undefined,

@@ -8,20 +8,26 @@ import { memoize } from "../../lib/memoize.ts";
 import { holdRule } from "./holds.ts";
 import type { Target } from "./target.ts";
 
-/** Why a rollout keeps a device from getting its attempt. */
+/** Why a device is not yet allowed to install a rollout's change. */
 export type ClosedGate = "WaitingForCanaries" | "WaitingForWave" | "ReleaseHeld" | "Queued";
-/** Whether a device may get an attempt. `undecided` lasts until the rollout's next step, or for a heartbeat or two. */
+/**
+ * Whether a device is allowed to install a rollout's change. `undecided` is brief: it lasts until the operator next
+ * evaluates the rollout, or until one or two more heartbeats arrive.
+ */
 export type Gate = "open" | "undecided" | ClosedGate;
 
-/** What a device's gate depends on, besides the record. */
+/** The facts about a device that are needed to decide whether it is allowed to install a change. */
 export type Candidate = Pick<Target, "cohort" | "prior" | "skipsCanaries">;
 
-/** The devices that count against the cohort's wave. */
+/** Lists the devices that take up a place in the current wave of a cohort (a group of similar devices). */
 export function placesOf({ leaving = [], offered, started, succeeded }: Cohort): string[] {
   return [...succeeded, ...started, ...offered, ...leaving];
 }
 
-/** The record's lists of devices, as sets. `taken` devices have started. `admitted` adds those that may start. */
+/**
+ * Turns a rollout's device lists into sets, for fast lookups. `taken` holds the devices that have started to install
+ * the change. `admitted` holds those devices plus the ones that are allowed to start.
+ */
 export const listedIn = memoize(({ cohorts = [], inFlight, members }: RolloutRecord) => {
   const taken = new Set(cohorts.flatMap(({ started, succeeded }) => [...started, ...succeeded]));
   const admitted = taken.union(new Set(cohorts.flatMap(({ offered }) => offered)));
@@ -41,8 +47,8 @@ export function gateOf(
   if (prior === "ranWell") {
     if (stops === "all") return "ReleaseHeld";
   } else {
-    // This check comes before the check for a held rollout. A canary that keeps going offline starts and ends a hold
-    // each time, which would otherwise flip the status of every waiting device between two reasons.
+    // Report `WaitingForCanaries` in preference to `ReleaseHeld`. A canary with a flaky link stops and resumes the
+    // rollout again and again, and the status of every waiting device should not change each time.
     if (!isTurnOf(record, deviceId, skipsCanaries)) return "WaitingForCanaries";
     if (stops === "all" || stops === "waves") return "ReleaseHeld";
     if (!isPastWaves(record, cohort) && !admitted.has(deviceId)) return "WaitingForWave";
@@ -50,14 +56,14 @@ export function gateOf(
   return maxInFlight === undefined || inFlight.has(deviceId) ? "open" : "Queued";
 }
 
-/** Whether waves no longer limit how many of the cohort's devices may start. */
+/** Whether a cohort (a group of similar devices) is past its last wave, so that waves hold none of its devices back. */
 export function isPastWaves({ cohorts }: RolloutRecord, cohort: string): boolean {
   return cohorts?.some(({ name, size }) => name === cohort && size === undefined) ?? true;
 }
 
 /**
- * Whether a device may go ahead without waiting for the canaries any longer. A device that has already started always
- * may, because further canaries may be unable to start until that device's wave has passed.
+ * Whether a device no longer has to wait for the canaries. A device that has started to install never waits again. That
+ * could deadlock, because the remaining canaries might be waiting for its wave to finish.
  */
 export function isTurnOf(record: RolloutRecord, deviceId: string, skipsCanaries = false): boolean {
   const { members, taken } = listedIn(record);

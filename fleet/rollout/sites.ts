@@ -14,7 +14,7 @@ export interface SpreadFacts<T> {
   readonly isEligible?: (device: T) => boolean;
 }
 
-/** Chooses up to `count` devices, each from a site that has the fewest so far. Among equals, the order decides. */
+/** Picks up to `count` devices, spread as evenly as possible over their sites. Earlier devices win ties. */
 export function spreadOverSites<T>(devices: Iterable<T>, count: number, facts: SpreadFacts<T>): T[] {
   const { busy = [], isEligible = () => true, siteOf } = facts;
   if (count <= 0) return [];
@@ -34,8 +34,8 @@ export function spreadOverSites<T>(devices: Iterable<T>, count: number, facts: S
     countAtSite(site);
     (rounds[round] ??= []).push(device);
     if (++kept < count) continue;
-    // `count` devices are chosen. Drop any surplus device from the highest round, and from now on accept only devices
-    // of a lower round, whose sites are less busy.
+    // Enough devices are chosen, so a further one can only replace a device at a busier site. Drop the replaced device
+    // from the last round, which holds the devices of the busiest sites.
     if (kept > count) rounds.at(-1)?.pop();
     while (!rounds.at(-1)?.length) rounds.pop();
     lastRound = rounds.length - 1;

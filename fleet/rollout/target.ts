@@ -24,30 +24,32 @@ export const UNKNOWN_ARCHITECTURE = "unknown";
 export const SITE_LABEL = "site";
 
 /**
- * A device's state before its attempt, in the order in which waves choose devices.
+ * The states in which a device can be before it gets a change. Waves pick devices in this order.
  *
- * * `broken`: an earlier change of the same kind, which is not stable, has broken the device, or the device may have
- *   this change already. Choosing it harms no additional device.
- * * `unstable`: the device runs a change that is not stable, and is healthy.
- * * `healthy`: the device runs something stable, or nothing yet.
- * * `failing`, `unfit`: the device fails by itself, or is known to refuse the change. Its result says little.
- * * `ranWell`: the device has run exactly this version successfully, and need not wait for a wave.
+ * * `broken`: an earlier change broke it, or it might have this change already. Picking it adds no harm.
+ * * `unstable`: it is healthy, but runs a version that no rollout has proven yet.
+ * * `healthy`: it runs a proven version, or nothing yet.
+ * * `failing`: it fails for reasons of its own, so its result says little about the change.
+ * * `unfit`: it is known to refuse the change, so its result says little too.
+ * * `ranWell`: it has run this exact version successfully before, and need not wait for a wave.
  */
 export const PRIOR_STATES = ["broken", "unstable", "healthy", "failing", "unfit", "ranWell"] as const;
 export type PriorState = (typeof PRIOR_STATES)[number];
 
 export interface Target {
   /**
-   * How far the device has got. A `due` device needs an attempt. A `waiting` device cannot start yet, for a temporary
-   * reason, and an `incapable` device cannot run the change.
+   * The device's progress with the change. `waiting` means that something temporary keeps it from starting, `due` that
+   * it still has to install the change, and `incapable` that it cannot run the change.
    */
   readonly stage: "waiting" | "due" | "underWay" | "done" | "failed" | "incapable";
   /** Why the device is `failed` or `incapable`, in words that complete "canary NAME …". */
   readonly problem: string | undefined;
   /**
-   * What is to blame for the device's failure. `crash` means that the change has started and is down or unhealthy now,
-   * and `change` that it did not start or was rolled back. `device` is everything else, such as a failed download or an
-   * earlier failure.
+   * What caused the device's failure:
+   *
+   * - `change`: the new version did not start, or was rolled back.
+   * - `crash`: the new version started, but is now down or unhealthy.
+   * - `device`: anything else, such as a failed download or a problem that predates the change.
    */
   readonly fault: "change" | "crash" | "device" | undefined;
   /** Whether the failure is the restart of a container, which the device will soon stop reporting. */
@@ -64,11 +66,11 @@ export interface Target {
   readonly window?: { readonly opensMs: number; readonly wasAbsent: boolean } | undefined;
   readonly hasMissedWindow?: boolean;
   readonly skipsCanaries?: boolean;
-  /** When the device's attempt last made progress. Undefined until the device has been sent this rollout's change. */
+  /** When the device last made progress with installing the change. Undefined until it has been sent the change. */
   readonly toldAtMs: number | undefined;
   /**
-   * When the device installed the change or failed to, or since when it may have installed the change without being
-   * able to report that. Devices without this time form the baseline, with which the changed devices are compared.
+   * When the device installed the change, or failed to. For a device that could not report, this is the earliest time
+   * at which it might have done so. Undefined for unchanged devices, which serve as the rollout's control group.
    */
   readonly tookAtMs: number | undefined;
   /** Set if the device went offline soon after it installed the change, and came back. It may be silent again. */
@@ -84,28 +86,31 @@ export interface Target {
   readonly process: Process | undefined;
   /** Why and since when the device is putting off its attempt, such as for a full disk. */
   readonly deferral: { readonly reason: string; readonly sinceMs: number } | undefined;
-  /** The device's need for a `maxInFlight` slot: it `uses` the network now, or `wants` to start. */
+  /** `maxInFlight` limits how many devices install at once. A device `uses` one of these slots, or `wants` one. */
   readonly slot: "uses" | "wants" | undefined;
-  /** Revision of the device's latest report, by which an operator finds out that its own view is stale. */
+  /** The revision of the device's latest report. The operator uses it to detect that its cached copy is out of date. */
   readonly reportRevision: number | undefined;
 }
 
 export type Targets = ReadonlyMap<string, Target>;
 
-/** The agent or the containers that have to survive the soak. */
+/** The agent process, or the set of containers, that must stay up throughout a device's trial period. */
 export interface Process {
   readonly id: number;
   readonly boot?: number | undefined;
   /** The process has been up since this time, or longer. */
   readonly sinceMs: number;
   /**
-   * A token that changes when an operator or a reboot task has the process replaced. The soak then starts over, and the
-   * restart is no failure.
+   * Changes whenever a restart is ordered on purpose, for example by a retry or a reboot task. Such a restart does not
+   * count as a failure, but the trial period starts over.
    */
   readonly order?: string | undefined;
 }
 
-/** Names a cohort, the devices whose waves widen together: the architecture, followed by the variant if any. */
+/**
+ * Builds a cohort's name from the architecture and an optional variant. A cohort is a group of similar devices that has
+ * its own series of waves.
+ */
 export function cohortName(arch: string | undefined, variant?: string): string {
   const name = arch ?? UNKNOWN_ARCHITECTURE;
   return variant === undefined ? name : `${name} ${variant}`;
@@ -117,8 +122,8 @@ export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<st
 }
 
 /**
- * Since when a device has been silent, and when it is expected back. This relies on the operator's liveness verdict,
- * which counts no silence during the operator's own outages. A device without a verdict is not silent.
+ * Returns when a device went silent, and when it is expected back. This reads `status.liveness`, which does not blame a
+ * device for heartbeats missed while the operator was down. A device without a status is not silent.
  */
 export function silenceOf({ creationTimestamp }: StoredMetadata, status: DeviceStatus | undefined): Silence {
   const sinceMs = status?.liveness === "Online" ? NaN : Date.parse(status?.livenessSince ?? "");
@@ -149,7 +154,7 @@ export function hasFailedByChange({ fault }: Target): boolean {
   return fault === "change" || fault === "crash";
 }
 
-/** Whether the device is online and not on hold. */
+/** Whether the device can take part in a rollout: it is online, and no user has suspended its updates. */
 export function isPresent({ isOnHold, isOnline }: Target): boolean {
   return isOnline && !isOnHold;
 }
@@ -159,7 +164,7 @@ export function isImpaired({ prior }: Target): boolean {
   return prior === "failing" || prior === "unfit";
 }
 
-/** Whether the device has been sent its attempt, is online, and has yet to report a result. */
+/** Whether the device is online and has been sent the change, but has not reported a result yet. */
 export function isTrying({ isOnline, stage, toldAtMs }: Target): boolean {
   return isOnline && toldAtMs !== undefined && (stage === "due" || stage === "underWay");
 }

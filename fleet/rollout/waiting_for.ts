@@ -1,5 +1,5 @@
 /**
- * What a rollout that stands still waits for. The operator writes it into the status, and previews work it out too.
+ * Works out what a stalled rollout is waiting for. The answer appears in its status, and in previews of a change.
  *
  * @module
  */
@@ -27,8 +27,11 @@ interface Delay {
 }
 
 /**
- * Lists what the rollout is waiting for. Undefined while a device is installing the change or free to start, when
- * nothing is left to do, and during a pause or any hold but `NoCanaryOnline`.
+ * Lists what a stalled rollout is waiting for, such as offline devices. Returns undefined if the rollout:
+ *
+ * - can make progress, or has finished
+ * - is paused
+ * - has stopped itself, for any reason other than `NoCanaryOnline`
  */
 export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | undefined {
   const { change: { settings }, nowMs, targets } = facts;
@@ -48,13 +51,13 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     else if (target.stage === "underWay" || gateOf(record, settings, id, target) === "open") return undefined;
     else areOthersReady = true;
   }
-  // Report it as a reason of its own if every canary was offline throughout its last change window. The rollout would
-  // never advance: it would drop these canaries each night when they go offline, and choose them again each morning.
+  // Every canary was offline for its whole last change window, for example because it is switched off at night. This
+  // gets its own reason because waiting will not help: the rollout would pick the same canaries every morning.
   if (members.length > 0 && members.every(({ id }) => targets.get(id)?.window?.wasAbsent)) {
     return groupDelays(members.map(({ id }) => ({ id, reason: "CanariesOffInWindow" })));
   }
 
-  // While devices wait for a later wave, only the canaries and the current wave are reported as delays.
+  // If other devices are ready for a later wave, only the canaries and the current wave can be holding things up.
   const placed = cohorts.flatMap(({ offered, passedAt, started }) => passedAt ? [] : [...offered, ...started]);
   const canaries = members.map(({ id }) => id);
   const rest = areOthersReady || record.phase === "Canaries" ? canaries : unfinished;
@@ -65,7 +68,7 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     if (target === undefined || !(isUnfinished(target) || target.stage === "done")) return [];
     const delay = obstacleOf(target, nowMs);
     if (delay !== undefined) return [{ id, ...delay }];
-    // A device that has restarted keeps its soak in the record, but will never finish it.
+    // A stored trial period (`soak`) is not necessarily still running: a restart ends the trial, but leaves it stored.
     const { result, soak } = judgeAttempt(target, soaks.get(id), { nowMs, soakMs, isOutage: false });
     const isSoaking = target.stage === "done" && result !== "restarted" && result !== "passed";
     if (!isSoaking || soak === undefined) return [];
@@ -80,7 +83,7 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
 
 function isUnfinished(target: Target | undefined): boolean {
   const { isOnHold = false, stage = "done" } = target ?? {};
-  // For an agent release, a device that a person has put on hold has the stage `incapable`, but still has to upgrade.
+  // Agent releases mark a device as `incapable` while a user has suspended its updates. It still has to upgrade later.
   return stage === "incapable" ? isOnHold : stage !== "done" && stage !== "failed";
 }
 
@@ -96,7 +99,7 @@ function obstacleOf(target: Target, nowMs: number): Omit<Delay, "id"> | undefine
 /**
  * Groups the delays by reason. Returns undefined if there are none.
  *
- * @param pauseEndsMs When the first wave that has passed may widen
+ * @param pauseEndsMs When the pause between two waves ends, if the rollout is in such a pause
  */
 function groupDelays(delays: readonly Delay[], pauseEndsMs?: number): Awaited[] | undefined {
   const byReason = Map.groupBy(delays, ({ reason }) => reason);

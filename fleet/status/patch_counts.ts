@@ -42,8 +42,8 @@ export class PatchCounts {
   }
 
   /**
-   * How many devices are behind. In a fleet that uses no system upgrades none is, because its owner patches another
-   * way.
+   * Counts the devices that are overdue for a system upgrade. Returns 0 if the fleet does not use system upgrades,
+   * because its owner presumably patches the devices with another tool.
    */
   behind(tasks: Tasks, nowMs: number): number {
     if (this.#everPatched === 0 && !hasSystemUpgrade(tasks)) return 0;

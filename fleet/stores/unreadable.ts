@@ -1,6 +1,7 @@
 /**
- * A resource that is stored but breaks a rule, such as one that a CRD cannot express. Enough of it is left to say so in
- * its status, to show it, and to overwrite it.
+ * Handles stored resources that fail validation. For example, Kubernetes can accept an invalid resource because a CRD
+ * cannot express every rule. We keep the readable parts, so that the operator can report the problem in the status, and
+ * users can view and overwrite the resource.
  *
  * @module
  */
@@ -28,7 +29,7 @@ export interface DocumentParts<K extends ResourceKind> {
   readonly status?: unknown;
 }
 
-/** `E_STORE_MALFORMED`, with what is left of the resource. */
+/** An `E_STORE_MALFORMED` error that carries the parts of the resource that could still be read. */
 class UnreadableError extends FleetError {
   readonly remains: UnreadableResource;
 
@@ -39,9 +40,9 @@ class UnreadableError extends FleetError {
 }
 
 /**
- * Builds the error for a document that cannot be decoded. The error carries the resource's readable parts, so that it
- * can be overwritten, unless the name or the status is invalid: a status that only a newer version can read must be
- * kept.
+ * Builds the error for a resource that cannot be decoded. The error carries the readable parts, which allows callers to
+ * overwrite the resource. They are left out if the name or the status is invalid: a newer Harmony Fleet could have
+ * written that status, and it must not be lost.
  *
  * @param parts Undefined if not even the metadata could be read
  */
@@ -96,7 +97,7 @@ export function readablePartsOf<K extends ResourceKind>(error: unknown): Unreada
   throw error;
 }
 
-/** The event for a document that threw `error`. */
+/** Builds the watch event for a resource that could not be decoded. */
 export function malformedChange<K extends ResourceKind>(
   name: string,
   error: FleetError,

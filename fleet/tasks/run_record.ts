@@ -115,8 +115,10 @@ export function lateFromMs(
 }
 
 /**
- * Whether a run's history record should replace the stored one. It should if it counts more results that arrived late,
- * or if the run was recorded as deleted, but was then restored from a backup and has ended.
+ * Whether `record` should replace `stored` in the task history. That happens in two cases:
+ *
+ * - The run was recorded as deleted, but a restore brought it back and it has now ended.
+ * - More devices have reported late results.
  */
 export function isNewerRecord(record: TaskHistoryRecord, stored: TaskHistoryRecord): boolean {
   if (stored.reason === "Deleted" && record.reason !== "Deleted") return true;

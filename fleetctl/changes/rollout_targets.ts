@@ -39,14 +39,17 @@ import { readCatalog } from "./unset_secrets.ts";
 /** The stored state that is needed, in addition to the resources, to predict how one rollout continues. */
 export interface RolloutSource {
   readonly record: RolloutRecord | undefined;
-  /** The deployment's desired state and report on each device, keyed by device id. Empty for a release. */
+  /** What each device should run and what it reports, keyed by device ID. Empty for an agent release. */
   readonly entries: ReadonlyMap<string, DeploymentOnDevice>;
   readonly stable: readonly StableVersion[];
-  /** The heartbeat, agent process and upgrade intent of each device that is soaking, or that a stuck wave waits for. */
+  /**
+   * Live details, such as the last heartbeat, keyed by device ID. They are read only for devices that are in their
+   * trial period or are holding up a wave.
+   */
   readonly vitals: ReadonlyMap<string, Vitals>;
   /**
-   * The secret catalog, and the record of the rollout of secrets and labels. Set only for a deployment that uses a
-   * secret or a label, and only if the login may read the catalog.
+   * The catalog of secrets, and the progress of rolling out edited secrets and labels. Undefined if the deployment uses
+   * no secrets or labels, or if the user lacks permission to read the catalog.
    */
   readonly values?: { readonly catalog: SecretCatalog; readonly record: RolloutRecord | undefined } | undefined;
 }
@@ -81,8 +84,8 @@ export async function readRolloutSources(
     const isAffected = named.includes(key) || isEdited(former.get(key), resource) ||
       (resource.kind === "AgentRelease" && areReleasesEdited) || edited.some((device) => isPlacedOn(resource, device));
     if (!isAffected) continue;
-    // A resource without a UID has no rollout state to read yet. An imported resource does not count as new, because it
-    // keeps the UID by which devices know it.
+    // A new resource has no UID, and no rollout state to read. An imported resource is different: it keeps its original
+    // UID, which devices already know.
     const isNew = resourceIdentity(resource.metadata).uid === "";
     sources.set(key, isNew ? NO_SOURCE : await readSource(fleet, resource));
   }
@@ -164,8 +167,8 @@ export function targetsOf(resource: StagedResource, source: RolloutSource, nowMs
 }
 
 /**
- * Estimates a device's heartbeat and agent start time from its status. The start time matters because a device that has
- * run the version for long enough passes a new rollout's soak at once.
+ * Estimates from a device's status when it last sent a heartbeat and when its agent started. The start time is needed
+ * because the time that a device has already spent on a version counts towards its trial period.
  */
 function assumedVitals({ liveness, livenessSince, upgrade }: DeviceStatus, nowMs: number): Vitals {
   if (liveness !== "Online") return { heartbeatAtMs: undefined, process: undefined };
@@ -208,8 +211,8 @@ export function rolloutToPredict(
   const own = { part: "version", record: source.record, change, targets } as const;
   const record = source.values?.record;
   if (resource.kind !== "FleetDeployment" || record?.round === undefined) return own;
-  // A retry, or another edit of a secret or label, restarts the rollout of secrets and labels. Only the operator can
-  // create the record of the restarted rollout, so the version's rollout is predicted instead.
+  // After a retry or a further edit, the rollout of secrets and labels starts over. We cannot predict it until the
+  // operator has stored its new state, so predict the workload's rollout instead.
   if (record.round.revision !== (resource.spec.revision ?? 1)) return own;
   const all = [...targets.values()];
   if (all.some(({ edit, isOnline, toldAtMs }) => edit !== undefined || (isOnline && toldAtMs === undefined))) {
@@ -250,7 +253,7 @@ export function runsAlready({ spec }: StagedResource, { entries }: RolloutSource
   return entry?.version === versionOf(spec) && status !== undefined && reportedValue(status)?.phase !== "failed";
 }
 
-/** Whether the resource's version is among its stable ones. */
+/** Whether the version in the resource's spec has already been rolled out successfully. */
 function isStableIn({ stable }: RolloutSource, resource: StagedResource): boolean {
   const digest = resource.kind === "AgentRelease" ? releaseVersion(resource.spec, 1).digest : versionOf(resource.spec);
   return stable.some((version) => version.digest === digest);

@@ -37,7 +37,10 @@ const CONDITIONS = new Map([
 /** What a bare name in `depends_on` means. In an override file, it replaces the condition from the earlier file. */
 const PLAIN_DEPENDENCY = { condition: "service_started", required: true };
 
-/** Converts a Compose project. The manifest is usable only if no finding is an error, and all losses are waived. */
+/**
+ * Converts a Compose project to a manifest. Do not use the manifest if `findings` contains an error, or an unsupported
+ * setting that the user has not agreed to drop.
+ */
 export async function convertCompose(options: ConvertOptions): Promise<{ manifest: unknown; findings: Finding[] }> {
   const findings: Finding[] = [];
   const { root, services: selected } = await readProject(options, findings);
@@ -86,7 +89,7 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
     metadata: { name: options.name },
     spec: { ...settings, podmanV0: { containers: extended } },
   };
-  // After an error, the decoder would only repeat it in other words.
+  // Skip validation if the conversion has already found an error, so that the same problem is not reported twice.
   if (!findings.some(({ kind }) => kind === "error")) validate(manifest, services, root);
   return { manifest, findings };
 }

@@ -89,8 +89,9 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
   );
   const createdAt = new Date().toISOString();
   const buckets: Decoded<typeof savedBucket>[] = [];
-  // Resources are saved first, so that whatever they refer to, such as a run's plan, is in the backup too. Only keys
-  // are saved earlier, so that a device whose key is in the backup also has its groups there.
+  // The order matters, because the fleet keeps changing during the backup. Logins go before resources, so that every
+  // saved device key has its device's groups saved too. Resources go before the rest, so that the data they refer to,
+  // such as a run's plan, is saved too.
   for (const name of new Set([BUCKETS.logins, BUCKETS.resources, ...BUCKET_SPECS.map((spec) => spec.name)])) {
     const found = await readStreamFacts(core, streamName(name));
     if (found?.config.storage !== "file" || name === BUCKETS.deviceHeartbeat) {
@@ -153,9 +154,9 @@ function archivedStates(folder: Folder): Map<BucketName, StreamFacts["state"]> {
 }
 
 export interface RestoreOptions {
-  /** Whether buckets with data may be deleted. */
+  /** Allows the restore to delete buckets that contain data. */
   readonly replace?: boolean;
-  /** Whether to restore upgrade intents and desired state too, which devices act on even without an operator. */
+  /** Also restores upgrade orders and desired state. Devices act on those even when no operator is running. */
   readonly withIntents?: boolean;
 }
 
@@ -175,7 +176,8 @@ export async function restoreEffect(core: BusCore, folder: Folder, options: Rest
 }
 
 /**
- * Restores a backup, and leaves operators in observe mode. The whole restore is rehearsed before anything is deleted.
+ * Restores a backup. A trial restore runs first, before any data is deleted. Afterwards the operators only observe the
+ * fleet, until a user resumes them.
  */
 export async function restore(
   core: BusCore,
@@ -339,8 +341,8 @@ export async function requireNobodyWatching(core: BusCore): Promise<void> {
 }
 
 /**
- * The keys that exist even on a new server: an operator's version and a callout's heartbeat. A restore may delete them
- * without `--replace`.
+ * Keys that exist even on a new server: the operator's version and the login service's heartbeat. They are not user
+ * data, so a restore deletes them without requiring `--replace`.
  */
 const SIGNS_OF_LIFE: Partial<Record<BucketName, string>> = {
   [BUCKETS.resources]: OPERATOR_INFO_KEY,

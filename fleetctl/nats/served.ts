@@ -1,8 +1,8 @@
 /**
- * What a control plane's folder offers to devices: addresses, stored data, logins and certificates.
+ * Reads a control plane's configuration folder to find its addresses, data location, logins and certificates.
  *
- * Each fact comes from the generated files if they have it, because the server runs with those. The plan, which someone
- * may have edited or deleted, only fills the gaps.
+ * The generated files take priority, because the server runs with them. The plan (the saved options from which they
+ * were generated) is only a fallback, because someone may have edited or deleted it.
  *
  * @module
  */
@@ -93,8 +93,8 @@ function loginsOf(sources: Sources) {
   const usesTokens = asksCallout && (tokens.hasIssuer || !admitsKeys);
   return {
     /**
-     * Whether any device may be enrolled. Always true with a callout, because the folder does not list the devices that
-     * use an issuer or a join token.
+     * Whether enrolled devices might exist. Always true if NATS uses the login service (fleet-callout), because the
+     * devices that log in through it are not listed in the configuration folder.
      */
     hasDevices: asksCallout || passwordDevices(folder).length > 0,
     admitsKeys,
@@ -117,7 +117,7 @@ function calloutOf({ config, plan }: Sources): { asksCallout: boolean; admitsKey
   return { asksCallout: isPlanned, admitsKeys: isPlanned };
 }
 
-/** What the callout requires of an issuer's tokens, in words that can be both compared and shown. */
+/** Describes which OpenID tokens the login service accepts. The strings are used for both comparison and display. */
 function issuerTokensOf({ folder, plan }: Sources) {
   const planned = plan === null ? undefined : tokenSettingsOf(plan);
   const settings = folder.readJson("callout/callout.json", Object)?.tokens ?? planned;

@@ -1,8 +1,8 @@
 /**
- * Makes room in a crowded history by dropping its oldest records.
+ * Deletes the oldest records when the history bucket is nearly full.
  *
- * The server could do that by itself, but a flood of edits would then push out the runs and ticks, which keep a restored
- * or moved fleet from running a task twice.
+ * NATS could do that by itself, but a flood of edits would then push out the records of tasks. A restored or moved
+ * fleet needs those records to avoid running a task twice.
  *
  * @module
  */
@@ -11,15 +11,18 @@ import { BUCKET_CROWDED_PERCENT } from "../../lib/bus/admin/admin_bus.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { type ListedEntry, listEntries, purgeEntries } from "./entries.ts";
 
-/** How full a trim leaves the history, in percent. A trim reads the whole bucket, so the next must not follow at once. */
+/**
+ * Trimming shrinks the history to this percentage of its capacity. Each trim reads the whole bucket, so it frees enough
+ * space to last a while.
+ */
 export const HISTORY_TRIMMED_PERCENT = 60;
 
 /**
- * Matches the keys of the operators' heartbeat and disk probe, and the time of the last restore. Each has one small
- * entry.
+ * Matches the keys that trimming never deletes: the operators' heartbeat, their disk test, and the time of the last
+ * restore. They take up very little space.
  */
 const NEVER_DROPPED = /^(operator|restore)\./;
-/** Matches the keys of runs, which contain no dot, and the keys of schedules' ticks. */
+/** Matches the history keys that belong to tasks: runs (no dot in the key) and schedule firings (`tick.…`). */
 const OF_TASKS = /^([^.]+$|tick\.)/;
 
 /**

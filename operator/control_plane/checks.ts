@@ -40,7 +40,8 @@ const CERTIFICATE_INTERVAL_MS = 60_000;
 const BACKUP_OLD_AFTER_MS = 3 * 24 * 3_600_000;
 
 /**
- * Silence after which the callout counts as down. It allows for a restart of the callout, which misses one heartbeat.
+ * The login service (fleet-callout) counts as down after this long without a heartbeat. A restart of the service misses
+ * one heartbeat, and must not raise the alarm.
  */
 const CALLOUT_DOWN_AFTER_MS = 3 * CALLOUT_HEARTBEAT_MS;
 
@@ -52,7 +53,10 @@ const REPLICA_LAG_ORDINARY = 1_000;
 
 /** How long the search for lost resources runs before it lets other work run. */
 const SCAN_SLICE_MS = 2;
-/** After a search that finds nothing, one check is skipped per this many devices, which caps its share of the CPU. */
+/**
+ * Limits the CPU cost of scanning a large fleet for lost resources. After a clean scan, the operator skips one scan per
+ * 10,000 devices.
+ */
 const DEVICES_PER_SKIPPED_SCAN = 10_000;
 
 /**
@@ -117,16 +121,17 @@ export function certificateCheck(
 }
 
 /**
- * Checks that an auth callout sends heartbeats. The silence is measured with the local clock, because the last
- * heartbeat also looks old after a restore, an outage of NATS or a step of the broker's clock.
+ * Checks that the login service (fleet-callout) still sends heartbeats. This times the silence locally, and ignores the
+ * heartbeat's timestamp. That timestamp also looks old after a restore, a NATS outage or a clock jump.
  *
- * @param isExpected Whether the server is configured for a callout, and lets the operator read its bucket
+ * @param isExpected Whether NATS is configured to use the service, and lets the operator read its heartbeat
  */
 export function calloutCheck(bus: Pick<Bus, "bucket">, clock: Clock, isExpected: () => boolean): Check<"callout"> {
   let last: { readonly revision: number | undefined; readonly sinceMs: number } | undefined;
   return async () => {
     const before = last;
-    // If the read fails, the callout probably cannot write either, so the measured silence starts over.
+    // Restart the timeout if the read below throws. When NATS fails, the login service probably cannot write its
+    // heartbeat either, and should not be reported as down.
     last = undefined;
     if (!isExpected()) return undefined;
     const heartbeat = await (await bus.bucket(BUCKETS.logins)).get(CALLOUT_HEARTBEAT_KEY);
@@ -238,8 +243,8 @@ async function findSuspects(
     if (entries.size > 0 && !record?.device && !record?.deviceProblem && !fleet.isDeleted(id)) devices.add(id);
     for (const { name } of entries.values()) names.add(name);
     if (generation !== null) continue;
-    // The device's desired state is missing too, so only its reports name the lost deployments. New names are taken
-    // from reports only while the store has no deployment at all. After that, only names from the last check count.
+    // This device has no desired state, so look for lost deployments in its status reports. Trust a reported name only
+    // if the store has no deployments at all, or if the previous check already suspected that name.
     for (const { name = "" } of cache.reports(id).values()) if (hasNone || known.has(name)) names.add(name);
   }
   const deployments = [...names].flatMap((name) => name && !cache.named(name) && !cache.isDeleted(name) ? [name] : []);

@@ -1,6 +1,6 @@
 /**
- * The settings on which a fleet's operators must agree, because each would undo the other's writes. NATS records the
- * ones in force, and an operator with others stands by (docs/design/control-plane.md).
+ * Some settings must be the same in all operator processes, or the processes would undo each other's writes. NATS
+ * stores the settings in use. An operator whose settings differ stays on standby (docs/design/control-plane.md).
  *
  * @module
  */
@@ -55,13 +55,13 @@ export async function readSettings(bus: Buckets): Promise<RecordedSettings> {
 }
 
 /**
- * Decides whether this process may put its own settings in force for the fleet. A newly started operator takes
- * precedence, so one instance serves all connections: a reconnect must not count as a start.
+ * Decides whether this operator's settings replace the ones that the fleet is using. A newly started operator takes
+ * precedence. Keep one instance for the life of the process, so that a reconnect is not mistaken for a new start.
  */
 export class SettingsClaim {
   readonly own: SharedSettings;
   #isNew = true;
-  /** Whether an operator with another group source has answered. */
+  /** Set once this process learns that an active operator uses a different `groups.source` setting. */
   #isOverruled = false;
   #unanswered = 0;
   #seenCall: number | undefined;
@@ -91,12 +91,13 @@ export class SettingsClaim {
   }
 
   /**
-   * Whether this operator may work with its own settings.
+   * Whether this operator process is allowed to become active with its own settings.
    *
-   * The operator that started last prevails, so that a rolling restart changes a setting. A different group source
-   * would take deployments from devices, so an operator with one prevails only if no other operator has answered since
-   * its start. Otherwise it stands by until it is restarted, so that the mistake cannot take effect later, when the
-   * right operator fails.
+   * Normally the most recently started operator wins, so that a rolling restart can change a setting.
+   *
+   * `groups.source` is the exception, because a wrong value would remove deployments from devices. An operator with a
+   * different value wins only if it has never seen another active operator. Once it has seen one, it stays on standby
+   * until restarted. Otherwise the wrong value would take effect as soon as the other operator failed.
    */
   prevails(recorded: RecordedSettings): boolean {
     if (this.differences(recorded).length === 0) return true;
@@ -135,8 +136,8 @@ export class SettingsClaim {
   /** Asks whether any operator is active, and notes whether the previous call was answered. For standby operators. */
   async call(bus: Buckets, recorded: RecordedSettings): Promise<void> {
     const unanswered = this.#unanswered;
-    // Reset the count first, so that it stays 0 if a request below throws. During a NATS outage, an active operator
-    // could not have answered.
+    // Reset the count of unanswered calls now, so that it stays 0 if a request below throws. While NATS is down, a
+    // missing answer does not prove that the other operators are gone.
     this.#unanswered = 0;
     const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
     const answer = (await bucket.get(ANSWER_KEY))?.revision ?? 0;

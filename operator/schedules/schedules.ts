@@ -1,6 +1,6 @@
 /**
- * The schedule controller. Its informers only say when to look: it decides on direct reads, because a cache that has
- * not seen a run yet would allow a second one.
+ * Creates task runs from schedules. Watch events only trigger a check, which then reads directly from the store. A
+ * cache could miss a run that was just created, and the task would then be started twice.
  *
  * @module
  */
@@ -28,9 +28,9 @@ export const SCHEDULE_RUNS_KEPT = 30;
 export interface SchedulesOptions extends Pick<OperatorContext, "foreignWriteSettleMs" | "inform" | "log" | "queue"> {
   readonly store: Pick<OperatorContext["store"], "create" | "delete" | "get" | "replaceStatus" | "watch">;
   readonly time: Pick<OperatorContext["time"], "nowMs">;
-  /** Gives access to the history of ticks. Without that, a schedule's status is all that is known about its ticks. */
+  /** Opens the bucket that records when each schedule fired. If it is omitted, only the schedule's status is used. */
   readonly bucket?: OperatorContext["bucket"];
-  /** Copies each tick from a schedule's status to the history. */
+  /** Writes to the history what happened each time that a schedule was due. */
   readonly record?: Recorder;
 }
 

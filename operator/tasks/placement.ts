@@ -33,8 +33,8 @@ import { RECONCILE_SLICE_MS } from "../runtime/work_queue.ts";
 import type { TaskContext } from "./context.ts";
 
 /**
- * How many intents are written between two reads of the run. This many can still be written, and then withdrawn, after
- * another operator has ended the run.
+ * The operator sends a task to this many devices, then checks that the run is still active. If another operator has
+ * ended the run, at most this many devices are sent the task by mistake, and it is withdrawn again.
  */
 export const RELEASE_BATCH = 64;
 
@@ -44,9 +44,9 @@ export const GROUPS_UNKNOWN = "E_TASK_GROUPS_UNKNOWN";
 type PlacementContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket" | "time">;
 
 /**
- * Gathers a run's targets as of a revision no older than the run.
+ * Finds the devices that a task run targets. Every device edit made before the run was created is taken into account.
  *
- * @throws {FleetError} {@link GROUPS_UNKNOWN} for a device that the selector may match, or the store's error
+ * @throws {FleetError} {@link GROUPS_UNKNOWN} if a possible target's groups cannot be read, or the store's error
  */
 export async function gatherTargets(context: PlacementContext, run: TaskRun): Promise<RunTargets> {
   const { fleet, groups } = context;
@@ -84,7 +84,7 @@ export async function gatherTargets(context: PlacementContext, run: TaskRun): Pr
     } catch (error) {
       throw groupsUnknownError(id, error);
     }
-    // Before leaving a device out, reread its info: the cached capabilities may be stale.
+    // The cache can wrongly say that a device cannot run this task. Such devices go into `unsure`, to be read again.
     if (isCapable(workload, capabilities) || !place(spec, found).placed) collector.add(found);
     else unsure.push(found);
   }
@@ -108,7 +108,7 @@ async function withCurrentInfo(
   return { ...found, capabilities: knownCapabilities(info?.updater?.capabilities, kept, info !== null) };
 }
 
-/** The devices that match the run's labels: the cache, plus the store's changes since. */
+/** Finds the devices that match the run's selector. The cache can lag, so newer changes are read from the store. */
 async function selectedDevices(
   { fleet, store }: PlacementContext,
   { metadata: { resourceVersion }, spec: { targetSelector } }: TaskRun,
@@ -165,9 +165,10 @@ export async function seemsAuthorized(
 }
 
 /**
- * Checks authorization against the store and the group source, as required before writing an intent or ending a run.
+ * Checks against fresh data that a run is allowed to use a device. Call this before sending a task or ending a run.
  *
- * @throws {FleetError} {@link GROUPS_UNKNOWN}, also while cache and store disagree on groups or hold
+ * @throws {FleetError} {@link GROUPS_UNKNOWN} if the device's groups cannot be read. Also thrown while the cache is out
+ * of date about those groups, or about whether the device's updates are suspended
  */
 export async function isAuthorizedNow(
   context: PlacementContext,

@@ -32,7 +32,7 @@ interface RunResultsOptions {
   readonly onResult: (deviceId: string, result: ValidResult, receivedAtMs: number, effects: TaskEffects) => void;
 }
 
-/** The statuses of one run's devices, judged by its workload. */
+/** Reads and validates the results that devices report for one task run. */
 export class RunResults {
   readonly #context: TaskContext;
   readonly #options: RunResultsOptions;
@@ -89,7 +89,8 @@ export class RunResults {
     const attempt = splitAttemptKey(entry.key);
     if (entry.deleted || attempt === null) return;
     const { effects, result } = readAttempt(workload, entry, attempt, lateFromMs);
-    // Cap the result's time, because a device publishes its result again after a restore, perhaps weeks after the task.
+    // After a restore, a device sends its result again, perhaps weeks later. Cap the time at the end of the run, so
+    // that an old upgrade does not look recent.
     const atMs = Math.min(entry.receivedAtMs, lateFromMs);
     this.#context.upgradeTimes?.recordAttempt(workload, attempt.deviceId, { effects, result }, atMs);
     if (result.kind !== "ignored") return onResult(attempt.deviceId, result, entry.receivedAtMs, effects);
@@ -120,7 +121,7 @@ export class RunProgress {
   readonly #index = new Map<string, number>();
   readonly #states: Uint8Array;
   readonly #counts: Readonly<Record<Wave, Counts>>;
-  /** For each wave, the index before which every device has been released, which means that it was sent its intent. */
+  /** Where to resume searching each wave's device list. All devices before this index have been sent the task. */
   readonly #cursor: Record<Wave, number>;
   readonly #rebootingSinceMs = new Map<string, number>();
   readonly #reboots = new Timeline();
@@ -169,7 +170,7 @@ export class RunProgress {
     this.tally.add(deviceId, { outcome: { ...result, atMs: receivedAtMs } });
   }
 
-  /** Devices of a wave that have no intent yet, in order. */
+  /** Yields the wave's devices that have not been sent the task yet, in the planned order. */
   *unreleased(wave: Wave): Generator<string> {
     const ids = this.#plan[wave];
     const offset = wave === "canaries" ? 0 : this.#plan.canaries.length;
@@ -191,7 +192,7 @@ export class RunProgress {
     );
   }
 
-  /** Released devices that have reported no result, in order. */
+  /** The devices that were sent the task but have not reported a result, in the planned order. */
   get unfinished(): string[] {
     return this.#index.keys().filter((_, index) => this.#states[index] === RELEASED).toArray();
   }

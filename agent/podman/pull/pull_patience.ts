@@ -1,12 +1,14 @@
 /**
- * Decides what to do about a stalled pull: when its tag is read again, and when Podman gets a try. Podman may have a
- * route to the registry that the agent lacks, but it starts every layer from its first byte.
+ * Decides what to do when the agent's download of an image stalls: look up the tag again, or let Podman pull it. Podman
+ * can sometimes reach a registry that the agent cannot, but it cannot resume a partly downloaded layer.
  *
  * @module
  */
 import type { PullRecord } from "./download_folder.ts";
 
-/** How long a pull may make no progress before the agent rereads the manifest and lets Podman try, in ms. */
+/**
+ * After this many ms without progress on an image, the agent fetches its manifest again and lets Podman try the pull.
+ */
 export const PULL_DOUBT_MS = 60 * 60_000;
 /** The pause after Podman's first try at a registry that sends no blobs, in ms. It grows fourfold with each try. */
 const PODMAN_RETRY_MIN_MS = 60_000;

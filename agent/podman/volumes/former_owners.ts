@@ -40,14 +40,14 @@ export class FormerOwners {
     this.#machineRoot = machineRoot;
   }
 
-  /** Notes the owners that these edits are about to replace. */
+  /** Saves the current owner of each folder that `edits` will change, so that `restore` can undo the change. */
   async note(what: string, edits: readonly VolumeEdit[], folders: DataFolders): Promise<void> {
     for (const [name, folder] of folders) {
       await this.#run(what, NOTE_SCRIPT, folder, edits.filter(({ volume }) => volume === name));
     }
   }
 
-  /** Restores the owners that these edits have replaced. If they replaced none, no helper container is started. */
+  /** Gives the folders in `edits` back to their saved owners. Starts no helper container if no owner was saved. */
   async restore(what: string, edits: readonly VolumeEdit[], folders: DataFolders): Promise<void> {
     for (const [name, folder] of folders) {
       const isNoted = (edit: VolumeEdit) => existsSync(this.#machineRoot + posix.join(folder, "..", noteOf(edit)));
@@ -68,7 +68,7 @@ export class FormerOwners {
   }
 }
 
-/** The name of the file that records the owner that an edit has replaced. */
+/** The name of the file in which a folder's previous owner is saved before this edit changes the owner. */
 function noteOf({ owner, path }: VolumeEdit): string {
   return `fleet-former-owner-${canonicalDigest({ owner, path }).slice(-16)}`;
 }

@@ -14,7 +14,7 @@ import type { Blockers } from "../../reporting/heartbeat.ts";
 interface PodmanOutageOptions {
   readonly blockers: Blockers;
   readonly log: Logger;
-  /** Asks for another pass after a delay. */
+  /** Schedules another attempt to list and reconcile the containers. */
   readonly lookAgainIn: (delayMs: number) => void;
 }
 

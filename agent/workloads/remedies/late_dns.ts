@@ -38,7 +38,7 @@ type Serving = Owned & { readonly wanted: WorkloadContainer };
 
 /** The last check of a container. */
 interface Check {
-  /** The container's run and the device's name servers. If either changes, the container is checked again. */
+  /** Changes when the container restarts or the device's name servers change. Either triggers a new check. */
   readonly subject: string;
   readonly failures: number;
   /** When to try again, on the monotonic clock. Infinity after a success. */
@@ -62,7 +62,11 @@ export class LateDns {
     this.#changes = changes;
   }
 
-  /** Checks each running container that is due. @returns whether it restarted one, which makes the listing stale */
+  /**
+   * Checks the name servers of the running containers, and repairs them where needed.
+   *
+   * @returns true if it restarted a container, so that `listed` is out of date
+   */
   async tend(listed: readonly EngineContainer[]): Promise<boolean> {
     const { deviceId, engine, gate } = this.#options;
     const ids = new Set(listed.map(({ id }) => id));
@@ -141,7 +145,8 @@ export class LateDns {
   }
 
   /**
-   * Restarts containers together. The upkeep starts those that have dependencies, and those that fail to start here.
+   * Restarts the containers together. Any that depend on others, or that fail to start here, are left stopped for the
+   * agent's reconcile loop to start.
    */
   async #restart(late: readonly Serving[]): Promise<void> {
     const { engine, log, onProgress } = this.#options;

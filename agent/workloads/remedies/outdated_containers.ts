@@ -73,7 +73,7 @@ export class OutdatedContainers {
   /**
    * Restarts or recreates the outdated containers.
    *
-   * @returns whether that was tried for any container, which makes the listing stale
+   * @returns true if it tried to change any container, so that the caller's list of containers is out of date
    */
   async tend({ trials, upkeep }: PassPlan, options: ApplyOptions): Promise<boolean> {
     // Deployments on trial are skipped, because restarting any of their containers could fail the trial.
@@ -83,7 +83,9 @@ export class OutdatedContainers {
     return outdated.size > 0;
   }
 
-  /** Finds the slots that are due for a remedy. A container that Podman fails to describe is left for a later call. */
+  /**
+   * Finds the containers to restart or recreate now. One that Podman fails to inspect is skipped until a later call.
+   */
   async #find(slots: readonly SlotPlan[], options: ApplyOptions): Promise<Map<SlotPlan, Remedy>> {
     const found = new Map<SlotPlan, Remedy>();
     const nowMs = this.#clock.monotonicMs();
@@ -125,8 +127,8 @@ export class OutdatedContainers {
   }
 
   /**
-   * Whether it is time to restart or recreate a container. A container that does not start is considered only once per
-   * failed start, so these tries follow the backoff between its starts.
+   * Whether it is time to restart or recreate a container. If the container fails to start, this returns true at most
+   * once per failure. So the agent recreates it no more often than it retries the start.
    */
   #isDue(remedy: Remedy, trouble: Trouble, slot: SlotPlan): boolean {
     const nowMs = this.#clock.monotonicMs();

@@ -46,7 +46,7 @@ export class Comebacks {
   }
 }
 
-/** Identifies the entry that a view is about. */
+/** Returns a key that changes whenever the deployment gets a new version, a retry, or new secrets or labels. */
 function entryOf({ generation, revision, values, version }: DeploymentView): string {
   return JSON.stringify([generation, version, revision, values]);
 }

@@ -1,6 +1,8 @@
 /**
- * Publishes deployment statuses when they change and deletes those of removed deployments. It runs its own loop so that
- * NATS never delays a workload, and binds its bucket lazily because older operators do not create it.
+ * Publishes each deployment's status to NATS when it changes, and deletes the status when the deployment is removed.
+ *
+ * The publisher has its own loop, so that a slow NATS never delays the containers. It opens the status bucket only on
+ * first use, because older operators do not create that bucket.
  *
  * @module
  */
@@ -21,7 +23,7 @@ import { OwnDocument } from "../../reporting/own_document.ts";
 import type { Rereads } from "../../reporting/rereads.ts";
 import type { DeploymentView } from "./deployment_view.ts";
 
-/** Maximum size of a view, in bytes. It leaves room in the status for IDs and timestamps. */
+/** Maximum size of a status's content, in bytes. The other 512 bytes are reserved for IDs and timestamps. */
 const VIEW_MAX_BYTES = DEPLOYMENT_STATUS_MAX_BYTES - 512;
 
 interface StatusPublisherOptions {
@@ -58,16 +60,16 @@ export class StatusPublisher {
     this.#wakeUp = new WakeUp(options.clock);
   }
 
-  /** Whether a deployment is neither ready nor failed yet, and does not merely wait for its next window. */
+  /** Whether any deployment is still being installed. One that has missed its change window does not count. */
   get isAnyUnderWay(): boolean {
     return this.#views?.some(({ missed, phase }) => phase !== "ready" && phase !== "failed" && !missed) ?? false;
   }
 
   /**
-   * Sets the views to publish, and wakes the publisher if they have changed.
+   * Sets the statuses to publish, and wakes the publisher if they have changed.
    *
-   * @param views Every deployment that is desired or still has containers
-   * @param whole Whether the list is complete; only then are other statuses deleted
+   * @param views The status of every deployment that should run or still has containers
+   * @param whole Whether `views` is complete. If so, published statuses that it does not list are deleted
    */
   show(views: readonly DeploymentView[], whole: boolean): void {
     if (this.#whole === whole && JSON.stringify(views) === JSON.stringify(this.#views)) return;
@@ -109,7 +111,7 @@ export class StatusPublisher {
       }
       if (!this.#dirty || this.#views === null || !bus.connected) {
         await this.#wakeUp.pause(LOOP_IDLE_MS, signal);
-        // A pass uses the network only for the documents whose reread is due.
+        // Publishing again is cheap: an unchanged status causes no request until its periodic check is due.
         this.#dirty = true;
         continue;
       }
@@ -122,9 +124,9 @@ export class StatusPublisher {
       } catch (error) {
         if (!isFleetError(error)) throw error;
         this.#dirty = true;
-        // A missing bucket does not matter to a device without deployments.
+        // The status bucket may not exist. That is only a problem if the device has a status to publish.
         const isMissed = this.#views.length > 0 || !isFleetError(error, "E_BUS_NO_BUCKET");
-        // The consumer limit is expected while a fleet reconnects, and reporting it would add to the load.
+        // NATS can run out of consumers when many devices reconnect at once. Reporting that would only add load.
         const isCrowded = isFleetError(error, "E_BUS_CONSUMER_LIMIT");
         if (bus.connected && isMissed && !isCrowded) blockers.set("deployment-status", errorText(error));
         log.state("deployment-status", "cannot publish deployment statuses", { error: errorText(error) }, "warn");
@@ -181,7 +183,8 @@ export class StatusPublisher {
     for (let tries = 0; tries < 2; tries++) {
       const present = await document.read();
       const at = new Date(clock.nowMs()).toISOString();
-      // The operator would take a new `since` for a restart of the containers.
+      // Keep the old `since` while the workload and its phase stay the same. If `since` changed, the operator would
+      // conclude that the containers had restarted.
       const before = present ?? this.#latest.get(deploymentId);
       const since = before !== undefined && continues(before, view) ? before.since : at;
       const next = defined({
@@ -207,7 +210,7 @@ export class StatusPublisher {
   }
 }
 
-/** Leaves out the images and start times of the last containers, as far as the status would be too large with them. */
+/** Shrinks a status to its size limit by dropping containers' images and start times, last container first. */
 function trimContainersToFit(view: Omit<DeploymentView, "deploymentId">): DeploymentStatus["containers"] {
   const containers = [...view.containers];
   const fits = () => Buffer.byteLength(JSON.stringify({ ...view, containers })) <= VIEW_MAX_BYTES;
@@ -219,13 +222,13 @@ function trimContainersToFit(view: Omit<DeploymentView, "deploymentId">): Deploy
 }
 
 /**
- * Whether a stored status and a view describe the same phase of the same entry. A restore can give one generation to
- * two versions.
+ * Whether the new status (`view`) has the same workload and phase as the stored one (`present`). Comparing `generation`
+ * is not enough, because a restore from backup can cause a generation number to be reused.
  */
 function continues(present: DeploymentStatus, view: Omit<DeploymentView, "deploymentId">): boolean {
   if (present.phase !== view.phase || present.generation !== view.generation) return false;
   if (present.values !== view.values) return false;
-  // An upgraded agent or operator adds the version to a status that is about the same workload as before.
+  // Older agents and operators omit `version`, so a missing one does not mean that the workload has changed.
   if (present.version === undefined || view.version === undefined) return true;
   return present.version === view.version && present.revision === view.revision;
 }
