@@ -44,9 +44,12 @@ export const INTENT_RECHECK_MS = 15_000;
 export const UPDATER_AWAY_AFTER_MS = 15_000;
 /** How often the agent rereads its device info document and the list of server addresses from NATS, in ms. */
 export const STATUS_REREAD_MS = 30 * 60_000;
-/** How long an agent loop may stall before the watchdog is no longer fed, in ms: above every timeout inside a loop. */
+/**
+ * If an agent loop hangs for this many ms, the agent stops pinging systemd's watchdog. The value exceeds every timeout
+ * inside a loop.
+ */
 export const LOOP_STALL_MS = 2 * 60_000;
-/** Longest pause of an idle loop, in ms, so that it does not count as stalled. */
+/** How often an idle loop must wake up, in ms, so that the watchdog does not mistake it for a hung one. */
 export const LOOP_IDLE_MS = 90_000;
 /** How long a graceful shutdown (a drain) waits for a change in progress, such as replacing a container, in ms. */
 export const DRAIN_MUTATION_TIMEOUT_MS = 40_000;
@@ -94,7 +97,7 @@ const podman = object({
   ),
 });
 
-/** The compiled limits, which `bounds` may lower. */
+/** The default timeouts and limits. The `bounds` setting in `agent.json` can lower them. */
 export const DEFAULT_BOUNDS = {
   natsConnectTimeoutMs: NATS_CONNECT_TIMEOUT_MS,
   natsRetryWindowMs: NATS_RETRY_WINDOW_MS,

@@ -22,13 +22,13 @@ import type { MutationGate } from "../workloads/mutation_gate.ts";
 
 /** Maximum size of `last-drain.json`, in bytes. */
 export const LAST_DRAIN_MAX_BYTES = 4 * 1_024;
-/** How long a drain waits for the updater's status, in ms. */
+/** How long the agent waits for the updater's status while shutting down, in ms. */
 export const DRAIN_STATUS_TIMEOUT_MS = 3_000;
 /** How long a graceful shutdown (a drain) waits for NATS to acknowledge the upgrade status `stopping`, in ms. */
 export const DRAIN_PUBLISH_TIMEOUT_MS = 5_000;
-/** How long a drain waits for `last-drain.json` to be durable, in ms. */
+/** How long the agent waits for `last-drain.json` to reach the disk while shutting down, in ms. */
 export const DRAIN_RECORD_TIMEOUT_MS = 2_000;
-/** How long a drain waits to flush the NATS connection, in ms. */
+/** How long the agent waits for pending NATS messages to be sent while shutting down, in ms. */
 export const DRAIN_FLUSH_TIMEOUT_MS = 2_000;
 
 interface DrainOptions {
@@ -45,7 +45,7 @@ interface DrainOptions {
   readonly log: Logger;
 }
 
-/** Runs one part of the drain; a failure is logged and the drain continues. */
+/** Runs one step of the agent's shutdown. If the step fails, logs the error and lets the shutdown continue. */
 async function attempt<T>(
   { clock, log }: DrainOptions,
   timeoutMs: number,

@@ -40,12 +40,13 @@ type Adopted = Decoded<typeof adoptedShape>;
 
 const bookFile = object({
   /**
-   * `nats.servers` when the device adopted these settings. If root changes `nats.servers`, the adopted settings are
-   * ignored.
+   * A copy of `nats.servers` from `agent.json`, taken when this file was saved. If an administrator later edits that
+   * setting, the agent follows the edit and ignores this file.
    */
   configured: list(serverUrl, NATS_SERVERS_MAX),
   /**
-   * The digest of `nats.caFile` when the device adopted these settings. If root changes that file, it is trusted again.
+   * The digest of `nats.caFile` when this record was saved. If an administrator later replaces that CA file, the agent
+   * trusts the new one, even if it had stopped trusting the old one.
    */
   caSha256: optional(sha256Hex),
   adopted: adoptedShape,

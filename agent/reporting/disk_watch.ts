@@ -19,7 +19,8 @@ import type { Disk } from "./disk_use.ts";
 /** The least time between two measurements, in ms: each one visits every file of the volumes and containers. */
 export const MEASURE_GAP_MS = 60 * 60_000;
 /**
- * One heartbeat in this many carries `diskUse`, which the Device's status retains. That averages 3 bytes per heartbeat.
+ * Only every Nth heartbeat includes the breakdown of disk use, which cuts its average cost to 3 bytes per heartbeat.
+ * The Device's status keeps the last breakdown in between.
  */
 export const DISK_USE_ONE_IN = 40;
 

@@ -1,8 +1,9 @@
 /**
- * Heartbeats report that the device is alive, its vitals, and what blocks or defers its work. The same loop keeps the
- * device info up to date. On a metered link it skips most heartbeats while nothing changes, and announces that first.
+ * Sends heartbeats, which say that the device is alive, how healthy it is, and what delays its work. The same loop
+ * publishes the device's description of itself. On a metered link, an idle device announces a longer interval and then
+ * sends fewer heartbeats.
  *
- * Each heartbeat is a whole document, because older operators judge disks and clocks by each one.
+ * A heartbeat repeats unchanged fields, because older operator versions check the disk and clock in every heartbeat.
  *
  * @module
  */
@@ -27,7 +28,7 @@ import type { Vitals } from "./vitals.ts";
 export const HEARTBEAT_MIN_GAP_MS = 1_000;
 /** The heartbeat interval of an idle metered device, as a multiple of the usual interval: 15 minutes. */
 const METERED_INTERVALS = 30;
-/** How long a metered device keeps the usual pace after its start or a change, in usual intervals: 15 minutes. */
+/** After startup or a change, a metered device waits this many intervals (15 minutes) before slowing heartbeats. */
 const SETTLE_INTERVALS = 30;
 /**
  * An acknowledgement from NATS adds a quarter to a heartbeat's traffic, so only one routine heartbeat in this many asks
@@ -39,7 +40,7 @@ const ACKNOWLEDGED_ONE_IN = 20;
  * acknowledgements, and spreads reconnects over a longer time in a larger fleet.
  */
 const ACKNOWLEDGED_FIRST = 10;
-/** Longest pause after a first failure, in ms. It doubles up to the usual interval. */
+/** Maximum delay before the first retry of a heartbeat, in ms. Each failure doubles it, up to the usual interval. */
 const RETRY_FIRST_MS = 2_000;
 
 interface HeartbeatOptions {
@@ -63,7 +64,7 @@ interface HeartbeatOptions {
   readonly vitals: () => Promise<Vitals>;
   readonly deferred: () => DeferredIntent | undefined;
   readonly blocked: () => string | undefined;
-  /** Publishes the device info if it changed. @throws `E_BUS_*` */
+  /** Publishes the device's description of itself, if that has changed. @throws `E_BUS_*` */
   readonly publishInfo: () => Promise<void>;
   readonly onProgress: () => void;
 }
@@ -78,7 +79,7 @@ export class HeartbeatLoop {
   #changedAtMs: number;
   /** When the next heartbeat is due, if the last one announced a long interval. */
   #quietUntilMs: number | null = null;
-  /** Whether the next heartbeat may not be skipped, and must be acknowledged. */
+  /** If true, the next heartbeat must be sent even on a metered link, and NATS must acknowledge it. */
   #isUrgent = true;
   readonly #wakeUp: WakeUp;
 
@@ -180,7 +181,7 @@ export class HeartbeatLoop {
       return true;
     } catch (error) {
       this.#isUrgent = true;
-      // An outage that cuts a heartbeat short is reported as an outage.
+      // Do not warn if NATS is disconnected, because the lost connection is logged elsewhere.
       if (bus.connected) log.state("heartbeat", "cannot send a heartbeat", { error: errorText(error) }, "warn");
       return !bus.connected;
     }
@@ -261,7 +262,7 @@ export class Blockers {
     if (this.text() !== before) this.#onChange();
   }
 
-  /** All causes in one bounded line, or undefined when there is none. */
+  /** Joins all reasons why the agent is blocked into one line of limited length. Undefined if there are none. */
   text(): string | undefined {
     if (this.#causes.size === 0) return undefined;
     return bounded([...this.#causes].map(([cause, text]) => `${cause}: ${text}`).join("; "));

@@ -57,7 +57,7 @@ export class OutageReporter {
   #reportError(kind: "auth-error" | "error", message: string): void {
     const reported = this.#reported;
     const summary = kind === "auth-error" ? "NATS refused the login" : "NATS reported an error";
-    // Outside an outage, only immediate repeats are suppressed.
+    // While NATS is connected, log every error unless it is the same as the previous one.
     if (reported === null) return this.#log.state("nats-error", summary, { error: message }, "warn");
     const text = `${kind} ${message}`;
     if (reported.has(text) || reported.size >= OUTAGE_ERRORS_TOLD_MAX) {

@@ -34,34 +34,34 @@ export interface DesiredStateEntry extends DesiredEntry, Pick<DesiredDeployment,
 }
 
 export interface DesiredSnapshot {
-  /** The device's generation, or null when it is missing or unreadable. */
+  /** The desired state's version counter and expected number of deployments. Null if missing or unreadable. */
   readonly generation: { readonly generation: number; readonly entries: number } | null;
-  /** Entries by the last token of their key. */
+  /** The deployments that the device should run, by deployment id. */
   readonly entries: ReadonlyMap<string, DesiredStateEntry>;
-  /** Errors of unreadable entries, whose workloads are left alone. */
+  /** The error for each deployment that could not be decoded. The agent leaves its containers as they are. */
   readonly unreadable: ReadonlyMap<string, string>;
 }
 
 /** The desired state that the agent acts on. */
 export interface DesiredState {
-  /** Highest generation of any complete snapshot so far; initially 0. */
+  /** The highest version counter of any complete desired state received so far. Starts at 0. */
   readonly generation: number;
   readonly entries: ReadonlyMap<string, DesiredStateEntry>;
-  /** Errors of the newest snapshot's unreadable entries, by the last token of their key. */
+  /** The error for each deployment that could not be decoded in the latest read from NATS, by deployment id. */
   readonly unreadable: ReadonlyMap<string, string>;
-  /** Whether the newest snapshot proves that nothing else is desired; only then may anything be removed. */
+  /** Whether the latest list of deployments from NATS is known to be complete. The agent removes none unless it is. */
   readonly whole: boolean;
 }
 
 export interface DesiredChange {
   readonly desiredState: DesiredState;
-  /** The entries that are new. This list and the next ones name each entry by the last token of its key. */
+  /** The ids of the new deployments. The lists below also hold deployment ids. */
   readonly added: readonly string[];
   readonly changed: readonly string[];
   readonly removed: readonly string[];
-  /** Entries that are missing from the snapshot but kept, because it does not prove their removal. */
+  /** Deployments that NATS no longer lists, but that the agent keeps because the list might be incomplete. */
   readonly kept: readonly string[];
-  /** If set, why nothing may be removed. */
+  /** Why the desired state read from NATS might be incomplete. If set, the agent must not remove deployments. */
   readonly incomplete?: string;
 }
 
@@ -112,8 +112,8 @@ function generationIn(value: SnapshotValue | undefined): DesiredSnapshot["genera
 }
 
 /**
- * Decodes an entry's device values and logins. They are read even if the workload is unusable, because the status must
- * say which values it refers to.
+ * Decodes the labels, secrets and registry logins sent with a deployment. They are read even if its containers are
+ * invalid, because the agent's status report must say which labels and secrets it received.
  */
 const delivered = object({ values: optional(deviceValues), logins: optional(registryLogins) });
 

@@ -1,5 +1,5 @@
 /**
- * What a status and its advice say about a removal that waits.
+ * Messages that warn the user that an edit to a deployment will soon remove its containers from devices.
  *
  * @module
  */
@@ -21,7 +21,10 @@ export function removalProblem({ devices, removeAt }: RetainedDevices, targets: 
   return `${edit}, so ${counted(devices, "device")} will remove its containers at ${removeAt}`;
 }
 
-/** Explains why the edit looked like a typo. The text is in the past tense, because devices may match by now. */
+/**
+ * Explains why an edit to a deployment's groups or labels looks like a typo. The message uses the past tense, because
+ * matching devices might have joined since.
+ */
 export function removalCause({ spec, status }: FleetDeployment): string {
   const labels = Object.entries(spec.targetSelector.matchLabels ?? {})
     .filter(([key, value]) => status?.placement?.matchLabels?.[key] !== value)
@@ -35,7 +38,8 @@ export function removalCause({ spec, status }: FleetDeployment): string {
 }
 
 /**
- * The `Stalled` condition for a pending removal. It makes Helm and Flux fail, and roll the edit back if so configured.
+ * Returns a `Stalled` condition if an edit is about to remove the deployment from devices. Helm and Flux treat that
+ * condition as a failure, and can be configured to undo the edit.
  */
 export function removalConditions(retained: RetainedDevices | undefined, targets: number): ConditionInput[] {
   if (retained?.removeAt === undefined) return [];

@@ -1,5 +1,5 @@
 /**
- * A deployment in the terms of `fleet/rollout`, and what is known about it on one device.
+ * Adapts a deployment to the generic rollout logic in `fleet/rollout`, and describes its state on one device.
  *
  * @module
  */
@@ -24,7 +24,7 @@ import { workloadTitle } from "../display/images.ts";
  */
 const DEFAULT_SOAK_FACTOR = 2;
 
-/** The two parts of a device's entry: the workload's version, and its secrets and labels. Each has its own rollout. */
+/** The parts of a deployment that roll out separately: containers (`version`), and secrets and labels (`values`). */
 export type Part = "version" | "values";
 
 /** A deployment, together with its stable versions and the records of its rollouts. */
@@ -37,9 +37,9 @@ export interface StagedDeployment {
   readonly workloadGeneration: number;
   readonly stable: readonly StableVersion[];
   readonly records: Readonly<Partial<Record<Part, RolloutRecord | undefined>>>;
-  /** Whether any entry of this deployment names this version of a secret. By default, every version is in use. */
+  /** Whether some device's desired state still refers to this version of a secret. Assumed true if omitted. */
   readonly isSecretInUse?: (version: string) => boolean;
-  /** When the operators last resumed after a restore, if that is on record. */
+  /** When the control plane last resumed work after being restored from a backup, if known. */
   readonly resumedAtMs?: number | undefined;
 }
 
@@ -47,7 +47,7 @@ export interface StagedDeployment {
 export interface WorkloadView {
   readonly device: Device;
   readonly isOnHold: boolean;
-  /** The device's entry. Undefined if it is missing or unreadable. */
+  /** What the device has been told to run for this deployment. Undefined if that is missing or unreadable. */
   readonly entry: DeviceEntry | undefined;
   /**
    * Set if, after a data loss, it is unknown which workload (`version`) or which secrets and labels (`values`) the
@@ -56,8 +56,8 @@ export interface WorkloadView {
   readonly unknown?: Part | undefined;
   readonly report: (Report & { readonly revision?: number }) | undefined;
   /**
-   * Whether the device lacks the generation marker that says how many entries it has. That means that the device is
-   * new, or that its desired state was lost or restored from a backup.
+   * Whether NATS lacks the document that counts this device's deployments. That happens when the device is new, or when
+   * its desired state was lost or restored from a backup.
    */
   readonly isUncounted: boolean;
   /**
@@ -66,14 +66,14 @@ export interface WorkloadView {
    */
   readonly source: ValueSource | undefined;
   readonly heartbeatAtMs: number | undefined;
-  /** Identifies the device's present boot, which began before `receivedAtMs`. */
+  /** The id of the device's current boot, and when NATS received it. The device booted before that time. */
   readonly info?: { readonly boot?: number | undefined; readonly receivedAtMs: number } | null | undefined;
 }
 
 /**
- * The generation that introduced a deployment's present workload and revision.
+ * Returns the generation at which the deployment's containers or `revision` last changed.
  *
- * @param before The deployment as the caller last saw it, which is used while the status lags behind the spec
+ * @param before The caller's previous copy of the deployment, used while the status is out of date
  */
 export function workloadGenerationOf(
   { metadata, spec, status }: FleetDeployment,
@@ -110,7 +110,7 @@ export const deploymentChange = memoize(({ metadata, spec, status }: FleetDeploy
   content: workloadVersion(spec.podmanV0),
   settings: spec,
   defaultSoakFactor: DEFAULT_SOAK_FACTOR,
-  // If `valueChange` is set, `status.rollout` describes the rollout of a secret or label, and not of the workload.
+  // Ignore `status.rollout` while `valueChange` is set: it then tracks a changed secret or label, not the containers.
   summary: status?.valueChange === undefined ? summaryIn({ metadata, status }) : undefined,
 }));
 
@@ -121,7 +121,7 @@ export function isStableVersion(
   return stable.some(({ digest }) => digest === version);
 }
 
-/** Converts a spec or an entry into an item for the list of stable versions. */
+/** Converts a deployment's containers and revision into an item for the list of known-good versions. */
 export function stableVersionOf(workload: Omit<DesiredDeployment, "deploymentId" | "name" | "schema">): StableVersion {
   const { generation, podmanV0, revision, rollBack } = workload;
   return defined({ digest: workloadVersion(podmanV0), generation, revision, podmanV0, rollBack });

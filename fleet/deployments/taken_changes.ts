@@ -1,5 +1,6 @@
 /**
- * Lists the changes that a device has installed, among which the analysis looks for another cause of its trouble.
+ * Lists the deployment changes that a device has installed. When the device fails during a rollout, the list helps to
+ * decide whether a different change is to blame.
  *
  * @module
  */
@@ -9,19 +10,19 @@ import { changedAtMs, type Report, reportedVersion } from "./reports.ts";
 import { subjectOf } from "./staged_deployment.ts";
 
 /**
- * The changes of one deployment that a device has installed. The workload comes from the report, because a silent
- * device may never have received its newest entry.
+ * Lists the changes of one deployment that a device has installed. Uses the version that the device reported, because
+ * an offline device might never have received the version that it was last sent.
  */
 export function takenChanges(uid: string, entry: DeviceEntry | undefined, report: Report): TakenChange[] {
   const atMs = changedAtMs(entry, report);
   if (atMs === undefined) return [];
   const content = reportedVersion(report, [entry]) ?? `${report.generation}`;
   const subject = subjectOf(uid, "version");
-  // Earlier workloads are listed too, so that the device is not mistaken for one that never had them.
+  // Also list the versions that ran well on this device earlier. Otherwise it would seem never to have run them.
   const earlier = entry?.ranWell.map((name) => ({ subject, content: name.split(".")[0] ?? name, atMs: 0 })) ?? [];
   const workloads = [{ subject, content, atMs }, ...earlier];
   if (entry?.round === undefined) return workloads;
-  // A round's id is the time at which it began.
+  // `entry.round` identifies a rollout of secrets and labels by its start time, so it also serves as a timestamp.
   const valuesAtMs = entry.suspect === "values" ? atMs : entry.round;
   return [...workloads, { subject: subjectOf(uid, "values"), content: `${entry.round}`, atMs: valuesAtMs }];
 }

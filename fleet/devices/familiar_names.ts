@@ -1,6 +1,6 @@
 /**
- * Shows and sorts devices as people know them: by host name and site. Only terminals and the dashboard do so, because
- * scripts rely on the columns and the order that a pipe gets.
+ * Shows and sorts devices by host name and site, which people know better than ids. This applies only to terminals and
+ * the dashboard. Piped output keeps its columns and order, because scripts rely on them.
  *
  * @module
  */
@@ -43,7 +43,10 @@ export function sortedBySiteAndHost<Row>(rows: readonly Row[], deviceOf: DeviceO
   return [...groups.keys()].sort().flatMap((key) => groups.get(key) ?? []);
 }
 
-/** Matches a suggested command as a whole, so that it stays fit for pasting, or else a word that may be an id. */
+/**
+ * Matches a whole shell command, or a word that could be a device id. Matching commands whole keeps host names from
+ * being inserted into them, so users can still paste them.
+ */
 const COMMAND_OR_WORD_REGEXP = /(?:fleetctl|install\.sh) [^']*|(?<=^|[ (])[a-z0-9-]+(?=[,;:.)]*(?: |$))/g;
 /**
  * Matches a plain word or number. An id such as `canary` or `12` cannot be told from the words and counts around it.

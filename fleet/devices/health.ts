@@ -31,7 +31,7 @@ const SYMPTOMS = [
   "ClocksWrong",
 ] as const;
 
-/** The codes of all problems that a device can have. Unlike the `SYMPTOMS`, the others each need a separate fix. */
+/** The codes of all device problems. Those in `SYMPTOMS` often share one cause; each of the rest needs its own fix. */
 export const DEVICE_PROBLEMS = [
   ...SYMPTOMS,
   "DevicesQuarantined",
@@ -228,7 +228,10 @@ function isOpen(phase: UpgradePhase | undefined): boolean {
   return phase !== undefined && !isTerminalPhase(phase);
 }
 
-/** Since when the device has been in one phase of an upgrade, if nothing explains a delay. */
+/**
+ * When the device's upgrade last advanced or its liveness last changed, whichever is later. Used to detect stalled
+ * upgrades. Undefined if no upgrade is running, or if a delay has a known cause, such as maintenance.
+ */
 export function upgradingSinceMs(device: Device, problems: readonly DeviceProblem[]): number | undefined {
   const { spec, status } = device;
   if (status?.upgrade === undefined || !isOpen(status.upgrade.phase) || spec.retired !== undefined) return undefined;

@@ -8,8 +8,8 @@ import type { Device, DeviceStatus } from "../../contracts/membership/device_res
 import { type Cell, toned } from "../display/blocks.ts";
 
 /**
- * Adds `metered`, as the agent reports it, to a device's next status. False is recorded only while the spec asks for
- * metering that the agent has not begun.
+ * Copies the agent's `metered` flag (whether it is saving traffic) into the device's status. A value of false is
+ * omitted unless the spec asks for metering.
  */
 export function withMetered(
   next: DeviceStatus,
@@ -19,7 +19,7 @@ export function withMetered(
   return metered !== undefined && (metered || device.spec.metered) ? { ...next, metered } : next;
 }
 
-/** Whether the device is to be metered, and its agent or the operator is too old for that. */
+/** Whether `spec.metered` is set, but the agent or the operator is too old to support it. */
 export function cannotMeter({ metadata, spec, status }: Device): boolean {
   return spec.metered === true && status?.agentVersion !== undefined && status.metered === undefined &&
     status.observedGeneration === metadata.generation;

@@ -1,7 +1,8 @@
 /**
- * Marks the last step of the broker's clock. Receive times from before a step cannot be compared with the current time.
- * After a step back, they cannot even be told apart from later receive times. Revisions keep their order, so an
- * operator that notices a step writes a mark among the heartbeats. See docs/design/control-plane.md#clock-steps.
+ * Handles jumps (steps) of the NATS server's clock. A timestamp from before a jump cannot be compared with the current
+ * time, and does not reliably show that it predates the jump. So the operator writes a marker into the heartbeat bucket
+ * when it notices a jump. Revision numbers only grow, so they show which heartbeats came before the marker. See
+ * docs/design/control-plane.md#clock-steps.
  *
  * @module
  */
@@ -16,12 +17,15 @@ export const CLOCK_STEP_KEY = "_operator.clock-step";
 /** The smallest jump of a clock that counts as a step, in ms. Drift and the jitter of a network stay far below it. */
 export const CLOCK_STEP_MIN_MS = 2_000;
 
-/** When the broker's clock jumped, in the time after the jump. Undefined unless it jumped after this heartbeat. */
+/** If the NATS clock jumped after this heartbeat, returns its reading just after the jump. Otherwise undefined. */
 export function steppedAtMs(heartbeat: Pick<Position, "revision">, mark: Position | null): number | undefined {
   return mark !== null && heartbeat.revision < mark.revision ? mark.receivedAtMs : undefined;
 }
 
-/** When a heartbeat was received. If the broker's clock was later set back to before that, the time of the jump. */
+/**
+ * When a heartbeat was received. If the NATS clock has jumped since, the result is capped at the time just after the
+ * jump, so that it does not lie in the future.
+ */
 export function receivedByMs(heartbeat: Position, mark: Position | null): number {
   return Math.min(heartbeat.receivedAtMs, steppedAtMs(heartbeat, mark) ?? Infinity);
 }

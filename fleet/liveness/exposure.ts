@@ -9,12 +9,15 @@ import { absencesSince } from "./absences.ts";
 import { isIntermittent } from "./intermittent.ts";
 import { extraSilenceMs } from "./liveness.ts";
 
-/** How long after a change silence is blamed on it, in ms: longer than any start, and shorter than a working day. */
+/**
+ * A change is blamed if a device goes silent within this many ms of installing it. An hour is longer than any startup,
+ * but shorter than a working day.
+ */
 export const SOON_AFTER_MS = 3_600_000;
 
 /**
- * A device that comes back must stay online this many times as long as it lasted with the change before, because a
- * fault does not always strike after the same time. That period is its *probation*.
+ * A device that went offline N minutes after a change must, once back, stay online for this factor times N minutes to
+ * show that the change is safe. The margin is needed because a fault does not always take equally long to strike.
  */
 const PROBATION_FACTOR = 2;
 
@@ -60,7 +63,10 @@ export function comebackAfter(
   return comeback;
 }
 
-/** Whether trouble began in the device's first hour online with a change, or before the change. */
+/**
+ * Whether the device had been online for at most an hour since a change when its trouble began. Also true if the
+ * trouble began before the change.
+ */
 export function isSoonAfter(
   changedAtMs: number,
   troubleAtMs: number,

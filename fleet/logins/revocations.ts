@@ -16,15 +16,14 @@ const EVICTION_POLL_MS = 100;
  */
 export const HANDOVER_REASON = "its name passes to a new key";
 
-/** When a device was revoked. Undefined for a revocation that only serves a handover. */
+/** When a device was revoked. Ignores the temporary revocation that is used while a device's key is replaced. */
 export function revokedSince(record: RevocationRecord | undefined): string | undefined {
   return record?.reason === HANDOVER_REASON ? undefined : record?.revokedAt;
 }
 
 /**
- * Revokes a device. Revoking it again keeps the time of the first revocation, and makes the callouts report again.
- *
- * @param keys The device's keys
+ * Revokes a device's access to NATS. Revoking it again keeps the original time, and makes the login service confirm
+ * again that the device is disconnected.
  */
 export async function revokeDevice(
   bucket: KvBucket,
@@ -49,8 +48,8 @@ export async function revokeDevice(
 }
 
 /**
- * Waits for a callout to report whether a revoked device has been disconnected. Undefined if no callout has reported by
- * `endMs` of the monotonic clock.
+ * Waits for the login service to report whether it has disconnected a revoked device. Returns undefined if there is no
+ * report by `endMs`, a time on the monotonic clock.
  */
 export async function awaitEviction(
   bucket: KvBucket,
@@ -81,20 +80,21 @@ export async function liftRevocation(
   await bucket.delete(REVOCATIONS.key(deviceId));
 }
 
-/** Carries revocations over into a restored bucket. @returns the devices whose revocations it lacked */
+/** Copies revocations into a bucket restored from a backup. Returns the ids of the devices that this revokes. */
 export async function keepRevocations(
   bucket: KvBucket,
   revocations: readonly Stored<RevocationRecord>[],
 ): Promise<string[]> {
   const kept: string[] = [];
-  // The device may have connected during the restore, so the callouts must evict it again.
+  // Drop `eviction`, the note that the device was disconnected. The device might have reconnected during the restore,
+  // so the login service must disconnect it again.
   for (const { name, record: { eviction: _, ...record } } of revocations) {
     if (await REVOCATIONS.write(bucket, name, record)) kept.push(name);
   }
   return kept;
 }
 
-/** Carries replaced keys over into a restored bucket, whose older records might otherwise admit them. */
+/** Marks replaced device keys as replaced again after a restore, because the backup might still let them log in. */
 export async function keepReplacedKeys(bucket: KvBucket, keys: readonly Stored<KeyRecord>[]): Promise<void> {
   for (const { name, record } of keys) {
     if (record.replacedAt === undefined) continue;

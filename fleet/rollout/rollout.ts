@@ -1,6 +1,6 @@
 /**
- * One step of a rollout: judge the attempts, derive the hold, change the phase, and let the next devices start. See
- * docs/design/rollouts.md.
+ * Computes a rollout's next state. Checks the devices' results, decides whether the rollout must stop, updates its
+ * phase, and lets the next devices start. See docs/design/rollouts.md.
  *
  * @module
  */
@@ -28,8 +28,8 @@ export function isRolloutOf({ identity, uid }: Change, record: RolloutRecord): b
 export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts): RolloutRecord {
   const { change, nowMs } = facts;
   const isRetry = earlier !== undefined && earlier.content?.name === change.content;
-  // A rollback judges only attempts from now on. The few devices that still have the old version from before are those
-  // that were switched off, and their silence would be blamed on that version.
+  // When rolling back, ignore earlier installs of the old version. The devices that still have it are those that were
+  // switched off, so the old version would seem to take devices offline.
   const ownSinceMs = isRollback(facts) ? nowMs : nowMs - LOOK_BACK_MS;
   const sinceMs = isRetry ? judgedSinceMs(earlier, nowMs) : ownSinceMs;
   return {
@@ -58,8 +58,8 @@ export function nextRollout(stored: RolloutRecord, given: RolloutFacts): Rollout
 
   const [judged, problem] = judgeAttempts(before, facts);
   const hold = nextHold(before.hold, harm ?? problem ?? slotProblem(judged, facts), facts.targets, facts.nowMs);
-  // Once a rollout has succeeded, only the attempts of the last 24 hours are judged. If it is held then, store the
-  // start of that period. Otherwise the failures would age out, and the hold would end although nothing was fixed.
+  // A succeeded rollout can still be stopped by failures in the last 24 hours. When that happens, freeze the start of
+  // the window. Otherwise the failures would age out, and the rollout would resume without a fix.
   const isLateHold = before.phase === "Succeeded" && hold !== undefined;
   const content = isLateHold ? judgedContent(facts.change, judgedSinceMs(before, facts.nowMs)) : judged.content;
   const held = defined({ ...judged, hold, content, crashes, doubtedAt, dying, outageAt });
@@ -89,8 +89,8 @@ function judgeAttempts(before: RolloutRecord, facts: WaveFacts): [RolloutRecord,
 }
 
 /**
- * Ends a hold that a person has acknowledged. Accepts the attempts so far, and the canaries that have the hold's
- * problem. The other canaries must still pass.
+ * Resumes a stopped rollout after a user has acknowledged the problem. Past failures no longer count, and canaries with
+ * that same problem are excused. The other canaries must still pass.
  */
 function proceed({ hold, ...record }: RolloutRecord, given: RolloutFacts): RolloutRecord {
   const facts = { ...given, soakMs: soakMsOf(given), isOutage: false };

@@ -1,5 +1,6 @@
 /**
- * Hands out the slots of `maxInFlight`, to as many sites as possible.
+ * Chooses the devices that install a change at the same time, up to `maxInFlight`. Each chosen device is said to have a
+ * slot. The slots are spread over as many sites as possible.
  *
  * @module
  */
@@ -13,15 +14,15 @@ import type { Problem } from "./holds.ts";
 import { spreadOverSites } from "./sites.ts";
 import { SITE_LABEL, type Target } from "./target.ts";
 
-/**
- * The maximum number of device ids that a rollout's record lists for its waves and `maxInFlight` slots together. This
- * many fit in the record even if every id has the maximum length.
- */
+/** The maximum number of device ids in a rollout's stored record, so that it fits even with the longest ids. */
 const LISTED_MAX = 6_500;
 /** A canary's state takes about as much space in the rollout's record as this many device ids. */
 const IDS_PER_CANARY = 3;
 
-/** Whether a device uses or wants a slot. A late device needs none once a person has accepted it with `proceed`. */
+/**
+ * Whether a device counts toward `maxInFlight`, or is waiting for its turn. A device does neither if it was already
+ * overdue when a user told the rollout to `proceed`.
+ */
 function slotNeed({ proceededAt }: RolloutRecord, target: Target | undefined): Target["slot"] {
   if (target === undefined) return undefined;
   const isAccepted = proceededAt !== undefined && isLate(target, Date.parse(proceededAt));

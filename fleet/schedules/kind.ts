@@ -29,8 +29,8 @@ import { activeStop } from "./schedule_plan.ts";
 import { readTicks, recurrenceText, tickText } from "./ticks.ts";
 
 /**
- * How long after a tick a missing reaction suggests that no operator is running, in ms: longer than an operator's claim
- * on a run lasts.
+ * A scheduled run that is this many ms overdue suggests that no operator is running. The value exceeds the time for
+ * which a crashed operator process can keep a run reserved.
  */
 const TICK_OVERDUE_MS = 5 * 60_000;
 
@@ -87,7 +87,7 @@ function shortTime(time: string, nowMs: number): string {
   return time.slice(isThisYear ? 5 : 0, 16).replace("T", " ");
 }
 
-/** A schedule's next three ticks. Empty if the operator does not accept the schedule. */
+/** The next three times at which a schedule is due. Empty if its spec is invalid. */
 export function nextTicks({ spec, status }: TaskSchedule, nowMs: number): string[] {
   if (spec.template.targetSelector.matchExpressions !== undefined) return [];
   return readTicks(spec.schedule).ticks?.nextThree(Math.max(nowMs, handledUntilMs(status))) ?? [];

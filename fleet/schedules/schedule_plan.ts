@@ -1,22 +1,23 @@
 /**
- * Decides what a schedule does next.
+ * Decides what a schedule does next. Each time at which it is due is called a tick.
  *
- * A schedule must never have two active runs, but neither store can change two resources at once. Naming a run after
- * its tick prevents two runs for the same tick, but not two active runs for different ticks.
+ * A schedule must never have two active runs. Naming each run after its tick is not enough, because runs of different
+ * ticks could overlap. Neither NATS nor Kubernetes can write a schedule and a run atomically, so an operator process
+ * starts a run in three writes:
  *
- * A run takes three writes: a claim in the schedule's status, the run, and the status that records it. The claim is a
- * compare-and-set and only its writer creates the run, so operators that disagree about what is due cannot both act.
- * A claim expires after four minutes. This guarantees one active run, provided that a request to create a run arrives
- * within two minutes or never. A crash between the claim and the run delays the run by four minutes, so a schedule that
- * fires every 16 minutes or more often loses that tick.
+ * 1. It reserves the run by writing a claim into the schedule's status. Compare-and-set lets only one process win.
+ * 2. It creates the run. This request is assumed to arrive within two minutes or never.
+ * 3. It records the run in the status.
  *
- * A request to run now is a field of the spec, so that it goes through the same claim, and also works with `kubectl`.
+ * If the process crashes after the first write, the run waits four minutes for the claim to expire. A schedule that
+ * fires at least every 16 minutes then skips the run as too late.
  *
- * The status stores the last handled tick, and not the last run, so neither a run that ends nor a run that is deleted
- * reopens a tick. Only a run that is deleted before any operator has recorded it is created again.
+ * A manual run is requested through a field of the spec, so it takes the same steps and also works with `kubectl`.
  *
- * A run names its schedule in a label. With an owner reference, Kubernetes would delete the runs along with their
- * schedule.
+ * The status remembers the last handled tick, so a finished or deleted run is not repeated. The exception is a run that
+ * is deleted before the third write.
+ *
+ * A run names its schedule in a label. With an owner reference, Kubernetes would delete the runs with their schedule.
  *
  * @module
  */
@@ -40,7 +41,7 @@ export const RUN_REQUEST_LATE_MAX_MS = 10 * 60_000;
  */
 export const RUN_CLAIM_MS = 4 * 60_000;
 
-/** A tick, or a request to run now. */
+/** A reason to start a run: either the scheduled time has come, or a user has asked for a run (`manual`). */
 export interface Trigger {
   readonly dueAt: string;
   readonly manual: boolean;
@@ -48,9 +49,9 @@ export interface Trigger {
 
 /** Facts about a schedule's past that its status may lack, for example after a restore from a backup. */
 interface ScheduleHistory {
-  /** Triggers that the history shows as run or skipped, each with its run if that still exists. */
+  /** The due times and manual requests that were already run or skipped. `run` is null if no run exists now. */
   readonly handled: readonly (Trigger & { readonly run: TaskRun | null })[];
-  /** When NATS was last restored. The history may no longer show whether an earlier trigger has run. */
+  /** When NATS was last restored from a backup. Runs due before then are skipped, as they might have run already. */
   readonly restoredAt?: string | undefined;
 }
 
@@ -74,8 +75,8 @@ const toInstant = (ms: number) => new Date(ms).toISOString();
 const latestMs = (...times: (string | undefined)[]) => Math.max(...times.map((time) => time ? Date.parse(time) : 0));
 
 /**
- * Names the run of a trigger, such as `nightly-3f2a9c1e-202601310200`. The UID sets it apart from the runs of a deleted
- * schedule of the same name.
+ * Builds a run's name from its schedule's name, UID and due time, such as `nightly-3f2a9c1e-202601310200`. The UID
+ * avoids collisions if the schedule is deleted and created again.
  */
 export function runName({ name, uid }: StoredMetadata, { dueAt, manual }: Trigger): string {
   const digits = dueAt.replaceAll(/[^0-9]/g, "");
@@ -112,9 +113,9 @@ export function openRunRequest({ metadata, spec }: TaskSchedule, lastRequest: st
 /**
  * Decides a schedule's next status, and whether to create a run.
  *
- * @param run The run that {@link openRunName} names, read from the store, or null
- * @param nowMs A time after that read, by which a missing run had been deleted
- * @param askedAtMs A time before that read. A missing run disproves a claim only if the claim had expired by then
+ * @param run The schedule's active or reserved run, or null if the store does not have it
+ * @param nowMs A time just after `run` was read from the store. A deleted run counts as having ended by then
+ * @param askedAtMs A time just before that read. If the reservation was still valid then, a missing run can yet appear
  */
 export function planSchedule(
   schedule: TaskSchedule,
@@ -194,8 +195,8 @@ function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs:
 }
 
 /**
- * The schedule's new `stoppedBy`, if its run has just ended or been deleted, and a canary whose packages had begun to
- * change has not passed.
+ * Decides whether a run that has just ended stops its schedule. It does if a canary began to change packages but never
+ * passed its trial. Returns the new `stoppedBy`, or undefined. A deleted run counts as ended.
  */
 function newStop(before: Draft["lastRun"], run: Draft["lastRun"]): Draft["stoppedBy"] {
   if (run?.completedAt === undefined || run.unprovenCanary === undefined) return undefined;
@@ -236,8 +237,8 @@ function handleTick(status: Draft, ticks: Ticks, isSuspended: boolean, nowMs: nu
 }
 
 /**
- * Reserves a due run for this operator by setting `claim`, or records the run as skipped. Does neither while another
- * claim is open, or while the previous run is past its deadline but not yet marked as failed.
+ * Reserves a due run for this process by setting `status.claim`, or records why the run is skipped. The decision is
+ * postponed if a run is already reserved, or if the previous run has timed out and is not yet marked as failed.
  */
 function claimOrSkip(status: Draft, trigger: Trigger, lateMaxMs: number, nowMs: number, restoredAt: string): void {
   if (status.claim !== undefined) return;

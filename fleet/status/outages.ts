@@ -9,24 +9,27 @@ import { URGENT_DEVICES_MIN } from "../rollout/tally.ts";
 import type { Burst } from "../rollout/timeline.ts";
 import type { StateCounts } from "./state_counts.ts";
 
-/** How long devices must stay down before it is urgent, in ms: they retry by themselves. */
+/** How long devices must stay down before the alert is urgent, in ms. The delay gives their own retries a chance. */
 export const DOWN_URGENT_AFTER_MS = 15 * 60_000;
 /** How long devices must stay silent before it is urgent, in ms: longer than a device or its router takes to reboot. */
 const SILENCE_URGENT_AFTER_MS = 10 * 60_000;
 /** How long a silence stays urgent, in ms. After half a day, people have had time to see it. */
 export const SILENCE_URGENT_FOR_MS = 12 * 3_600_000;
-/** How long all devices may be offline before that is urgent, if intermittent devices were the last to go, in ms. */
+/**
+ * How long the whole fleet can be offline without an urgent alert, in ms. Applies only if the last devices online were
+ * labeled as intermittent, meaning that they are expected to disconnect.
+ */
 const ALL_AWAY_URGENT_AFTER_MS = 86_400_000;
 /**
  * Devices across the fleet must go silent within this many ms of each other to count as one outage. Otherwise unrelated
  * everyday failures would add up to an outage.
  */
 const FLEET_SILENT_WINDOW_MS = 3_600_000;
-/** Time within which most of a site's devices fall silent if the site has lost power or its network, in ms. */
+/** If most of a site's devices go silent within this many ms, the site has probably lost power or its network. */
 const SITE_SILENT_WINDOW_MS = 5 * 60_000;
-/** Percentage of the fleet above which newly silent devices suggest a central cause. */
+/** If more than this percentage of the fleet goes silent together, the control plane is the suspected cause. */
 export const FLEET_SILENT_PERCENT = 5;
-/** Percentage of a deployment's targets above which devices that are down are an outage. */
+/** A deployment has an outage if it is down on more than this percentage of its devices. */
 export const DEPLOYMENT_FAILING_PERCENT = 10;
 
 /** A site where most devices fell silent together. */
@@ -34,12 +37,12 @@ export interface SilentSite {
   readonly site: string;
   readonly counts: StateCounts;
   readonly together: Burst;
-  /** Whether most of the silent devices were switched off as usual, and have not come back. */
+  /** Whether most of the silent devices were switched off at their usual hour, but are now late coming back. */
   readonly isLate: boolean;
   readonly isUrgent: boolean;
 }
 
-/** A site where most devices are down, or down and newly silent. It is always urgent. */
+/** A site where most devices are failing or have recently stopped reporting. This always needs urgent attention. */
 export interface DownSite {
   readonly site: string;
   readonly counts: StateCounts;
@@ -48,11 +51,11 @@ export interface DownSite {
 export interface Outages {
   readonly silentSites: readonly SilentSite[];
   readonly downSites: readonly DownSite[];
-  /** The most devices of the fleet that have recently fallen silent together. */
+  /** The largest group of devices that recently stopped reporting at about the same time. */
   readonly burst: Burst | undefined;
-  /** How many devices of `burst` no single site explains. */
+  /** The number of devices that went silent together, minus those at the site with the largest urgent outage. */
   readonly scattered: number;
-  /** Whether the `scattered` devices are so many that they point to the control plane. */
+  /** Whether so many devices went silent across sites that the control plane is the likely cause. */
   readonly isCentral: boolean;
   /** Whether no device is online, although some should be. */
   readonly isTotal: boolean;
@@ -87,16 +90,16 @@ export function findOutages(fleet: StateCounts, sites: ReadonlyMap<string, State
 }
 
 /**
- * Whether no device is online, and none is expected back later. Nothing is then known about the fleet, so this rule
- * needs no minimum of devices and does not expire.
+ * Whether the whole fleet is unexpectedly offline. Nothing is then known about any device, so this counts as an outage
+ * however small the fleet is and however long it lasts.
  */
 function isTotalSilence(fleet: StateCounts, nowMs: number): boolean {
   if (fleet.online > 0 || fleet.silences.size + fleet.intermittentReturns.size === 0) return false;
   const lastSilenceMs = fleet.silences.lastMs ?? -Infinity;
   const departureMs = lastDepartureMs(fleet);
   if (nowMs - Math.max(lastSilenceMs, departureMs) < SILENCE_URGENT_AFTER_MS) return false;
-  // Intermittent devices are expected to go offline, so their absence is an outage only after a day. That wait is
-  // skipped if an always-on device went silent at about the same time as the last of them, or later.
+  // If an always-on device was among the last to go silent, this is an outage now. Otherwise wait a day, because the
+  // last devices to go are labeled as intermittent, and are expected to be offline at times.
   return lastSilenceMs >= departureMs - FLEET_SILENT_WINDOW_MS || nowMs - departureMs >= ALL_AWAY_URGENT_AFTER_MS;
 }
 
@@ -111,7 +114,7 @@ interface DeploymentStates {
   readonly targets: number;
   /** Whether the deployment has ever run well. Someone who is still trying out a new one needs no urgent alert. */
   readonly hasRun?: boolean;
-  /** See {@link bestStateOf}. */
+  /** The best state that any of the deployment's devices is in; see {@link bestStateOf}. */
   readonly bestState?: DeviceState;
 }
 
@@ -120,7 +123,7 @@ export function isDeploymentOut({ bestState, down, hasRun = false, targets }: De
   return areMany(down, targets, DEPLOYMENT_FAILING_PERCENT) || (down > 0 && hasRun && bestState === "down");
 }
 
-/** Sums up a deployment's targets: `up` if any is, else `excused` if any is, and otherwise `down`. */
+/** The best state among a deployment's devices: `up`, then `excused` (not expected to be up), then `down`. */
 export function bestStateOf(states: Iterable<DeviceState>): DeviceState {
   let best: DeviceState = "down";
   for (const state of states) {

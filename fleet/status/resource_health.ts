@@ -1,7 +1,7 @@
 /**
- * Decides whether a release, deployment, run or schedule is healthy, from the resource alone. As with devices, each
- * state is judged by name, and what this version does not know is a problem. Its findings cover whatever no specific
- * finding reports, so no unhealthy resource goes unreported.
+ * Decides whether a release, deployment, run or schedule is healthy, from the resource alone. Tables list every known
+ * state, and an unknown state counts as a problem. This is the fallback that reports unhealthy resources which the more
+ * specific checks miss.
  *
  * @module
  */
@@ -30,14 +30,14 @@ export interface ResourceProblem {
 }
 
 /**
- * Maps each state to its finding, or to null if the state is healthy. A temporary state is null too, because another
- * finding reports it if it lasts.
+ * Maps each state of a resource to the problem to report, or to null for none. Temporary states map to null, because
+ * separate checks detect a resource that is stuck.
  */
 type Verdicts<State extends string> = Readonly<Record<State, FindingCode | null>>;
 
 export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
   Complete: null,
-  // A soak ends with the next heartbeats, or the state becomes `Dying`.
+  // `Soaking` (the trial period) needs no warning. If devices go silent during it, the state becomes `Dying`.
   Soaking: null,
   // This is normal for a release once a later release has taken over its devices.
   NoTargets: null,
@@ -49,7 +49,7 @@ export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
   Upgrading: null,
   // `ReleaseStuck` reports this state if it lasts.
   Waiting: null,
-  // The remaining devices have failed or are ineligible, and each of them is in a finding.
+  // `Stuck` means that the remaining devices have failed or cannot upgrade. Those devices are reported instead.
   Stuck: null,
   NotAccepted: "NotAccepted",
   Conflict: "Conflict",
@@ -60,9 +60,9 @@ export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
 
 export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> = {
   Ready: null,
-  // `OperatorDown` reports this state if it lasts.
+  // If a deployment stays `New`, a separate check warns that the operator is not running (`OperatorDown`).
   New: null,
-  // A soak ends with the next heartbeats, or the state becomes `Dying`.
+  // `Soaking` (the trial period) needs no warning. If devices go silent during it, the state becomes `Dying`.
   Soaking: null,
   // `DeploymentHeld` reports canaries that do not pass.
   Canaries: null,
@@ -78,7 +78,7 @@ export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> =
   Dying: "DeploymentDying",
 };
 
-/** The finding for each phase and reason of a run. A run that is under way is healthy, because its deadline ends it. */
+/** The problem to report for each state of a task. A running task has none: if it hangs, its deadline fails it. */
 const RUN_VERDICTS: Verdicts<TaskRunPhase | TaskRunReason> = {
   Planning: null,
   Running: null,
@@ -134,7 +134,7 @@ function verdictOf(resource: JudgedResource): readonly [FindingCode | null, stat
       const { metadata, spec, status } = resource;
       if (conditionOf(resource, "Accepted")?.status === "False") return ["NotAccepted", "NotAccepted"];
       if (activeStop(resource) !== undefined) return ["ScheduleStopped", "stopped"];
-      // Other findings report an overdue tick (`ScheduleLate`) and a spec that no operator has seen (`OperatorDown`).
+      // Detect only a schedule with no next run planned. Other checks detect an overdue run or an unprocessed spec.
       const isIdle = status?.observedGeneration === metadata.generation && status.nextTick === undefined;
       return [isIdle && !spec.suspend ? "ScheduleLate" : null, "active, but without a next tick"];
     }
@@ -147,9 +147,9 @@ function isKnown({ reason, type }: Condition): boolean {
 }
 
 /**
- * Reports the resources that are unreadable or not accepted, and the unhealthy ones that have no finding yet.
+ * Reports unreadable and rejected resources, and any unhealthy resource that `others` does not mention.
  *
- * @param others The findings that are particular to each kind
+ * @param others The problems that more specific checks have already found
  */
 export function resourceFindings(view: FleetView, nowMs: number, others: readonly Finding[]): Finding[] {
   const reported = new Set(others.map(({ subject }) => subject));
@@ -178,7 +178,7 @@ export function resourceFindings(view: FleetView, nowMs: number, others: readonl
       }];
     }
     const problem = resourceProblem(resource);
-    // Only the run's tally shows whether the devices that it left out need attention, so that is reported elsewhere.
+    // Skip `RunLeftOut` (a task excluded some devices). Another check has the details to decide whether that matters.
     if (problem === undefined || problem.code === "RunLeftOut" || reported.has(subject)) return [];
     const isUnknown = problem.code === "UnknownState";
     return [{

@@ -7,10 +7,10 @@ import { reboot } from "./reboot.ts";
 import { systemUpgrade } from "./system_upgrade.ts";
 import type { TaskWorkload } from "./workload.ts";
 
-/** Every workload that a task can run. Add a new one here, and put its spec member and documents in `contracts/`. */
+/** Every type of task. To add one, list it here, and define its spec field and messages in `contracts/`. */
 export const TASK_WORKLOADS: readonly TaskWorkload[] = [systemUpgrade, reboot];
 
-/** The workload that a spec selects. The spec's decoder guarantees that there is one. */
+/** Returns the type of task that a spec asks for, such as a reboot. A validated spec always names one. */
 export function workloadOf(spec: TaskRunSpec): TaskWorkload {
   const workload = TASK_WORKLOADS.find(({ specMember }) => spec[specMember] !== undefined);
   if (workload === undefined) throw new TypeError("The run's spec selects no registered workload");
@@ -20,8 +20,8 @@ export function workloadOf(spec: TaskRunSpec): TaskWorkload {
 const intentOperation = object({ operation: shortText });
 
 /**
- * The workload that wrote an intent. An intent that cannot be read counts as a system upgrade, so that it is still
- * removed.
+ * Returns the type of task, such as a reboot, that an encoded order to a device asks for. An unreadable order is
+ * treated as a system upgrade, so that it still gets cleaned up.
  */
 export function workloadOfIntent(intent: Uint8Array): TaskWorkload {
   try {

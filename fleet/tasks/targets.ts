@@ -12,7 +12,7 @@ import { isCanary } from "../rollout/target.ts";
 import { workloadOf } from "./registry.ts";
 import type { TaskWorkload } from "./workload.ts";
 
-/** Why an updater's capabilities are unknown, which is not the same as lacking one. */
+/** The reasons why the control plane might not know which tasks a device's updater supports. */
 type UnknownUpdater = Extract<LeftOutReason, "UpdaterUnavailable" | "NoDeviceInfo">;
 
 export interface TargetCandidate {
@@ -21,7 +21,7 @@ export interface TargetCandidate {
   /** The device's labels, including `device-id`. */
   readonly labels: Readonly<Record<string, string>>;
   readonly capabilities: readonly string[] | UnknownUpdater;
-  /** Two machines use this device id, and both would act on the intent. */
+  /** Whether two machines use this device id. Both would run a task that is sent to it. */
   readonly hasSharedId?: boolean;
   readonly isOnHold?: boolean;
 }
@@ -45,10 +45,10 @@ export interface RunTargets {
 }
 
 /**
- * The best available knowledge of an updater's capabilities.
+ * Returns the capabilities of a device's updater, or the reason why they are unknown.
  *
- * @param reported From the device info; an agent that has just started may not have asked its updater yet
- * @param kept From the device's status
+ * @param reported What the agent reports now. An agent that has just started might not know them yet
+ * @param kept The fallback: the capabilities last saved in the device's status
  */
 export function knownCapabilities(
   reported: readonly string[] | undefined,
@@ -73,7 +73,7 @@ export function targetRole(spec: TaskRunSpec, device: TargetCandidate): TargetRo
   return isCanary(device) ? "canary" : "other";
 }
 
-/** The canaries without which a run must not start. A canary on hold is skipped if another canary can go first. */
+/** The unavailable canaries that block a run. A canary under maintenance blocks it only if no other can go first. */
 export function missingCanaries({ canaries, leftOut }: RunTargets): LeftOutDevice[] {
   return leftOut.filter(({ isCanary, reason }) => isCanary && (reason !== "OnHold" || canaries.length === 0));
 }
@@ -112,7 +112,7 @@ export const TASK_TARGET_STATES = [
   "withdrawn",
   /** Has been told to start, and has not responded. */
   "unanswered",
-  /** Has accepted the attempt. */
+  /** The device has accepted the task. */
   "running",
   "succeeded",
   "failed",

@@ -37,12 +37,13 @@ export function planApply<K extends ResourceKind>(
   const { name } = input;
   const kind: K = input.kind;
   const { spec: decodeSpec, forcedLabels, commandFields, immutable, applyWarnings } = KINDS[kind];
-  // A document of a deleted resource creates it again, which is how a backup is restored.
+  // A manifest is never outdated if its resource no longer exists. This lets a backup recreate deleted resources.
   const outdated = stored === null ? undefined : whyOutdated(input, stored.metadata);
   if (outdated !== undefined) throw conflictError("apply", kind, name, outdated);
   const labels = { ...(input.labels ?? stored?.metadata.labels), ...forcedLabels?.(name) };
   const isMending = stored !== null && isUnreadable(stored);
-  // The manifest that corrects an unreadable resource keeps its pause or hold, unless that field is itself invalid.
+  // Keep stored fields that commands have set, such as a pause, if the manifest omits them. If the stored resource is
+  // malformed, keep only those that are valid.
   const kept = Object.entries(commandFields?.(stored?.spec as ResourceOf[K]["spec"] | undefined) ?? {})
     .filter(([field]) => !(field in input.spec))
     .filter(([field, value]) => !isMending || accepts<unknown>(decodeSpec, { ...input.spec, [field]: value }));
@@ -95,8 +96,8 @@ export function inWriteOrder<T extends Written>(inputs: readonly T[]): T[] {
 }
 
 /**
- * Whether a write must wait for the previous write in {@link inWriteOrder}. Only devices of the same rank are written
- * concurrently.
+ * Whether `input` must wait until `previous` has been written. Only Device resources that {@link inWriteOrder} sorts as
+ * equal, such as two canaries, are written in parallel.
  */
 export function mustFollow(input: Written, previous: Written): boolean {
   return input.kind !== "Device" || byWriteOrder(input, previous) !== 0;

@@ -28,7 +28,7 @@ export const DEPLOYMENT_ERROR_KEPT_MAX_CHARS = 256;
 /** A cached entry of a device's desired state. */
 export interface CachedEntry extends EntryFacts {
   readonly receivedAtMs: number;
-  /** Absent if its workload cannot be read. */
+  /** What the device is told to run. Absent if that cannot be decoded. */
   readonly content?: EntryContent;
 }
 
@@ -41,13 +41,13 @@ export interface CachedReport extends Report {
   readonly boot?: number;
 }
 
-/** What to cache of a document. A malformed one yields a placeholder and its problem. */
+/** The result of decoding a document. If decoding fails, `cached` is a placeholder and `problem` says why. */
 interface ReadDocument<T> {
   readonly cached: T;
   readonly problem?: string;
 }
 
-/** Reads an entry. Most devices of a deployment get the same bytes, which are decoded only once. */
+/** Decodes a deployment in a device's desired state. Most devices get identical bytes, which are decoded once. */
 export function readEntry(entry: BusEntry, token: string, interner: Interner): ReadDocument<CachedEntry> {
   const sha256 = sha256Hex(entry.value);
   const decode = () => {
@@ -65,7 +65,7 @@ export function readEntry(entry: BusEntry, token: string, interner: Interner): R
   return defined({ cached, problem: shared.problem });
 }
 
-/** Reads a device's generation. */
+/** Decodes the document that gives the version counter and the number of deployments of a device's desired state. */
 export function readGeneration({ revision, value: bytes }: BusEntry): ReadDocument<GenerationFacts> {
   const { value, problem } = tryDecode(() => decodeBytes(desiredGeneration, bytes, DESIRED_MAX_BYTES));
   if (problem !== undefined) return { cached: { revision, value: null }, problem };

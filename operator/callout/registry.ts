@@ -1,9 +1,9 @@
 /**
- * The callout's view of the `device-logins` bucket. Its caches answer the logins of known devices without a request, and
- * go on doing so while the bucket is out of reach.
+ * Caches the `device-logins` bucket for the auth callout, the service that approves NATS logins. Known devices can thus
+ * log in without a read of the bucket, even while it is unreachable.
  *
- * One watch feeds all caches, so they see the writes in their order. A handover relies on that: it refuses the old key,
- * revokes the name, and ends that revocation once a callout has acted on it.
+ * One watch feeds all caches, so they see writes in order. Replacing a device's key relies on that order: it blocks the
+ * old key, revokes the device to disconnect it, and then lifts the revocation.
  *
  * @module
  */
@@ -30,7 +30,7 @@ interface RegistrySource {
 }
 
 export class Registry {
-  /** The records of the devices' keys. This cache and the next two are indexed by the entry's key in the bucket. */
+  /** Caches the devices' login keys. Like `#revoked` and `#waiting`, it is indexed by the record's name in NATS. */
   readonly #keys = new Map<string, KeyRecord>();
   readonly #revoked = new Set<string>();
   readonly #waiting = new Map<string, KeyRecord>();
@@ -43,9 +43,12 @@ export class Registry {
   readonly #source: RegistrySource;
   readonly #tried = Promise.withResolvers<void>();
   #bucket: KvBucket | undefined;
-  /** Called for each revocation, and again with each listing. A malformed one revokes too, and comes without a record. */
+  /**
+   * Called when a device is revoked, and again whenever the bucket is reloaded. If the stored revocation is malformed,
+   * `record` is undefined but the device is still revoked.
+   */
   onRevocation: (deviceId: string, record: RevocationRecord | undefined) => void = () => {};
-  /** Called when a handover takes a device id away from a key that could log in with that id until now. */
+  /** Called when a device's key is replaced, so that the old key can no longer log in as that device. */
   onHandover: (deviceId: string) => void = () => {};
 
   constructor(source: RegistrySource, clock: Clock, log: Logger) {
@@ -77,7 +80,7 @@ export class Registry {
   /**
    * The `device-logins` bucket.
    *
-   * @throws {FleetError} until the revocations are known: no key is admitted without them
+   * @throws {FleetError} until the list of revoked devices is loaded, so that a revoked device cannot log in
    */
   get bucket(): KvBucket {
     if (this.#bucket !== undefined && this.#firstLook.hasSynced) return this.#bucket;

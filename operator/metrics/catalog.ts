@@ -6,7 +6,7 @@
 
 export interface Metric {
   readonly help: string;
-  /** A sample gives its values for these labels in the same order. */
+  /** The metric's label names. Each sample must list its label values in this order. */
   readonly labels: readonly string[];
 }
 

@@ -1,6 +1,6 @@
 /**
- * The histograms. Unlike the gauges they cover only what this operator has seen happen: every start reads the old
- * statuses again, and counting those would look like a burst of upgrades.
+ * Records duration histograms. They count only events since this process started. Old statuses are reread at every
+ * start, and counting them would look like a burst of upgrades.
  *
  * @module
  */

@@ -1,9 +1,8 @@
 /**
- * Advances each resource's rollout record, which says which devices may get an attempt.
+ * Advances each rollout's stored record, which says which devices are allowed to install the change.
  *
- * A step is first computed from the caches. If it would change the record, it is computed again with fresh reads of the
- * devices that the change rests on, so a lagging operator neither lifts a hold nor frees a device's place in a wave by
- * mistake.
+ * The next record is first computed from cached data. If it differs from the current one, the relevant devices are
+ * reread and it is computed again. A stale cache thus cannot resume a stopped rollout or let too many devices start.
  *
  * @module
  */
@@ -65,24 +64,24 @@ export interface RolloutContext extends OperatorContext {
   readonly hasSeenAll: () => boolean;
   /** Asks for a call of {@link Rollouts.step}. */
   readonly enqueue: (name: string) => void;
-  /** Enqueues a device whose gate, which says whether it may start the change, may have opened or closed. */
+  /** Queues a device to be rechecked, because its permission to install the change might have changed. */
   readonly enqueueDevice: (id: string, priority?: Priority) => void;
 }
 
-/** What a kind of resource supplies to be rolled out. */
+/** The operations that the rollout logic needs from each kind of resource, such as a release or a deployment. */
 export interface RolloutKind<R> {
   /** The prefix of the rollout records' keys; see {@link SharedDocuments}. */
   readonly keyPrefix: string;
   /** The change that the resource asks for, or undefined if there is nothing to roll out. */
   change(resource: R): Change | undefined;
   /**
-   * How the kind's stable versions are kept. Absent for a deployment's values, whose rollout record lists the stable
-   * values itself.
+   * How to store the resource's stable versions, which are those that rolled out successfully. Absent for rollouts of
+   * secrets and labels, which keep that information in their own record.
    */
   readonly versions?: {
     readonly keyPrefix: string;
     present(resource: R): StableVersion;
-    /** Finds the stable versions if their list is missing. */
+    /** Reconstructs the list of successfully rolled-out versions when no such list is stored. */
     rebuild(resource: R): Promise<StableVersion[]>;
     onOutcome(name: string, outcome: RolloutOutcome): void;
   };
@@ -99,15 +98,15 @@ export interface RolloutKind<R> {
    * @throws {FleetError} if the device or its groups cannot be read
    */
   readTarget(resource: R, deviceId: string): Promise<Target | undefined>;
-  /** The changes of workloads and values that a device has applied. */
+  /** Lists the changes to containers, secrets and labels that a device has installed. */
   workloadsOn(deviceId: string): TakenChange[];
-  /** Whether another rollout advances only after this one's steps, which must then keep their pace. */
+  /** Whether a second rollout advances only when this one is evaluated. If so, evaluations are not slowed down. */
   hasOtherWork?(resource: R): boolean;
 }
 
 /** The last completed step of a rollout. */
 interface Step {
-  /** The generation of the spec that the step saw, or 0 if the step must be repeated. */
+  /** The resource's `metadata.generation` when its rollout was evaluated, or 0 to force another evaluation. */
   readonly generation: number;
   readonly nextMs: number;
   /** The rollout's record after this step. The next step compares with it to find the devices to enqueue. */
@@ -131,16 +130,16 @@ export class Rollouts<R extends StagedResource> {
     this.stable = kind.versions && new SharedDocuments(context, kind.versions.keyPrefix, stableVersions, enqueue);
   }
 
-  /** A resource's stable versions, or undefined until their list is stored. */
+  /** The resource's versions that have rolled out successfully. Undefined if no such list is stored yet. */
   stableOf({ metadata }: R): readonly StableVersion[] | undefined {
     const list = this.stable?.of(metadata.name);
     return list?.uid === resourceIdentity(metadata).uid ? list.versions : undefined;
   }
 
   /**
-   * Stores a resource's stable versions.
+   * Stores the list of a resource's versions that have rolled out successfully.
    *
-   * @returns false if this operator lags behind, or another was first
+   * @returns false if this process has stale data, or another process wrote the list first
    */
   async writeStable(resource: R, versions: StableVersion[]): Promise<boolean> {
     const { uid } = resourceIdentity(resource.metadata);
@@ -153,28 +152,28 @@ export class Rollouts<R extends StagedResource> {
     return record !== undefined && change !== undefined && isRolloutOf(change, record) ? record : undefined;
   }
 
-  /** What the status says about the record, as of its last step. */
+  /** Summarizes a rollout for the resource's status, including what it was waiting for when last evaluated. */
   summaryOf({ metadata }: R, record: RolloutRecord): RolloutStatus {
     return defined({ ...rolloutSummary(record), waitingFor: this.#steps.get(metadata.name)?.waitingFor });
   }
 
-  /** Whether the record reflects this spec, including an acknowledged hold. */
+  /** Whether the rollout has been evaluated since the last edit of the spec, such as a user's approval to continue. */
   isCurrent(resource: R): boolean {
     const step = this.#steps.get(resource.metadata.name);
     return step?.generation === resource.metadata.generation && step.record === this.of(resource);
   }
 
   /**
-   * Advances the rollout, unless it is too early for another step. See {@link Reconcile}.
+   * Advances the rollout, unless it was evaluated too recently. Returns the ms until the next call is due, or null.
    *
-   * @param afterwards Runs only after a step, when the record and the stable versions agree with the targets
+   * @param afterwards Called only if the rollout was evaluated and its stored state is up to date
    */
   async step(resource: R, afterwards?: () => Promise<number | null>): Promise<number | null> {
     const { clock, statusWriteIntervalMs, time, time: { watchedSinceMs } } = this.#context;
     const { generation, name } = resource.metadata;
     const { versions } = this.#kind;
     await this.stable?.load(name);
-    // An empty list is stored too, so that it is rebuilt only once.
+    // Rebuild the list of known-good versions if it is missing. Store it even if empty, to avoid rebuilding it again.
     const isMissing = versions !== undefined && this.stableOf(resource) === undefined;
     if (isMissing && !await this.writeStable(resource, await versions.rebuild(resource))) return LOST_RACE_PAUSE_MS;
     const { steppedMs, value: stored } = await this.records.load(name);
@@ -205,12 +204,12 @@ export class Rollouts<R extends StagedResource> {
     const gateState = gateStateOf(record, this.stableOf(resource));
     this.#announce(name, change, { record, gateState }, targets);
 
-    // Devices enter and leave `inFlight` all the time, and each such change rewrites the record, so steps are spaced
-    // out.
+    // Evaluate the rollout less often while `inFlight` lists installing devices. That list changes constantly, and each
+    // evaluation would write it to NATS again.
     const pollMs = Math.max(statusWriteIntervalMs, ROLLOUT_STEP_MS);
     const shortestMs = record.inFlight.length > 0 ? pollMs : ROLLOUT_STEP_MS;
-    // The pause of a rollout that has succeeded is multiplied by the number of rollouts, so that many finished rollouts
-    // together cost no more CPU than one.
+    // Evaluate succeeded rollouts less often: with N rollouts, each waits N times as long. Together they then use no
+    // more CPU than a single rollout.
     const sharers = record.phase === "Succeeded" ? this.#steps.size : 1;
     const isAwaited = record.cohorts?.some(({ size }) => size !== undefined);
     const factor = this.#kind.hasOtherWork?.(resource) ? 1 : Math.max(sharers, isAwaited ? 1 : OPEN_PAUSE_FACTOR);
@@ -218,16 +217,16 @@ export class Rollouts<R extends StagedResource> {
     const awaited = waitingFor(record, facts);
     this.#steps.set(name, { generation: isDone ? generation : 0, nextMs, record, gateState, waitingFor: awaited });
     if (!isDone) return LOST_RACE_PAUSE_MS;
-    // No event says that a device has failed to come back at its usual hour.
+    // Set a timer for when a routinely switched-off device is due back, because no event fires if it stays offline.
     const dueBack = awaited?.find(({ reason }) => reason === "OffAsUsual")?.until;
     const dueBackMs = dueBack === undefined ? null : Date.parse(dueBack) - nowMs;
     return soonest(nextStepMs(record, facts, pollMs), dueBackMs, await afterwards?.() ?? null);
   }
 
   /**
-   * Updates the list of stable versions to agree with the rollout's record.
+   * Updates the list of known-good versions with the rollout's outcome.
    *
-   * @returns false if this operator lags behind
+   * @returns false if nothing was written because this process has stale data
    */
   async #followStable(resource: R, present: StableVersion, record: RolloutRecord): Promise<boolean> {
     const versions = this.stableOf(resource) ?? [];
@@ -265,8 +264,8 @@ export class Rollouts<R extends StagedResource> {
   }
 
   /**
-   * Recomputes `guess`, the rollout record that was computed from the caches, with fresh reads of the devices that it
-   * depends on. Returns undefined if the caches lag too much to decide whether the rollout must be on hold.
+   * Double-checks `guess`, the rollout's next state according to cached data. Rereads the relevant devices and computes
+   * the state again. Returns undefined if the cache is too stale to decide whether the rollout must stop.
    */
   async #confirmStep(resource: R, before: RolloutRecord, guess: RolloutRecord, facts: RolloutFacts) {
     const witnesses = [before, guess].flatMap(({ hold }) => hold?.device ?? []);
@@ -289,8 +288,8 @@ export class Rollouts<R extends StagedResource> {
     const { targets, unreadable } = await this.#rereadTargets(resource, facts.targets, ids);
     const differs = (id: string, ...members: (keyof Target)[]) =>
       members.some((member) => targets.get(id)?.[member] !== facts.targets.get(id)?.[member]);
-    // A hold from the post-rollout analysis rests on many devices, but only the device that it names is compared.
-    // Reports arrive in order, so a cache that has this device's report has all earlier reports too.
+    // A rollout can be stopped by an analysis of many devices' reports. To detect a stale cache, check only the device
+    // that the stop names: reports arrive in order, so a cache with that report has all earlier ones too.
     const isAnalyzed = [before, guess].some(({ hold }) => holdRule(hold)?.source === "analysis");
     if (isAnalyzed && witnesses.some((id) => differs(id, "stage", "fault", "isOnline"))) return undefined;
     for (const id of freedSlots.filter((id) => differs(id, "reportRevision"))) {
@@ -301,8 +300,8 @@ export class Rollouts<R extends StagedResource> {
   }
 
   /**
-   * The devices with the canary label. Includes a device that was labeled just before the resource was applied, which
-   * the watch may not have reported.
+   * Returns the ids of devices with the canary label. Also reads recent changes from the store, because the cache may
+   * not show a label that was added a moment ago.
    */
   async #possibleCanaries({ metadata }: R): Promise<ReadonlySet<string>> {
     const { fleet, store } = this.#context;
@@ -347,8 +346,8 @@ export class Rollouts<R extends StagedResource> {
     }
 
     const { admitted, inFlight, members } = listedIn(after);
-    // Without a previous record, compare with an empty one. The first wave's devices are then enqueued at normal
-    // priority, and do not wait behind the whole fleet, which was enqueued at low priority above.
+    // Treat a missing previous record as empty, so that the first wave's devices count as changed. They are then queued
+    // ahead of the rest of the fleet, which was queued at low priority above.
     const was = listedIn(before ?? { ...after, cohorts: [], inFlight: [], members: [] });
     const affected = [
       inFlight.symmetricDifference(was.inFlight),
@@ -364,8 +363,8 @@ function soakingIn({ cohorts = [], members }: RolloutRecord): string[] {
 }
 
 /**
- * The devices whose heartbeats each step checks: those that soak, and the first that succeeded in each cohort. Their
- * heartbeats must not be overdue when the wave widens.
+ * Lists the devices whose heartbeats a rollout polls: the canaries, the first wave, and the first devices to succeed.
+ * They must still be reporting before the change goes to more devices.
  */
 function polledIn(record: RolloutRecord | undefined): string[] {
   const soaking = record?.cohorts?.flatMap(({ started, wave }) => wave === 1 ? started : []) ?? [];
@@ -373,7 +372,7 @@ function polledIn(record: RolloutRecord | undefined): string[] {
   return [...record?.members.map(({ id }) => id) ?? [], ...soaking, ...first];
 }
 
-/** The delay in ms after which the mere passing of time may change the record, or null if only an event can. */
+/** How many ms to wait before evaluating the rollout again. Null if it needs no timer and can wait for an event. */
 function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, targets }: RolloutFacts, pollMs: number) {
   const { cohorts = [], doubtedAt, hold, soaking, stableAt } = record;
   const isSoaking = soaking !== undefined || record.phase === "Canaries" || cohorts.some(({ passedAt }) => passedAt);
@@ -389,8 +388,8 @@ function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, tar
 }
 
 /**
- * A fingerprint of what affects all targets: the gate for devices that the record does not list, and the version that
- * devices run while they wait. When the fingerprint changes, every target is enqueued.
+ * Returns a fingerprint of the rollout state that affects all devices, such as whether the rollout has stopped and
+ * which version waiting devices run. When the fingerprint changes, the operator rechecks every targeted device.
  */
 function gateStateOf(record: RolloutRecord, stable: readonly StableVersion[] = []): string {
   const { releaseUid, identity, startedAt, rule, openedAt, hold, members, cohorts, round } = record;

@@ -19,7 +19,7 @@ import { isSameDisk, readDiskSpace, type Room } from "./disk_space.ts";
  */
 export const RESERVE: Room = { bytes: 16 * 1_024 * 1_024, inodes: 512 };
 const CHUNK_BYTES = 256 * 1_024;
-/** What a new reserve leaves free, so that the reserve is not itself what fills the disk. */
+/** The space and inodes to leave free when reserving disk space, so that reserving never fills the disk. */
 const LEFT_FREE: Room = { bytes: 2 * RESERVE.bytes, inodes: 2 * RESERVE.inodes };
 export const NO_ROOM: Room = { bytes: 0, inodes: 0 };
 
@@ -36,8 +36,8 @@ export class DiskReserve {
   }
 
   /**
-   * Creates or refills the reserve, if its disk has room and also holds Podman's storage. Cheap once the reserve is
-   * full.
+   * Sets disk space aside for Podman to use when the disk is full. Does nothing if Podman's storage is on another disk,
+   * or if the reserve already has its full size.
    */
   async refill(storageRoot: string): Promise<void> {
     if (this.#isSettled) return;
@@ -63,7 +63,7 @@ export class DiskReserve {
     };
   }
 
-  /** Takes free space and inodes until the reserve is whole, or only `leftFree` is free. */
+  /** Grows the reserved disk space and inodes toward their full size, but leaves at least `leftFree` free. */
   async grow(leftFree: Room): Promise<void> {
     const reserved = await this.measure();
     const free = this.free();
@@ -89,7 +89,7 @@ export class DiskReserve {
     }
   }
 
-  /** Gives up space and inodes until `wantedFree` is free, or only `kept` is left of the reserve. */
+  /** Releases reserved space and inodes until the disk has `wantedFree` free. Always keeps `kept` in reserve. */
   async shrink(wantedFree: Room, kept: Room): Promise<void> {
     this.#isSettled = false;
     let { bytes, inodes } = await this.measure();

@@ -16,8 +16,8 @@ import { engineReference } from "../containers/spec_generator.ts";
 /** Maximum size of one line of the progress of a pull, in bytes. */
 const PODMAN_PULL_LINE_MAX_BYTES = 64 * 1_024;
 /**
- * How long Podman may take for a manifest, a configuration and signatures, in ms: 700 kB at 32 kbit/s. Podman itself
- * waits for ever on a connection that stays open and carries nothing.
+ * Timeout for Podman to fetch an image's metadata, in ms. It allows for 700 kB at 32 kbit/s. Podman has no timeout of
+ * its own for a stalled connection.
  */
 export const PODMAN_METADATA_IDLE_MAX_MS = 3 * 60_000;
 /**
@@ -41,14 +41,14 @@ export interface PodmanPull extends PullWatcher {
 
 interface PullImageOptions {
   readonly timeoutMs: number;
-  /** A reference on the loopback interface, to pull in the image's place. */
+  /** If set, Podman pulls this reference from a registry on localhost instead of from the image's own registry. */
   readonly from?: string;
   /** Called whenever Podman begins another step. */
   readonly onStep?: (isAtLayers: boolean) => void;
 }
 
 /**
- * Pulls an image whose layers are present or on this device. Podman reports the steps, but no byte counts.
+ * Makes Podman pull an image whose layers are already on this device. Progress comes without byte counts.
  *
  * @returns the image's ID
  */
@@ -85,9 +85,9 @@ export async function pullImage(api: PodmanApi, pull: PodmanPull, options: PullI
 }
 
 /**
- * Pulls an image whose layers Podman should have, and gives up on a silent registry.
+ * Pulls an image whose layers Podman should already have. Fails if the registry stops answering.
  *
- * @returns the image's ID; undefined if the time ran out because Podman was downloading a layer after all
+ * @returns the image's ID, or undefined if the pull timed out while Podman was downloading a missing layer
  */
 export async function confirmPull(api: PodmanApi, pull: PodmanPull, clock: Clock): Promise<string | undefined> {
   const silence = silentRegistry(pull.image);

@@ -1,7 +1,7 @@
 /**
- * Frees the disk once a pass has no container to change: it limits logs, and removes what no workload needs. A failed
- * cleanup is retried in the next pass. It is not treated as a Podman outage, which would retry, log and send a
- * heartbeat every few seconds.
+ * Frees disk space once the containers are up to date: trims logs, and removes what no deployment needs. A failed
+ * cleanup waits for the next check of the containers. Treating it as a Podman outage would cause a retry, a log line
+ * and a heartbeat every few seconds.
  *
  * @module
  */
@@ -40,7 +40,7 @@ export class Cleanup {
     this.#options = options;
   }
 
-  /** Notes the result of a slot or a change, which may have left something unused. */
+  /** Schedules pruning after work on a container, because that work might have left an image or network unused. */
   note(applied: Applied): void {
     this.#mustPrune ||= applied.kind !== "waiting";
   }
@@ -49,13 +49,13 @@ export class Cleanup {
     const { changes, secrets } = this.#options;
     await this.#limitLogs(plan);
     await secrets.prune(plan.desired, changes.records.values(), plan.containers);
-    // The plan does not know of a trial that this pass has begun.
+    // Do not prune while new containers are being tested. Such a test can begin after `mayPrune` was computed.
     if (plan.mayPrune && changes.trials.size === 0) await this.#prune(plan);
   }
 
   async #limitLogs({ upkeep }: PassPlan): Promise<void> {
     const { engine, log } = this.#options;
-    // A job that a repair has removed is listed without an ID.
+    // Skip empty IDs. They belong to one-off containers (jobs) that the agent has removed during a repair.
     const ids = presentIn(upkeep).map(({ container }) => container.id).filter((id) => id !== "");
     await engine.limitLogs(ids).catch((error) => {
       if (!isFleetError(error)) throw error;

@@ -1,11 +1,11 @@
 /**
- * Turns the desired state into what it means on this device, before anything is planned. Pure.
+ * Fills this device's ID, labels and secrets into its desired containers, without side effects.
  *
- * The device's ID and labels become ordinary variables, and a delivered secret becomes a secret of Podman whose name
- * holds its version. A new value is thus a change like any other, with the same trial and the same rollback.
+ * The ID and labels become environment variables. Each secret becomes a Podman secret with its version in its name. A
+ * new label or secret thus changes the container's definition, and is tested and rolled back like any other change.
  *
- * With a single name for all versions, the agent could not roll back: Podman reads a secret that is passed as a
- * variable at every start, and cannot replace a secret before 4.7.
+ * Rollback needs a separate name for each version. Podman rereads a secret variable whenever a container starts, and
+ * Podman before 4.7 cannot replace a secret.
  *
  * @module
  */
@@ -50,8 +50,8 @@ function plainWorkload(
 ): DesiredStateEntry["workload"] {
   if (workload.kind !== "containers") return workload;
   const podmanV0 = { containers: [...workload.containers] };
-  // A workload that older agent versions could run is not refused for using low ports. Those versions did not check
-  // ports, and root may have allowed Podman to bind low ports, so the workload may be running fine.
+  // Skip the check for privileged ports if the workload uses an older schema. Older agents ran such workloads without
+  // this check, and they work if root lets Podman bind those ports.
   const isEarlier = entrySchemaOf(podmanV0) < VALUES_ENTRY_SCHEMA;
   const unfit = whyUnfit(support && isEarlier ? { ...support, lowestPort: 1 } : support, podmanV0) ??
     missingLabel(values.labels, podmanV0);
@@ -81,13 +81,13 @@ function plainSecret(secret: UsedSecret, deviceId: string, { secrets }: DeviceVa
     : { ...secret, name };
 }
 
-/** The version in the name of a Podman secret; undefined unless the secret was delivered to this device. */
+/** Extracts the version from a Podman secret's name. Undefined if the name lacks this device's suffix. */
 export function deliveredVersion(name: string, deviceId: string): string | undefined {
   const [, mark, version] = DELIVERED.exec(name) ?? [];
   return mark === markOf(deviceId) ? version : undefined;
 }
 
-/** Whether a container of this device names a secret that was delivered under an ID other than the current ID. */
+/** Whether the container uses a secret that was created when this device had a different ID. */
 export function hasFormerSecret({ secrets = [] }: WorkloadContainer, deviceId: string): boolean {
   return secrets.some(({ name }) => DELIVERED.test(name) && deliveredVersion(name, deviceId) === undefined);
 }

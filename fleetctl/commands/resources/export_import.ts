@@ -147,7 +147,7 @@ async function exportedLines(
 
 interface ImportRequest extends ImportOptions {
   readonly items: readonly MovedResource[];
-  /** The problems of the file's resources that cannot be imported. They are not pruned. */
+  /** The error for each resource in the file that cannot be imported. `--prune` does not delete its stored copy. */
   readonly skipped: ReadonlyMap<string, string>;
 }
 
@@ -190,8 +190,8 @@ async function importCommand(
 }
 
 /**
- * Marks a deployment's groups and labels as already in force. If the user has narrowed them in the file, the operator
- * then removes containers without its usual delay. A removal that was pending at the export stays pending.
+ * Marks an imported deployment's groups and labels as already applied. Devices that no longer match then remove its
+ * containers without the usual safety delay. A delay that had begun before the export still applies.
  */
 function withTargetsInForce(item: MovedResource): MovedResource {
   if (item.kind !== "FleetDeployment") return item;
@@ -234,7 +234,7 @@ async function writeImport({ dryRun, extra, isMove, items }: ImportPlan, context
       await terminal.out(`${counted(some.length, KINDS[kind].singular)} ${would}imported\n`);
     }
     context.signal?.throwIfAborted();
-    // The store is activated last, so that no operator acts on half a fleet.
+    // Switch the fleet to the new store last, so that the operator never acts on a partial import.
     if (isMove && !dryRun) await fleet.activateStore();
   } catch (error) {
     if (!dryRun && deleted + imported > 0) {
@@ -302,7 +302,10 @@ async function importOne<K extends ResourceKind>(store: ResourceStore, item: Mov
   });
 }
 
-/** Prepares an item to replace a stored resource, by rewriting its identity annotation for the coming generation. */
+/**
+ * Prepares an imported item to overwrite a stored resource. An annotation preserves the item's original UID and
+ * generation. It depends on the store's own generation, so it is recomputed for this write.
+ */
 function prepareReplacement<K extends ResourceKind>(
   stored: MaybeReadable<K>,
   item: MovedResource<K>,

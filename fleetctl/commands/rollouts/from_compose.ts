@@ -93,7 +93,7 @@ async function fromComposeCommand(options: ConvertOptions, { terminal }: Fleetct
     finding.kind === "loss" && waiversOf(finding).some((key) => waive.includes(key));
   const isFatal = (finding: Finding) => LEVELS[finding.kind] === "error" && !isWaived(finding);
   const linesOf = (some: Finding[]) => [...new Set(some.map((finding) => findingLine(finding, isWaived(finding))))];
-  // The errors come last, where they are seen.
+  // Print errors last, so that warnings do not scroll them out of view.
   const errors = linesOf(findings.filter(isFatal));
   await terminal.err([...linesOf(findings.filter((finding) => !isFatal(finding))), ...errors].join(""));
   const used = findings.filter(isWaived).flatMap(waiversOf);
