@@ -1,6 +1,6 @@
 /**
- * What a device that joins keeps on its disk. Each step is durable before the next relies on it: the key before the
- * server sees it, and the id before the token is deleted.
+ * The files that a device writes when it joins a fleet. Their order makes a power cut harmless. The device saves its
+ * key before showing it to the server, and saves its assigned id before deleting the join token.
  *
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * The part of the inventory that the agent can read by itself, and so reports even with an older updater.
+ * Reads the host name and time zone. The agent does this itself, so it can report them even if its updater is old.
  *
  * @module
  */
@@ -29,7 +29,7 @@ function readTimeZone(root: string): string | undefined {
   try {
     return /zoneinfo\/(?:posix\/|right\/)?(.+)$/.exec(Deno.readLinkSync(`${root}/etc/localtime`))?.[1];
   } catch (error) {
-    // A system without the link runs on UTC. If it has a copy of the zone instead, Debian keeps the name elsewhere.
+    // If `/etc/localtime` is missing, the system uses UTC. If it is a regular file, read Debian's `/etc/timezone`.
     return error instanceof Deno.errors.NotFound ? "UTC" : firstSetting(`${root}/etc/timezone`);
   }
 }

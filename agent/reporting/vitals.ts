@@ -172,11 +172,11 @@ async function expiryOf(
 }
 
 /**
- * Earliest expiry of the configured certificates and credentials, if any. Heartbeats report it so that it is noticed
- * weeks before the device drops off.
+ * The earliest expiry among the device's certificates and credentials. Heartbeats report it, to give weeks of warning
+ * before the device is locked out.
  *
- * @param lockoutMs Expiry of an access token that cannot be renewed. A renewable token needs no warning
- * @param trust The CAs of NATS, if a move may have changed them
+ * @param lockoutMs When the access token expires. Omit it if the token can be renewed
+ * @param trust The CAs trusted for NATS. They can differ from the configured ones after a move to another server
  */
 export async function credentialsExpireAt(
   { identity, nats }: Pick<AgentConfig, "identity" | "nats">,

@@ -15,7 +15,7 @@ import { deploymentPhaseCell, deploymentStatusColumns } from "./kind.ts";
 import { DEPLOYMENT_TARGET_STATES, type DeploymentTargetState, foundReport } from "./reports.ts";
 import { standingOf, workloadStanding } from "./standing.ts";
 
-/** The phases by which a deployment's devices can be listed. An unhealthy target is also in one of the states. */
+/** The filters for listing a deployment's devices. They overlap: an `unhealthy` device also matches another state. */
 export const DEPLOYMENT_PHASE_NAMES = ["targets", ...DEPLOYMENT_TARGET_STATES, "unhealthy"];
 const ABSENT = { kind: "absent" } as const;
 
@@ -42,7 +42,7 @@ export function targetsOfDeployment(
     const [device, { entry }, report] = [devices.get(deviceId), target, foundReport(target)];
     const source = device && status?.waiting ? sourceOf(device, device.spec.groups, catalog) : undefined;
     const view = { entry, report, source, isOnHold: false, isUncounted: false, heartbeatAtMs: undefined };
-    // The operator counts with the same functions, so a list matches its count.
+    // The totals in the deployment's status come from these same functions, so this list agrees with them.
     const { isUnhealthy, outcome } = device && isPlacedOn(deployment, device)
       ? standingOf(staged, { ...view, device })
       : workloadStanding(deployment, entry, report);
@@ -55,7 +55,7 @@ export function targetsOfDeployment(
 type Target = ReturnType<typeof targetsOfDeployment>[number];
 
 /**
- * Whether a target belongs to the count of a phase.
+ * Whether a device matches a filter such as `ready` or `unhealthy`. The filter `targets` matches every device.
  *
  * @param phase One of {@link DEPLOYMENT_PHASE_NAMES}
  */

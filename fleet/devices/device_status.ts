@@ -25,7 +25,7 @@ export interface UpgradeReport extends Omit<DeviceUpgrade, "releaseName" | "upda
 export interface DesiredReport {
   readonly reason: DesiredReason;
   readonly releaseName?: string;
-  /** The release's identity on this device, if the release has an artifact for the device. */
+  /** Identifies the version, revision and binary that the device should run. Absent if no binary suits the device. */
   readonly releaseIdentity?: string | undefined;
   readonly tiedReleases?: readonly string[];
 }
@@ -121,16 +121,16 @@ export function nextDeviceStatus(previous: DeviceStatus | undefined, facts: Devi
 }
 
 /**
- * Formats a time, reusing the stored text if that names the same time. Every plan calls this function, and formatting a
- * date costs far more than parsing one.
+ * Formats `atMs` as an ISO date, or returns `stored` if it is the same time. This runs very often, and parsing a date
+ * is much cheaper than formatting one.
  */
 function instantOr(stored: string | undefined, atMs: number): string {
   return stored !== undefined && Date.parse(stored) === atMs ? stored : new Date(atMs).toISOString();
 }
 
 /**
- * How many packages the latest successful system upgrade kept back. The stored count stays if this operator has seen no
- * upgrade, or only an earlier one.
+ * How many packages apt kept back in the last successful system upgrade. The count comes from `facts` or from the
+ * previous status, whichever describes the later upgrade.
  */
 function nextKeptPackages(previous: DeviceStatus | undefined, facts: DeviceStatusFacts): number | undefined {
   const { keptPackages, systemUpgradedAtMs: seenMs } = facts;
@@ -157,14 +157,14 @@ function reportedBy(info: InfoMembers, heartbeatBlocked: string | undefined, pre
     packageProblem: (updater ?? fallback)?.packageProblem,
     capabilities: updater?.capabilities ?? fallback?.capabilities,
     step: step === "ready" ? undefined : step,
-    // Until the agent is ready, the device info says what blocks its start. Afterwards only heartbeats report a block.
+    // A starting agent says why it is stuck in its `DeviceInfo` document. Once ready, it says so only in heartbeats.
     blocked: step === "ready" ? heartbeatBlocked : info.blocked ?? heartbeatBlocked,
   };
 }
 
 /**
- * Whether root must repair the device. Set by `rollback-failed` and cleared by any other report, but not by the loss of
- * the status bucket.
+ * Whether the device is quarantined: a rollback has failed, and an administrator must repair it. If the device's
+ * upgrade report is missing, for example after data loss, the previous answer is kept.
  */
 export function nextQuarantined(
   previous: Pick<DeviceStatus, "quarantined"> | undefined,

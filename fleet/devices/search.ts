@@ -87,7 +87,10 @@ function hasImage({ digest, image = "" }: ContainerImage, wanted: string): boole
   return [tagged, untagged].some((name) => `/${name}`.endsWith(`/${wantedName}`));
 }
 
-/** The ids of the devices that have an image, and of those that leave an image unreported, as older agents do. */
+/**
+ * Finds the devices that use an image. `found` has their ids. `unknown` has the devices that cannot be checked, because
+ * their older agents do not report images.
+ */
 export function imageUsers(groups: readonly ImageGroup[], wanted: string) {
   const devicesWith = (matches: (container: ContainerImage) => boolean) =>
     new Set(groups.filter(({ containers }) => containers.some(matches)).flatMap(({ deviceIds }) => deviceIds));

@@ -46,7 +46,7 @@ export interface ResourceInput<K extends ResourceKind> {
   readonly spec: ResourceOf[K]["spec"];
 }
 
-/** Members of a spec to set. An optional one is removed by giving `undefined`. */
+/** A partial update of a spec. Setting an optional field to `undefined` removes it. */
 export type SpecMembers<K extends ResourceKind> = {
   readonly [M in keyof ResourceOf[K]["spec"]]?: ResourceOf[K]["spec"][M] | undefined;
 };
@@ -78,8 +78,9 @@ export interface MalformedChange<K extends ResourceKind = ResourceKind> {
 }
 
 /**
- * A watch yields every resource, `current`, then changes. After an interruption it yields `restarted` and does the same
- * again; an informer works out what has vanished in between.
+ * An event from a watch. A watch first yields all existing resources, then a `current` event, then each change. After
+ * an interruption it yields `restarted` and begins again. The consumer must work out which resources were deleted
+ * meanwhile.
  */
 export type StoreEvent<K extends ResourceKind> =
   | StoreChange<K>
@@ -88,13 +89,15 @@ export type StoreEvent<K extends ResourceKind> =
 
 /** The range of {@link ResourceStore.changes}. */
 export interface ChangesSpan {
-  /** `resourceVersion` of the last `put` that a watch of the kind has yielded; null for everything that is there. */
+  /**
+   * Report changes after this `resourceVersion`, taken from the watch's last `put` event. Null reports all resources.
+   */
   readonly since: string | null;
   /** A `resourceVersion` of any kind that the caller has seen. The answer is at least this recent. */
   readonly notOlderThan: string;
   /**
-   * The versions that the caller has cached from its watch. A store that keeps no history reports what differs from
-   * them.
+   * The version of each resource in the caller's cache. A store without a change log compares against these to find
+   * what has changed.
    */
   readonly cachedVersions?: () => Iterable<readonly [name: string, resourceVersion: string | undefined]>;
 }
@@ -109,10 +112,11 @@ export interface ResourceStore {
    */
   list<K extends ResourceKind>(kind: K, onSkipped?: (change: MalformedChange<K>) => void): Promise<ResourceOf[K][]>;
   /**
-   * Reports what a watch has not delivered yet. The watch and these events together give the state at the time of the
-   * call, or later. Events may repeat; the last one for a name wins.
+   * Passes recent changes to `onEvent`, so that a caller with a lagging watch can catch up to the present. A resource
+   * can be reported more than once, and its last event is the one that counts.
    *
-   * @throws `E_STORE_BEHIND` (transient) if the replica is older than `notOlderThan`; discard the events then
+   * @throws `E_STORE_BEHIND` (transient) if the server's data is older than `span.notOlderThan`. The caller must then
+   * discard the events
    */
   changes<K extends ResourceKind>(
     kind: K,
@@ -131,10 +135,10 @@ export interface ResourceStore {
    */
   replace<K extends ResourceKind>(kind: K, input: ResourceInput<K>, resourceVersion: string): Promise<StoreWrite<K>>;
   /**
-   * Changes members of the spec if `resourceVersion` is the newest. All others stay as they are stored, also those of a newer
-   * version that this one does not know.
+   * Updates the given fields of the spec, provided that `resourceVersion` is current. All other fields are preserved,
+   * including unknown ones written by newer software.
    *
-   * @throws `E_STORE_IMMUTABLE` as {@link replace}
+   * @throws `E_STORE_IMMUTABLE` if this kind of resource does not allow changes to its spec
    */
   changeSpec<K extends ResourceKind>(
     kind: K,
@@ -166,9 +170,10 @@ export interface ResourceStore {
   /** Deletes if `resourceVersion` is the newest or omitted. Works on malformed documents too. */
   delete(kind: ResourceKind, name: string, resourceVersion?: string): Promise<StoreDelete>;
   /**
-   * Yields the existing resources, then `current`, then changes, until the signal aborts. `progress` tracks how far the
-   * watch has got, and is for the one watch whose reader caches the resources and writes their statuses. A store whose
-   * versions have no order does not update `progress`, which then never counts as caught up.
+   * Yields all existing resources, then a `current` event, then each change, until the signal aborts.
+   *
+   * @param progress Tracks whether the watch has caught up. Pass it only for the watch that feeds the cache used for
+   * status writes. A store with unordered versions never updates it, so there the watch never counts as caught up
    */
   watch<K extends ResourceKind>(kind: K, signal: AbortSignal, progress?: WatchProgress): AsyncIterable<StoreEvent<K>>;
   /** Releases the store's own connections, if it has any. */

@@ -1,5 +1,5 @@
 /**
- * A release and its devices in the terms of `fleet/rollout`.
+ * Converts an agent release and its devices into the generic types that the rollout logic in `fleet/rollout` uses.
  *
  * @module
  */
@@ -21,11 +21,12 @@ import type { AttemptContent } from "./attempt.ts";
 import { failureOf } from "./release_counts.ts";
 import { releaseTarget } from "./desired_release.ts";
 
-/** The `subject` of every release's `TakenChange`. A device has one agent, whichever release it comes from. */
+/** Names what a release changes on a device. It is the same for all releases, because a device has only one agent. */
 const SUBJECT = "agent";
 
 /**
- * Identifies a release's binaries without their URLs: renewing a signed URL must not restart a rollout or end a hold.
+ * Identifies a release's binaries by platform and checksum. URLs are left out, so that renewing a signed URL neither
+ * restarts a rollout nor resumes a stopped one.
  */
 function binariesOf(artifacts: AgentReleaseSpec["artifacts"]): string[] {
   return artifacts.map(({ arch, form, sha256 }) => `${arch} ${form} ${sha256}`).sort();
@@ -75,7 +76,7 @@ export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReas
 /** What the operator knows about a device. */
 export interface DeviceView extends Pick<Target, "heartbeatAtMs" | "process" | "reportRevision"> {
   readonly metadata: Device["metadata"];
-  /** The status that the device would have if no rollout made it wait. `Pending` means that it needs an attempt. */
+  /** The device's status, ignoring any wait for its wave. Here `Pending` simply means that it needs the upgrade. */
   readonly status: DeviceStatus;
   readonly intent?: { readonly identity: string | undefined; readonly receivedAtMs: number } | undefined;
 }
@@ -114,7 +115,8 @@ export function rolloutTargetOf(
     cohort: candidate.cohort,
     labels: metadata.labels ?? {},
     isOnline: status.liveness === "Online",
-    // `desiredReason` does not show that an up-to-date device is on hold, but the condition does.
+    // Read the maintenance hold from the condition. `desiredReason` says `UpToDate` for an upgraded device, even if the
+    // device is on hold.
     isOnHold: conditionOf({ status }, "OnHold") !== undefined,
     toldAtMs: lastProgressTimeOf(release, view, stage),
     tookAtMs,
@@ -134,7 +136,8 @@ function stageOf(
   status: DeviceStatus,
 ): Pick<Target, "stage"> & Partial<Pick<Target, "problem">> {
   const { desiredReason, liveness, step, upgrade } = status;
-  // A device in mid-attempt stays in its wave through a retry or a pause, because it may still install the version.
+  // Pausing or retrying a release does not cancel an upgrade that a device has begun. The device may still install the
+  // version, so it still counts as upgrading.
   const isAtWork = upgrade?.targetVersion === spec.version && !isTerminalPhase(upgrade.phase) &&
     (liveness !== "Online" || conditionOf({ status }, "UpgradeDeferred") === undefined);
   if (desiredReason === "UpToDate") return { stage: "done" };
@@ -153,8 +156,9 @@ function stageOf(
 }
 
 /**
- * Whether a device uses or wants a `maxInFlight` slot. A device that defers its attempt needs none: it downloads
- * nothing, perhaps for weeks, even if it has announced the attempt.
+ * `maxInFlight` limits how many devices upgrade at once. Returns `uses` if this device counts towards that limit, and
+ * `wants` if it is waiting to start. A device that has postponed its upgrade is neither, because it may download
+ * nothing for weeks.
  */
 function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
   if (!isAvailable(status)) return undefined;
@@ -164,9 +168,10 @@ function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
 }
 
 /**
- * When the device's upgrade to this release last made progress. Undefined if it has not been asked to upgrade. If no
- * stored upgrade request (intent) matches the release, the time comes from the device's status. That happens when a
- * restore has lost the request, or when a renewed download URL has changed the release's identity.
+ * When the device's upgrade to this release last made progress. Undefined if it has not been asked to upgrade.
+ *
+ * The time normally comes from the stored upgrade request. That request can be lost in a restore, or stop matching when
+ * a download URL is renewed. The device's status is then used instead.
  */
 function lastProgressTimeOf(
   release: AgentRelease,
@@ -207,7 +212,7 @@ function faultOf(view: DeviceView, stage: Target["stage"], tookAtMs: number | un
   return tookAtMs !== undefined && restartsSince(view, tookAtMs) ? "crash" : undefined;
 }
 
-/** Whether the agent began to restart in the device's first hour online after this time. */
+/** Whether the agent began restarting repeatedly soon after `atMs`. "Soon" means within one hour of online time. */
 function restartsSince(view: DeviceView, atMs: number): boolean {
   const sinceMs = Date.parse(view.status.restartingSince ?? "");
   return sinceMs >= atMs && isSoonAfter(atMs, sinceMs, view);
@@ -216,7 +221,7 @@ function restartsSince(view: DeviceView, atMs: number): boolean {
 function priorStateOf({ spec }: AgentRelease, stable: readonly StableVersion[], view: DeviceView): Target["prior"] {
   const { status } = view;
   const { agentVersion, binarySha256, earlierFailures = [], restartingSince, upgrade } = status;
-  // A device compares only version numbers. If it runs this version from another binary, it proves nothing about the
+  // A device may run a different binary with the same version number. It then skips the upgrade, so it cannot test this
   // release's binary.
   const installed = upgrade?.phase === "complete" && upgrade.targetVersion === spec.version && upgrade.artifactSha256;
   const binary = agentVersion === spec.version ? installed || binarySha256 : undefined;
@@ -238,9 +243,11 @@ function priorStateOf({ spec }: AgentRelease, stable: readonly StableVersion[], 
 }
 
 /**
- * Derives an attempt's UUID, which stays the same until the spec changes or the device reports another attempt. If a
- * hold withdraws an intent just as the device picks it up, and the intent is written again later, the device recognizes
- * the attempt and does not run it twice.
+ * Derives the UUID of an upgrade attempt from a hash, so that a repeated request has the same UUID. A rollout can
+ * withdraw a request just as the device reads it, and send it again later. The device then recognizes the UUID and does
+ * not upgrade twice.
+ *
+ * @param reportedId The attempt that the device last reported
  */
 export function attemptIdOf({ metadata }: AgentRelease, attempt: AttemptContent, reportedId = ""): string {
   const { generation, uid } = resourceIdentity(metadata);

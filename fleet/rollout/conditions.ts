@@ -1,6 +1,8 @@
 /**
- * The conditions and the state that releases and deployments share. A change that every target has installed may still
- * not have succeeded: the soak may be under way, or devices may have crashed or gone offline since.
+ * Computes the status conditions, such as `Ready`, and the overall state of releases and deployments.
+ *
+ * Installing a change everywhere is not enough for success. Its trial period may still be running, or devices may have
+ * crashed or gone offline since.
  *
  * @module
  */
@@ -17,18 +19,21 @@ import type { StagedResource } from "../ports/resource_store.ts";
 import { holdRule } from "./holds.ts";
 import { waveText } from "./places.ts";
 
-/** The condition reasons that differ between the two kinds. `behindSoak` means that targets wait while others soak. */
+/**
+ * The `reason` strings in the status conditions of releases and deployments. `behindSoak` is used while devices wait
+ * for an earlier wave to finish its trial period.
+ */
 const REASONS = {
   release: { done: "AllCurrent", notDone: "NotAllCurrent", busy: "Upgrading", behindSoak: "Waiting" },
   deployment: { done: "AllReady", notDone: "NotAllReady", busy: "Pending", behindSoak: "Soaking" },
 } as const;
 
-/** A release or a deployment, as far as its conditions depend on it. */
+/** The inputs for computing the status conditions of a release or deployment. */
 export interface ConditionFacts {
   readonly noun: keyof typeof REASONS;
   readonly spec: StagedResource["spec"];
   readonly rollout: RolloutStatus | undefined;
-  /** Whether the counts still belong to an earlier spec. */
+  /** True after an edit of the spec, until the devices have been counted again for the new spec. */
   readonly isPlacing: boolean;
   /** Whether devices that an edit has deselected still run the deployment, so that the spec is not yet fulfilled. */
   readonly isRemovalPending?: boolean;
@@ -61,8 +66,8 @@ export function isWithCanaries(rollout: RolloutStatus | undefined): boolean {
 }
 
 /**
- * The rollout's hold, if it still matters. A change that every target has, or that has been superseded, keeps no device
- * waiting and should raise no alert. The exception is a hold about devices that already have the change.
+ * Returns why the rollout is stopped, if that still deserves an alert. It does while some devices lack the change. Once
+ * all have it, only trouble on the changed devices deserves one. A rollout with no devices left never does.
  */
 export function holdInForce(
   rollout: RolloutStatus | undefined,
@@ -77,10 +82,10 @@ export function dyingText(devices: number): string {
 }
 
 /**
- * The state of a release or deployment, as far as the two kinds share their states. Undefined while targets remain and
- * nothing stops them.
+ * Sums up a release or deployment in one word, such as `New` or `Ready`. Returns undefined for a rollout that is simply
+ * in progress, because releases and deployments name that state differently.
  *
- * @param isPaused Whether the resource counts as paused, which each kind decides for itself
+ * @param isPaused Supplied by the caller, because releases and deployments have different rules for it
  */
 export function rolloutState(
   { metadata: { generation }, status }: StagedResource,
@@ -99,9 +104,10 @@ export function rolloutState(
 }
 
 /**
- * Builds all conditions of a release or deployment.
+ * Builds all status conditions of a release or deployment.
  *
- * @param own The kind's own conditions. A `Stalled` among them comes before the `Stalled` that a hold adds
+ * @param own Extra conditions that only releases, or only deployments, have. They are listed before any `Stalled`
+ * condition that this function adds
  */
 export function rolloutConditions(facts: ConditionFacts, own: readonly ConditionInput[]): ConditionInput[] {
   const { counts, noun, rollout, spec } = facts;
@@ -153,9 +159,10 @@ function progressingCondition({ counts, isPlacing, noun, rollout, spec, texts }:
   return { ...common, status: "False", reason: "NothingLeft" };
 }
 
-/** Whether a hold will not end by itself. Helm and Flux fail on such a hold, and wait on any other. */
+/** Whether a stopped rollout will stay stopped until a person acts. If so, Helm and Flux should fail, not wait. */
 function isFinal(hold: RolloutHold, { counts, isPlacing, isUnderWay }: ConditionFacts): boolean {
   const ends = holdRule(hold)?.ends;
-  // A `results` hold is final only if some device has failed. Otherwise its cause is silent devices, which may return.
+  // `results` means that only the upgrades in progress can unblock the rollout. Once they end, the stop is final if a
+  // device has failed. If none has, the rollout is waiting for silent devices, which may come back.
   return !isPlacing && (ends === "action" || (ends === "results" && counts.failed > 0 && !isUnderWay));
 }

@@ -22,8 +22,8 @@ const RECOVERY_MS = 600_000;
 const OUTAGE_NOTE_MS = 60_000;
 
 /**
- * The record's next `outageAt`, which remembers an outage for a while after it ends. Otherwise the devices that recover
- * last would seem to have crashed on their own.
+ * Returns when an outage was last seen, or undefined once `RECOVERY_MS` has passed. Devices take a while to recover
+ * from an outage, and their crashes in that time must not be blamed on the rollout.
  */
 export function nextOutageAt({ outageAt }: RolloutRecord, isOutage: boolean, nowMs: number): string | undefined {
   const ageMs = outageAt === undefined ? Infinity : nowMs - Date.parse(outageAt);
@@ -32,10 +32,10 @@ export function nextOutageAt({ outageAt }: RolloutRecord, isOutage: boolean, now
 }
 
 /**
- * Adds the current crashes to the remembered ones. A crash is forgotten when its device gets another change, such as a
- * corrected secret, or when the crash turns out to be part of an outage.
+ * Updates the list of devices that have crashed during a rollout. A device leaves the list when it gets another change,
+ * such as a corrected secret. It also leaves if an outage explains its crash.
  *
- * @param outageSinceMs Set during and shortly after an outage, in which devices without the change crash too
+ * @param outageSinceMs The start of a current or recent outage: a period in which unchanged devices crash too
  */
 export function nextCrashes(
   remembered: Crashes,
@@ -55,8 +55,9 @@ export function nextCrashes(
 }
 
 /**
- * The changed devices whose crashes are all in the list: every device, until the list is full. A full list keeps the
- * devices whose ids have the lowest hashes, so it is complete for a random sample of the fleet.
+ * Returns the devices from which a crash rate can be calculated. Normally that is all of `changed`. But once `crashes`
+ * is full, it keeps only the devices with the lowest id hashes. This function then applies the same cutoff, which gives
+ * a random sample.
  */
 export function sampleOf(crashes: Crashes, changed: readonly Member[]): readonly Member[] {
   const last = crashes[CRASHES_MAX - 1];

@@ -1,8 +1,9 @@
 /**
- * The history of a rollout: how far one version and revision got.
+ * Records how far each rollout got.
  *
- * A tally counts a resource's current devices, so it falls to zero when another resource takes them over. A history
- * record keeps the furthest point instead, so neither a takeover nor a lagging operator can change an outcome.
+ * Live device counts cannot serve as history: they drop to zero when the devices move to another release or deployment.
+ * So a record keeps the furthest progress ever seen. That also stops a process with stale data from changing the
+ * outcome.
  *
  * @module
  */
@@ -26,7 +27,7 @@ import { holdRule } from "./holds.ts";
 import { type Verdict, verdictOn } from "./stable.ts";
 import type { Tally } from "./tally.ts";
 
-/** A resource, reduced to its metadata and the fields that distinguish its rollouts. */
+/** The parts of a release or deployment that the rollout history needs. */
 export interface Versioned {
   readonly metadata: StoredMetadata;
   readonly spec: Pick<RolloutHistoryRecord, "version" | "revision" | "artifacts" | "podmanV0">;
@@ -35,13 +36,13 @@ export interface Versioned {
 const COUNTS = ["targets", "current", "failed", "rolledBack", "quarantined", "lost", "ineligible"] as const;
 type RolloutCounts = Pick<RolloutHistoryRecord, (typeof COUNTS)[number]>;
 
-/** The facts that the history takes from a rollout's record. */
+/** When a rollout started and how it went. */
 export interface RolloutOutcome {
   readonly startMs: number;
   readonly verdict?: Verdict;
   /**
-   * The devices whose silence or crashes have stopped the rollout. They are ignored if that happened no later than
-   * `acceptedAt`, when a person accepted the failures with the `proceed` command.
+   * The devices that stopped the rollout by crashing or going silent. Ignored if a person later accepted those failures
+   * with the `proceed` command, whose time is `acceptedAt`.
    */
   readonly died?: RolloutHistoryRecord["died"];
   readonly acceptedAt?: string | undefined;
@@ -64,8 +65,9 @@ export function outcomeOf(record: RolloutRecord, facts: RolloutFacts): RolloutOu
 }
 
 /**
- * Records the devices that fell silent or crashed, unless a person has accepted them. They stay on record when the hold
- * ends, because a hold also ends when another resource takes its devices over.
+ * Updates `died`, the record of devices that crashed or went silent during a rollout. It is cleared only when a person
+ * accepts those failures. It must outlast the rollout's own alarm, which also clears when the devices move to another
+ * release or deployment.
  */
 function withDeaths(record: RolloutHistoryRecord, { died = record.died, acceptedAt }: Partial<RolloutOutcome>) {
   const isAccepted = died !== undefined && Date.parse(died.at) <= Date.parse(acceptedAt ?? "");
@@ -103,10 +105,13 @@ export function recordOf(snapshot: RolloutSnapshot, continued?: RolloutHistoryRe
   });
 }
 
-/** Whether a snapshot should replace the known counts. Devices that merely leave and return do not change them. */
+/**
+ * Whether the snapshot's device counts should replace the recorded ones. Counts that show less progress are ignored, so
+ * devices that briefly leave the rollout do not change its history.
+ */
 export function shouldReplaceCounts(snapshot: RolloutCount, known: RolloutCount | RolloutHistoryRecord): boolean {
   const [now, before] = [countsOf(snapshot), "tally" in known ? countsOf(known) : known];
-  // Lost and quarantined devices may yet finish.
+  // Devices that are unreachable or awaiting repair do not count as finished, because their outcome can still change.
   const countFinished = ({ current, failed, rolledBack }: RolloutCounts) => current + failed + rolledBack;
   // Prefer the counts with more finished devices, then more targets, then fewer `failed` devices. Fewer is more exact:
   // after a later upgrade, a device that rolled this version back may be counted as merely `failed`.
@@ -114,7 +119,10 @@ export function shouldReplaceCounts(snapshot: RolloutCount, known: RolloutCount 
   return lead === 0 ? COUNTS.some((name) => now[name] !== before[name]) : lead > 0;
 }
 
-/** The record of a resource's present version and revision. Going back to an earlier version starts a new one. */
+/**
+ * Finds the history record of a resource's current rollout. Only the latest record can match, because going back to an
+ * earlier version counts as a new rollout.
+ */
 export function rolloutOf(
   { metadata, spec }: Versioned,
   records: readonly RolloutHistoryRecord[],
@@ -134,7 +142,7 @@ interface HistoryFacts {
   readonly snapshots: readonly RolloutSnapshot[];
 }
 
-/** All records of one name, as they should be stored. */
+/** Brings the rollout history of one release or deployment up to date, and returns all its records. */
 export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: HistoryFacts): RolloutHistoryRecord[] {
   const { hasTargets, nowMs, resource, snapshots } = facts;
   const records = [...stored];
@@ -146,7 +154,7 @@ export function nextRollouts(stored: readonly RolloutHistoryRecord[], facts: His
     // The artifacts and the workload are always copied from the spec, so that the record has the latest URLs.
     const next = withDeaths(defined({ ...furthest, good, artifacts, podmanV0 }), snapshot);
     records[known === undefined ? records.length : records.indexOf(known)] = next;
-    // `proceed` during a retry also accepts the devices that earlier rollouts of this version took down.
+    // When a person accepts failures with the `proceed` command, that also covers earlier tries of the same version.
     for (const [index, record] of records.entries()) {
       if (record.uid !== next.uid || record.version !== next.version) continue;
       records[index] = withDeaths(record, { acceptedAt: snapshot.acceptedAt });

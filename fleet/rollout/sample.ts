@@ -8,8 +8,8 @@ import { PRIOR_STATES, SITE_LABEL, type Target } from "./target.ts";
 import { addCount } from "./timeline.ts";
 
 /**
- * A label with at most this many values tells kinds of devices apart, such as hardware models. A first wave can cover
- * them.
+ * A label with at most this many distinct values is treated as a device category, such as the hardware model. The first
+ * wave tries to include a device of each category.
  */
 const LABEL_VALUES_MAX = 8;
 
@@ -37,14 +37,18 @@ export function traitOf({ labels }: Target, key: string): string {
   return Object.hasOwn(labels, key) ? `${key}=${labels[key]}` : `no ${key}`;
 }
 
-/** A device's rank for joining a wave, lowest first: online before offline, then in the order of `PRIOR_STATES`. */
+/**
+ * A device's priority for joining a wave; lower goes first. Online devices precede offline ones. Within each group, the
+ * device's health decides, in the order of `PRIOR_STATES`.
+ */
 function rankOf([, { isOnline, prior }]: Member): number {
   return PRIOR_STATES.indexOf(prior) + (isOnline ? 0 : PRIOR_STATES.length);
 }
 
 /**
- * Chooses the devices of a later wave by rank. Such a wave is large enough to need no sampling. The devices are spread
- * over the sites, so that the slots of `maxInFlight` can be spread too.
+ * Chooses the devices of a wave after the first, in the order of {@link rankOf}. These waves are large, so they are
+ * varied enough without sampling. Devices are taken from many sites, so that simultaneous upgrades do not all fall on
+ * one site.
  */
 export function highestRanked(waiting: readonly Member[], count: number): Member[] {
   const siteOf = ([, { labels }]: Member) => labels[SITE_LABEL];
@@ -64,7 +68,10 @@ export interface SampleFacts {
   readonly seed: string;
 }
 
-/** Chooses up to `count` devices, one at a time: the best rank first, then the least like those in the wave. */
+/**
+ * Chooses up to `count` varied devices for a wave, in the order of {@link rankOf}. On a tie, it takes the device that
+ * differs most from those already chosen, for example in site or architecture.
+ */
 export function sample(waiting: readonly Member[], count: number, { keys, placed, seed }: SampleFacts): Member[] {
   const spreadKeys = [...new Set([SITE_LABEL, ...keys])];
   const traitsOf = (target: Target) => [target.cohort, ...spreadKeys.map((key) => traitOf(target, key))];

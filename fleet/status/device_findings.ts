@@ -15,19 +15,22 @@ import { UPGRADE_STALLED_AFTER_MS } from "./fleet_counts.ts";
 import type { FleetView } from "./fleet_view.ts";
 
 interface Wording {
-  /** The start of the finding's `what`. The number of devices follows it. */
+  /** The start of the message, such as "A disk is full on". The number of devices is appended. */
   readonly what: string;
   /** The general cause, shown if the devices report no details. */
   readonly why?: string;
   readonly next: string;
   /**
-   * The finding is omitted if one of these more specific findings exists. It thus appears only while the release's
-   * status has not caught up with its devices.
+   * Hide this message if any of these more specific problems is reported. Those come from the release's status, so this
+   * message shows only while that status lags behind the devices.
    */
   readonly unless?: readonly FindingCode[];
 }
 
-/** The wording for each problem. Silent devices are left to `outage_findings.ts`, which knows sites and usual hours. */
+/**
+ * The message for each device problem. Devices that have stopped reporting are covered by `outage_findings.ts`, which
+ * takes their sites and usual online hours into account.
+ */
 const WORDING: Readonly<Record<Exclude<DeviceProblemCode, "DevicesSilent">, Wording>> = {
   ReportsUnreadable: {
     what: "The operator cannot read the reports of",

@@ -1,16 +1,17 @@
 /**
- * Applies a deployment's window to the entry that the rollouts would give a device. It withholds a change outside the
- * window, sets the time by which the device must start it, and names the images to download meanwhile.
+ * Restricts a deployment's changes to its maintenance window.
  *
- * That time is the entry's `startBy`, or deadline. While the device keeps its entry, the deadline moves like this:
+ * An "entry" is the document that tells one device what to run. While the window is closed, the entry keeps the old
+ * containers and lists the new images to download. Once the window opens, the entry gets the new containers and a
+ * deadline for starting them, `startBy`. That deadline is then updated as follows:
  *
  * | State | The device | The deadline |
  * |---|---|---|
- * | `none` | needs no window for this entry | stays absent |
- * | `met` | runs the entry | stays |
- * | `missed` | has reported that it was too late | becomes the end of a later window, once the device has a turn again |
- * | `expired` | is about to report whether it was in time | stays |
- * | `open` | is at work, or tries again after a failure | follows the window, also if that is edited or removed |
+ * | `none` | needs no window | stays absent |
+ * | `met` | runs the new containers | stays |
+ * | `missed` | has reported that it was too late | moves to the end of a later window, once the rollout allows it |
+ * | `expired` | has yet to report whether it was in time | stays |
+ * | `open` | is applying or retrying the change | follows the window, even if the window is edited or removed |
  *
  * @module
  */
@@ -48,11 +49,11 @@ import {
 
 /** Devices start within this time after their window opens, in ms, so that they do not all stop in the same second. */
 export const SPREAD_MAX_MS = 120_000;
-/** In a short window, the devices' starts are spread over at most the window's length divided by this number. */
+/** Devices stagger their starts over at most the first tenth of a maintenance window. */
 const SPREAD_ONE_IN = 10;
 
 export interface WindowAssignment extends Assignment {
-  /** How soon the assignment must be decided again, because the window opens or closes or the device's start is due. */
+  /** When to check this device again, in ms from now: as its maintenance window opens or closes, or its turn comes. */
   readonly recheckMs?: number | undefined;
 }
 
@@ -62,17 +63,19 @@ interface Situation {
   readonly deployment: StagedDeployment;
   readonly view: WorkloadView;
   readonly standing: WindowStanding;
-  /** The end of the device's window, if it may start a change now. */
+  /** When the device's maintenance window closes. Undefined if the device is not allowed to start a change now. */
   readonly openUntil: string | undefined;
-  /** The part of the entry that the device was too late to start. See `missedPart`. */
+  /**
+   * Set if the device missed its deadline for a change: `version` for new containers, `values` for secrets or labels.
+   */
   readonly missed: Part | undefined;
   readonly nowMs: number;
 }
 
 /**
- * {@link assignEntry}, for a deployment that may have a window.
+ * Decides what a device should run for a deployment, respecting the deployment's maintenance window if it has one.
  *
- * @param mayDownload False while `maxInFlight` other devices are downloading
+ * @param mayDownload False if the limit on simultaneous downloads, `maxInFlight`, has been reached
  */
 export function assignInWindow(
   deployment: StagedDeployment,
@@ -108,7 +111,10 @@ function delayMs(deviceId: string, { closesMs, opensMs }: Opening): number {
   return Math.floor(share * Math.min(SPREAD_MAX_MS, (closesMs - opensMs) / SPREAD_ONE_IN));
 }
 
-/** Returns the assignment with its deadline, if it changes what the device runs and the window allows that now. */
+/**
+ * Adds a start deadline to a proposed change of a device's containers. Returns undefined if nothing would change, or if
+ * the change must wait for the maintenance window.
+ */
 function assignNewContent(
   proposed: Assignment,
   { deployment, missed, openUntil, view }: Situation,
@@ -117,32 +123,35 @@ function assignNewContent(
   if (proposed.put === undefined) return proposed.withdraw && proposed;
   const content = entryContent(proposed.put);
   const isSame = entry?.version === content.version && entry.values === content.values;
-  // Stop here if nothing changes. Also stop if only secrets or labels change on a device that missed its window for the
-  // workload: their new deadline would let the device start that workload without waiting for a wave.
+  // Send nothing if nothing has changed. Also hold back new secrets or labels if the device missed its deadline for a
+  // new version. Sending them would renew the deadline, and the device would start that version ahead of its wave.
   if (entry?.identity === content.identity && (isSame || missed === "version")) return undefined;
-  // A retry does not change the deadline of a device that is still downloading.
+  // The same change is being sent again as a retry. A device that is still downloading it keeps its deadline.
   if (isSame && missed === undefined && view.report?.phase !== "failed") {
     return { ...proposed, put: defined({ ...proposed.put, startBy: entry.document.startBy }) };
   }
   const mustWait = needsWindow(deployment, view, content);
   if (mustWait && openUntil === undefined) return undefined;
-  // If it is unclear whether the device has working containers, set a deadline anyway (an expired one outside the
-  // window), which leaves the decision to the agent. The agent ignores any deadline if it has no containers, and an
-  // expired deadline if its containers are failing.
+  // The device may have working containers that must not be replaced outside the maintenance window. When unsure, send
+  // a deadline and let the agent decide. Outside the window, that deadline is already expired. The agent goes ahead
+  // anyway if its containers are missing or failing.
   const { skipWindowFor, window } = deployment.resource.spec;
   const mayReplace = mayStillServe(view) && window !== undefined && skipWindowFor !== content.version;
   const startBy = mustWait || mayReplace ? openUntil ?? EXPIRED_START_BY : undefined;
   return { ...proposed, put: defined({ ...proposed.put, startBy }) };
 }
 
-/** The assignment for a device that keeps its workload and values. Only its settings and deadline may change. */
+/**
+ * Updates a device's desired state without changing its containers or their secrets. Only settings, registry logins and
+ * the start deadline can change.
+ */
 function keepCurrentContent({ put: offered }: Assignment, situation: Situation): Assignment {
   const { missed, view: { device, entry, source, unknown } } = situation;
   if (entry === undefined || unknown !== undefined) return {};
   const { identity, values } = offered === undefined ? { identity: undefined } : entryContent(offered);
   const settings = identity === entry.identity && values === entry.values ? offered : undefined;
-  // Do not update an offline device's deadline or logins. A rewrite gives its entry a newer timestamp, so the device
-  // would seem to have gone offline before the change was sent, and thus never to have received it.
+  // Do not refresh the deadline or registry logins of an offline device. The timestamp of its desired state tells when
+  // the change was sent. A rewrite would make it look as if the device had already been offline by then.
   if (device.status?.liveness !== "Online") return defined({ put: settings });
   const { document } = entry;
   // Registry logins restart no container, so they are updated even while a change waits for its window.
@@ -162,7 +171,10 @@ function deadlineState(entry: DeviceEntry, { missed, nowMs, view: { report } }: 
   return state === "pending" && Date.parse(startBy) <= nowMs ? "expired" : "open";
 }
 
-/** The next `startBy` of an entry whose content stays the same. See the table at the top of this file. */
+/**
+ * Recomputes the deadline by which a device must start a change that it was already sent. The table at the top of this
+ * file gives the rules.
+ */
 function nextDeadline(entry: DeviceEntry, situation: Situation): string | undefined {
   const { deployment, deployment: { resource: { spec } }, nowMs, openUntil, view } = situation;
   const { startBy } = entry.document;
@@ -186,15 +198,15 @@ function hasTurnAgain({ deployment, missed: part = "version", standing, view }: 
   const { records, resource: { spec } } = deployment;
   const target = standing[part];
   if (spec.paused) return false;
-  // The change for which the device missed its window is no longer being rolled out, so no wave applies to it. The
-  // device may still start that change if it is stable.
+  // The device missed a change that is no longer being rolled out, so it has no wave to wait for. Let it start that
+  // change only if the change has proved stable.
   if (!target?.hasMissedWindow) return !isSuspectUnstable(deployment, view);
   return gateOf(records[part], spec, view.device.metadata.name, target) === "open";
 }
 
 /**
- * Adds the images to download ahead of the window to an entry. A download begins only while the window is closed,
- * because inside the window it would race with the change itself.
+ * Adds the next version's images to a device's desired state, so that it downloads them before its maintenance window.
+ * No such download starts inside the window, where it would race with the upgrade itself.
  */
 function withDownload(put: StagedEntry, situation: Situation, mayDownload: boolean): StagedEntry {
   const { deployment: { resource, resource: { spec } }, nowMs, standing: { wait }, view: { entry, source } } =
@@ -218,8 +230,9 @@ function withDownload(put: StagedEntry, situation: Situation, mayDownload: boole
 }
 
 /**
- * Preserves `changedAtMs` if a write changes only a download, a deadline, a registry login or a setting. Such a write
- * changes no container, so it must neither be blamed for trouble on the device, nor make a rollout forget its crashes.
+ * Keeps `changedAtMs`, the time of the device's last real change, when an update touches no container. An example is a
+ * new registry login. If the time moved, the rollout would blame that update for later failures, and would forget
+ * earlier crashes.
  */
 function withTimeOfChange(
   proposed: WindowAssignment,
@@ -228,8 +241,8 @@ function withTimeOfChange(
 ): WindowAssignment {
   const { put } = proposed;
   if (put === undefined || entry === undefined || !hasAnswered(entry, report)) return proposed;
-  // Without a window, `changedAtMs` is needed only until the rollouts have succeeded. After that it is not added, so
-  // that all devices can have identical entries.
+  // Only maintenance windows and unfinished rollouts need `changedAtMs`. Otherwise leave it out, so that the desired
+  // state can be identical for all devices.
   const isJudged = resource.spec.window !== undefined || !hasSucceeded(records.version) ||
     !hasSucceeded(records.values ?? records.version);
   if (!isJudged || entryState(entry, report) === "pending" || sameJson(put, entry.stored)) return proposed;

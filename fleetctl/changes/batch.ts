@@ -26,7 +26,7 @@ interface Batch<Item, Result> {
   /** For the progress line, such as `applying`. */
   readonly what: string;
   readonly items: readonly Item[];
-  /** Whether the batch writes nothing. Such a batch leaves interrupts to the command's runner. */
+  /** True if the batch only reads. Ctrl-C then does not wait for the requests in flight. */
   readonly onlyReads?: boolean | undefined;
   /** Whether an item must wait until all before it have succeeded. */
   readonly waits?: (item: Item, previous: Item) => boolean;

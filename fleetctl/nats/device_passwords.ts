@@ -56,7 +56,8 @@ async function changeLogins(control: Folder, change: () => void): Promise<Plan> 
 
 /** Tells the user how to make the servers load their changed configuration. */
 export function activationStep(plan: Plan, what: string): string {
-  // A server cannot reload the list of users that bypass the callout.
+  // With delegated authentication ("auth callout"), NATS keeps a list of the users who log in directly by password.
+  // Changing that list requires a restart.
   const verb = hasCallout(plan) ? "restart" : "reload";
   return plan.host.length > 1
     ? `Copy each server's new nats.conf to it, and ${verb} the servers one at a time.`

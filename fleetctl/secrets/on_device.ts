@@ -68,8 +68,8 @@ async function readSecretsOnDevice(fleet: FleetAccess, id: string): Promise<Secr
 function namesOf({ deployments, device, id, onDevice, secrets }: Facts): string[] {
   const catalog = new SecretCatalog(secrets);
   const recipient = { id, groups: device?.spec.groups ?? [] };
-  // Also finds deployments that are gone from the device's desired state, because it was retired or left a group. The
-  // device may have been offline since then, and still have their secrets.
+  // Include deployments that were taken off the device when it was retired or left a group. If the device has been
+  // offline since, it still has their secrets.
   const inService = device && { ...device, spec: { groups: device.spec.groups } };
   const withoutEntry = deployments.filter((deployment) => {
     const found = onDevice.find(({ deploymentId }) => deploymentId === resourceIdentity(deployment.metadata).uid);

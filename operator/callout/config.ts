@@ -20,7 +20,7 @@ import { type KeySet, readSavedKeys } from "./issuer_keys.ts";
 import type { CalloutKeys } from "./login_protocol.ts";
 import { Receipts } from "./receipts.ts";
 
-/** Age at which the callout drops a waiting request, in ms: its answer would reach the server too late. */
+/** A login request is dropped after waiting this long, in ms, because NATS would time out before getting the answer. */
 const CALLOUT_REQUEST_AGE_MAX_MS = 7_500;
 /** Interval between fetches of the issuer's keys, in ms: how long a withdrawn key stays valid. */
 const ISSUER_KEYS_REFRESH_MS = 5 * 60_000;
@@ -30,7 +30,7 @@ const ISSUER_KEYS_REFRESH_MS = 5 * 60_000;
  */
 const ISSUER_KEYS_GAP_MS = 2_000;
 
-/** The compiled limits, which `bounds` may lower. */
+/** The login service's default time limits. The `bounds` setting in its configuration file can lower them. */
 export const CALLOUT_BOUNDS = {
   requestAgeMaxMs: CALLOUT_REQUEST_AGE_MAX_MS,
   keysRefreshMs: ISSUER_KEYS_REFRESH_MS,
@@ -54,7 +54,7 @@ export interface CalloutConfig extends CalloutSettings {
   readonly keys: CalloutKeys;
   /** The content of `tokens.jwksFile`. */
   readonly savedKeySet: KeySet | null;
-  /** The connections and receipts that logins by key need. Null if no device may log in by key. */
+  /** What is needed to authenticate devices by their own keys. Null if that way of logging in is disabled. */
   readonly registry: {
     readonly nats: NatsSettings;
     readonly system?: NatsSettings | undefined;

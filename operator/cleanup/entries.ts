@@ -11,10 +11,14 @@ const BUCKET_ENTRY_OVERHEAD_BYTES = 100;
 /** The maximum number of concurrent purges: enough to hide network latency, but too few to delay other requests. */
 const SWEEP_CONCURRENCY = 8;
 
-/** An entry without its value, which would pin a network buffer. */
+/** A key's metadata and size. The value is dropped, because keeping it would keep a whole network buffer in memory. */
 export type ListedEntry = Omit<BusEntry, "value"> & { readonly sizeBytes: number };
 
-/** Lists values and markers, oldest first. @returns the newest revision */
+/**
+ * Calls `onEntry` for each matching key in a NATS bucket, oldest first. Deleted keys are included.
+ *
+ * @returns the newest revision
+ */
 export async function listEntries(
   bucket: KvBucket,
   filter: string,

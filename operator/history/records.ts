@@ -1,6 +1,6 @@
 /**
- * Writes the records of rollouts, changes, runs and ticks. Any number of operators may record the same thing: a record is
- * either created once, or replaced by compare-and-set with one that knows more.
+ * Writes the history of rollouts, edits, task runs and schedules. Several control-plane processes can safely record the
+ * same event: a record is either written only once, or updated by compare-and-set.
  *
  * @module
  */
@@ -36,7 +36,7 @@ export async function writeRecord<T>(
   return written.ok || wasObserved(written);
 }
 
-/** Takes the record of an event, and writes it in the background unless its key has one already. */
+/** Writes a history record in the background. An existing record under the same key is left alone. */
 export type Recorder = (key: string, record: unknown, afterwards?: () => void) => void;
 
 /**

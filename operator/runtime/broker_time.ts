@@ -1,9 +1,9 @@
 /**
- * The broker's clock, as the operator follows it, and since when the operator has watched the fleet without a break.
+ * Tracks the clock of the NATS server (the "broker"), and how long this process has been in unbroken contact with it.
  *
- * An outage breaks the watch. So does a large step of the broker's clock, and a long time without an answer from the
- * broker, as when either process was suspended. If the operator's machine was suspended, its monotonic clock has stood
- * still, which looks like a step forward.
+ * Three things break contact: an outage, a large jump of the server's clock, and a long time without an answer.
+ * Suspending either process causes the last. Suspending this machine stops its monotonic clock, so the server's clock
+ * seems to jump forward.
  *
  * @module
  */
@@ -13,11 +13,11 @@ import { pause } from "../../lib/async.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 
-/** Longest time between two measurements, in ms. It bounds how long a step goes unnoticed in an idle fleet. */
+/** How often the NATS server's clock is measured, in ms, so that a jump is noticed even in an idle fleet. */
 export const BROKER_CLOCK_POLL_MS = 5_000;
 /**
- * The clock is measured at least this many times within the longest allowed gap between measurements. This matters only
- * if `staleAfterMs` is short.
+ * A long gap between clock measurements counts as an outage. To avoid false alarms, the clock is polled at least this
+ * many times within that period. The normal polling rate is enough unless `staleAfterMs` is short.
  */
 const POLLS_PER_GAP = 4;
 /**
@@ -28,16 +28,16 @@ const SMALL_STEPS_PER_SILENCE = 8;
 
 /** A jump of the broker's clock. */
 export interface ClockStep {
-  /** Negative if the clock was set back. */
+  /** How far the clock jumped. Negative if it was set back. */
   readonly byMs: number;
   /**
-   * Whether the step is too small to restart `watchedSinceMs`. If every step did that, a clock that jumps every minute
-   * would hide every dead device.
+   * Whether the jump is small enough to tolerate. A large jump restarts the timeout for declaring devices offline. If
+   * small jumps did too, a clock that jumps every minute would keep dead devices online forever.
    */
   readonly isSmall: boolean;
   /**
-   * Whether the clock jumped after the broker received a message at `receivedAtMs`. Valid only for messages that were
-   * already known when the jump was noticed.
+   * Whether the clock jumped after NATS received a message at `receivedAtMs`. Use it only for messages that were read
+   * before the jump was detected.
    */
   cameAfter(receivedAtMs: number): boolean;
 }
@@ -46,7 +46,7 @@ export interface ClockStep {
 export interface WatchedTime {
   /** The broker's clock, in ms since the epoch. */
   nowMs(): number;
-  /** The broker's time since which the operator has watched the fleet without a break; null during an outage. */
+  /** Since when this process has been in unbroken contact with NATS, by the server's clock. Null during an outage. */
   readonly watchedSinceMs: number | null;
   /**
    * Measures the broker's clock again, in case it has jumped unnoticed. Call it before storing a decision that depends
@@ -55,7 +55,7 @@ export interface WatchedTime {
    * @returns false if the clock has jumped, or contact with the broker was interrupted since `watchedSinceMs`
    */
   confirm(watchedSinceMs: number | null): Promise<boolean>;
-  /** Registers a listener for steps of the clock. The listener is called once `nowMs` shows the new time. */
+  /** Calls the listener whenever the NATS server's clock jumps. By then, `nowMs` returns the new time. */
   onStep(listener: (step: ClockStep) => void): void;
 }
 
@@ -83,11 +83,11 @@ export class BrokerTime implements WatchedTime {
   #watchedSinceMs: number | null = null;
 
   /**
-   * Creates a clock that shows the local time until its first measurement.
+   * Creates a clock that shows local time until it has measured the NATS server's time.
    *
-   * @param clock The clock that the bus measures its skew against
-   * @param staleAfterMs The silence after which a device is stale. A gap in the measurements of half as long cannot yet
-   * make a healthy device look silent
+   * @param clock The local clock. It must be the one that `bus` uses
+   * @param staleAfterMs How long a device can be silent before it counts as offline. Losing contact with NATS for half
+   * as long is tolerated, because healthy devices still look online then
    */
   constructor(bus: Pick<Bus, "clockSkewMs">, clock: Clock = systemClock, staleAfterMs: number = STALE_AFTER_MS) {
     this.#bus = bus;
@@ -103,7 +103,7 @@ export class BrokerTime implements WatchedTime {
   }
 
   nowMs(): number {
-    // Nothing is judged before the first measurement, so the local clock will do.
+    // Use the local clock until the NATS server's clock has been measured. No timeout is evaluated before then.
     if (this.#measurement === null) return this.#clock.nowMs();
     return Math.round(this.#measurement.offsetMs + this.#clock.monotonicMs());
   }
@@ -144,8 +144,8 @@ export class BrokerTime implements WatchedTime {
   }
 
   /**
-   * Ends a gap in the measurements although the broker has not reported its time. Call it when the broker answers other
-   * requests: a gap that never ends would hide dead devices and stop every rollout.
+   * Stops treating missing clock measurements as an outage. Call it when NATS answers requests but does not report its
+   * time. Otherwise the outage would never end, which would hide dead devices and stop every rollout.
    */
   endGap(): void {
     if (!this.#isInGap()) return;
@@ -192,8 +192,8 @@ export class BrokerTime implements WatchedTime {
 }
 
 /**
- * Combines a new measurement with the known one. A slow answer is imprecise, so it moves the known offset only as far
- * as it proves that offset wrong.
+ * Updates the estimated clock offset with a new measurement. A more precise measurement replaces the estimate. A less
+ * precise one only moves the estimate to within its own margin of error.
  */
 function refineMeasurement(known: Measurement | null, measured: Measurement): Measurement {
   if (known === null || measured.errorMs <= known.errorMs) return measured;

@@ -1,8 +1,10 @@
 /**
- * Takes a run from planning to its end. The decisions are pure functions in `fleet/tasks/run_state.ts`.
+ * Drives a task run, such as a system upgrade, from planning to completion. The decisions are pure functions in
+ * `fleet/tasks/run_state.ts`.
  *
- * Every write is a compare-and-set or idempotent, so any number of operators may run and any may be killed between two
- * writes. Intents are written only while the stored phase is `Running`. A terminal phase is never overwritten.
+ * Every write is idempotent or a compare-and-set. Several processes can therefore run this code at once, and any of
+ * them can safely be killed. Devices are sent requests ("intents") only while the run's stored phase is `Running`. A
+ * final phase is never overwritten.
  *
  * @module
  */
@@ -44,9 +46,9 @@ interface ActiveRun extends ReleasedRun {
   readonly expiresAtMs: number;
   readonly results: RunResults;
   readonly checks: CanaryChecks;
-  /** Devices that have finished and may still have an intent. */
+  /** Devices that have finished the task. Their task requests may still need to be deleted from NATS. */
   readonly finished: Set<string>;
-  /** Devices that were put on hold or retired, and may have an intent that they have not accepted. */
+  /** Devices that were retired or put on maintenance hold. Their unanswered task requests must be withdrawn. */
   readonly barred: Set<string>;
 }
 
@@ -67,9 +69,9 @@ export class RunReconciler {
   }
 
   /**
-   * Notes an intent that the watch has delivered.
+   * Records that a device has been asked to run a task. Called for each such request ("intent") seen in NATS.
    *
-   * @returns how soon to reconcile the intent's run, in ms
+   * @returns how soon to reconcile the task run, in ms
    */
   onIntent(attempt: AttemptKey): number {
     const { deviceId, runId } = attempt;
@@ -79,7 +81,8 @@ export class RunReconciler {
     active.progress.release(deviceId);
     if (active.progress.hasEnded(deviceId)) active.finished.add(deviceId);
     else if (this.#isBarred(deviceId)) active.barred.add(deviceId);
-    // The watch reports each intent that this operator writes. A short delay lets one reconcile handle many of them.
+    // This method is called once for each device that is sent the task. A short delay batches those calls into one
+    // reconcile.
     return LOST_RACE_PAUSE_MS;
   }
 
@@ -97,8 +100,8 @@ export class RunReconciler {
   }
 
   /**
-   * Enqueues the cleanup of a plan whose run is unknown. A plan may be the only trace of a run that was deleted while
-   * no operator was running.
+   * Schedules the cleanup of a stored plan (a task run's list of devices) if the run no longer exists. This catches
+   * runs that were deleted while the control plane was down.
    */
   onPlan(runId: string): void {
     if (this.#context.runs.run(runId) !== undefined) return;
@@ -147,7 +150,8 @@ export class RunReconciler {
         return UPDATER_LOOK_MS;
       }
       case "copy":
-        // A restored copy of a run fails with `PlanLost`, because older versions could not decode a new reason code.
+        // This run is a restored copy of an earlier one. Reuse the reason `PlanLost`, because older versions of Harmony
+        // Fleet could not decode a new reason.
         return await this.#end(run, {
           phase: "Failed",
           reason: "PlanLost",
@@ -161,7 +165,10 @@ export class RunReconciler {
     }
   }
 
-  /** Stores `Running` and starts watching for results. Their informer enqueues the run once it has synced. */
+  /**
+   * Sets the run's phase to `Running` and starts watching the devices' results. The run is reconciled again once the
+   * existing results have been read.
+   */
   async #activate(run: TaskRun, plan: TaskPlan): Promise<RequeueMs> {
     const { manifest } = plan;
     const runId = run.metadata.uid;
@@ -206,7 +213,7 @@ export class RunReconciler {
   async #advance(run: TaskRun, active: ActiveRun): Promise<RequeueMs> {
     const { time } = this.#context;
     const { checks, expiresAtMs, progress, results } = active;
-    // An unread result would look like a device that has not finished.
+    // Wait until all stored results have been read. Otherwise finished devices would look unfinished.
     if (!results.hasSynced) return null;
     const runId = run.metadata.uid;
     const removeMs = soonest(
@@ -223,7 +230,7 @@ export class RunReconciler {
     if (decision.kind === "fail" && isTimeout(decision.reason)) {
       const waitMs = expiresAtMs + DEADLINE_SETTLE_MS - time.nowMs();
       if (waitMs > 0) return soonest(await this.#reportRunning(run, active), waitMs, removeMs);
-      // Everything the broker received in time counts, even if the watch lags.
+      // Reread the devices' results before declaring a timeout. A lagging watch may lack some that arrived in time.
       await results.list();
       decision = decide();
     }
@@ -243,7 +250,8 @@ export class RunReconciler {
   /** The status with which a run fails. */
   #failureStatus(run: TaskRun, { checks, expiresAtMs, progress }: ActiveRun, reason: TaskRunReason): StatusChange {
     const nowMs = this.#context.time.nowMs();
-    // If one canary ends the run early, the canaries that still have time have not failed. At the deadline, none has time.
+    // Each canary has a time limit for proving healthy. If the run fails early, blame only a canary that is past its
+    // limit. If the whole run has timed out, treat every limit as passed.
     const byMs = nowMs >= expiresAtMs ? Infinity : nowMs;
     const failure = { phase: "Failed", reason, unprovenCanary: checks.unprovenCanary(byMs) } as const;
     const { awaited } = checks;
@@ -307,8 +315,8 @@ export class RunReconciler {
   }
 
   /**
-   * Whether a device's spec retires it or puts it on hold. A local hold does not count: the updater enforces it, and
-   * can still run the intent afterwards.
+   * Whether the device's spec marks it as retired or on maintenance hold. A hold set on the device itself is ignored
+   * here, because the updater enforces it and can run the task once it ends.
    */
   #isBarred(deviceId: string): boolean {
     const spec = this.#context.fleet.device(deviceId)?.device?.spec;
@@ -316,8 +324,8 @@ export class RunReconciler {
   }
 
   /**
-   * Withdraws the unanswered intents of devices that are retired or on hold. Otherwise an offline device would upgrade
-   * and reboot on its return, in the middle of its hold.
+   * Cancels unanswered task requests to devices that are retired or on maintenance hold. Otherwise an offline device
+   * would find the request when it reconnects, and would upgrade and reboot despite the hold.
    */
   async #withdrawBarred(runId: string, { barred, results }: ActiveRun): Promise<RequeueMs> {
     await Promise.all(
@@ -351,8 +359,8 @@ export class RunReconciler {
       reason: awaited === undefined ? runningReason(canaries, others) : "CanariesReleased",
       lastError,
       awaitedDeployment: awaited && { name: awaited.deployment, device: awaited.device },
-      // Name a canary that has not yet proved healthy even while the run is active. Someone who sees it break may
-      // delete the run before the run fails, and the run's schedule must still stop.
+      // Record now which canary has yet to prove healthy. If it breaks, someone may delete the run before the run is
+      // marked as failed. The schedule that created the run needs this field to know that it must stop.
       unprovenCanary: checks.unprovenCanary(Infinity),
     });
     return await this.#writer.write(run, next);
@@ -366,7 +374,9 @@ export class RunReconciler {
     return 0;
   }
 
-  /** Writes a status regardless of the throttle, and caches whichever version won. */
+  /**
+   * Writes the run's status without rate limiting. Then caches the stored run, even if another writer got there first.
+   */
   async #writeNow(run: TaskRun, change: StatusChange): Promise<StoreWrite<"TaskRun">> {
     const { runs, store } = this.#context;
     const { name, resourceVersion } = run.metadata;
@@ -403,7 +413,10 @@ function failureText(reason: TaskRunReason, progress: RunProgress): string | und
   return `${targets - canaries.succeeded - others.succeeded} of ${targets} targets were late or missing`;
 }
 
-/** The counts of a run without a plan: zero before planning, and the last ones written if the plan was lost. */
+/**
+ * Rebuilds a run's device counts from its stored status. Used when the run's list of devices was lost, or has not been
+ * made yet.
+ */
 function storedCounts({ status }: TaskRun): Record<Wave, WaveCounts> {
   const { canaries = 0, failed = 0, released = 0, succeeded = 0, targets = 0 } = status ?? {};
   return {

@@ -45,7 +45,7 @@ const inspectedChecks = object({
   }),
 });
 
-/** A container's check and its last result. Points in time are on the wall clock. */
+/** The settings and last result of a container's health check. Timestamps use the wall clock. */
 interface Checks {
   readonly intervalMs: number;
   readonly timeoutMs: number;
@@ -54,9 +54,9 @@ interface Checks {
   readonly startedMs: number;
   /** The period after the container's start in which failures do not count, in ms. */
   readonly graceMs: number;
-  /** When the last check with a result began; NaN if there is none. */
+  /** When the last completed health check began; NaN if none has completed. */
   readonly checkedMs: number;
-  /** When the last result came, or else the container started. */
+  /** When the last health check ended. Before the first check, this is the container's start time. */
   readonly silentSinceMs: number;
   readonly mayBeChecking: boolean;
 }

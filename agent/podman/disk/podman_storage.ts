@@ -9,8 +9,9 @@
 import { dirname, join } from "node:path";
 
 /**
- * The program that syncs a file system. The runtime has no call for `syncfs`, and syncing file by file would miss those
- * of a container's other users. Asking the updater to sync would need a new updater on every device.
+ * The program that flushes a file system to disk. Deno has no `syncfs` call. Flushing each file would miss files that
+ * belong to other users inside a container. Delegating the job to the updater would require upgrading the updater on
+ * every device.
  */
 const SYNC = "/bin/sync";
 
@@ -22,10 +23,10 @@ export interface StorageLocation {
 }
 
 /**
- * Syncs the file system that holds a folder, or all file systems if the folder is unknown or cannot be opened. Does
- * nothing on a device without the program: there a pull still works, and any damage is repaired later.
+ * Flushes the file system that contains `root` to disk. If that is not possible, flushes all file systems. Does nothing
+ * if the `sync` program is missing: pulls work without it, and damaged images are repaired later.
  *
- * @throws {Error} if that fails
+ * @throws {Error} if flushing fails
  */
 export async function syncStorage(root: string | undefined, signal: AbortSignal, program = SYNC): Promise<void> {
   const sync = (...args: string[]) =>
@@ -85,7 +86,7 @@ async function isDamaged({ driver, root }: StorageLocation, layer: string, signa
   return await isTruncated(folder, `${root}/${driver}-layers/${layer}.tar-split.gz`, signal);
 }
 
-/** Whether a layer that no container uses is so damaged that Podman 5 fails to put another on top of it. */
+/** Whether any layer that no container uses has an empty `link` file. Podman 5 cannot stack layers on such a layer. */
 export async function hasStrayDamagedLayer({ driver, root }: StorageLocation): Promise<boolean> {
   const parents = await links(`${root}/${driver}-layers/layers.json`, "parent");
   const unused = new Set(parents.keys());
@@ -110,7 +111,7 @@ export interface StoredLayer {
   readonly sizeBytes: number;
 }
 
-/** A layer that no image, container or other layer uses, and all below it. */
+/** An orphaned layer together with its ancestors. A layer is orphaned if no image, container or other layer uses it. */
 interface StrayStack {
   /** All layers of the stack, lowest first. */
   readonly layers: readonly StoredLayer[];

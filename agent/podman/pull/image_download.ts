@@ -111,8 +111,8 @@ function isAnswer(error: FleetError): boolean {
 }
 
 /**
- * Whether Podman would also fail on this route, and try the next route. If Podman could use the route, skipping it
- * would bypass a mirror that works.
+ * Whether Podman would get this error from the registry or mirror too. Only then does the agent try the next address.
+ * Otherwise it would bypass a mirror that works for Podman.
  */
 function failsForPodmanToo(error: unknown): error is FleetError {
   if (!isFleetError(error) || isCertificateError(error)) return false;
@@ -134,8 +134,8 @@ export class ImageSearch {
   /**
    * Creates a search.
    *
-   * @param stored The manifest from an earlier try. With it, the search reads no manifest, so the registry counts no
-   * pull
+   * @param stored The image's manifest, if an earlier try fetched it. Reusing it saves a request that would count
+   * against the registry's pull limit
    */
   constructor(context: DownloadContext, stored?: ImageManifest) {
     this.#context = context;

@@ -1,6 +1,6 @@
 /**
- * Follows the device's desired state. The informer only signals that something changed; the state itself always comes
- * from a complete snapshot. Both list the keys without their values, which come from the {@link EntryCache}.
+ * Keeps the agent's copy of its desired state up to date. When a NATS watch signals a change, the agent lists all its
+ * keys again (a "snapshot"). Neither step downloads values, which come from the {@link EntryCache}.
  *
  * @module
  */
@@ -28,7 +28,7 @@ import {
 } from "../desired_state.ts";
 import { EntryCache, type EntryFolder } from "./entry_cache.ts";
 
-/** How many downloads of an entry must fail in a row before the device reports it. One or two failures are normal. */
+/** The device reports a problem after this many failed downloads of its desired state in a row. Fewer are normal. */
 const FAILED_DOWNLOADS_REPORTED = 3;
 /**
  * The maximum number of times that one snapshot lists the keys. It lists them again whenever a key changes before its
@@ -59,9 +59,7 @@ export class DesiredStateFollower {
   #current: DesiredState = NO_DESIRED_STATE;
   #dirty = false;
   #isTaking = false;
-  /**
-   * The highest revision in the last snapshot, and for each key the {@link stampOf} of the write that the snapshot saw.
-   */
+  /** What the last full read of the desired state saw: the highest revision, and the version of each key. */
   #taken: { readonly lastRevision: number; readonly stamps: ReadonlyMap<string, string> } | null = null;
   /** The highest revision that the NATS watch has announced but no snapshot has included yet; 0 for none. */
   #awaitedRevision = 0;
@@ -117,9 +115,8 @@ export class DesiredStateFollower {
   }
 
   /**
-   * Reads all the device's entries with their values. A key can be written again between the listing and its download.
-   * The keys are then listed anew, so that the result is always the bucket's state at one revision. What has been
-   * downloaded by then is in the cache.
+   * Lists the keys of the device's desired state, and downloads their values. If a key changes in between, it starts
+   * over, so that the result is consistent. Values are cached, so starting over does not download them all again.
    */
   async #readEntries(): Promise<BusEntry[]> {
     for (let listings = 0; listings < LISTINGS_MAX; listings++) {
@@ -151,9 +148,9 @@ export class DesiredStateFollower {
   }
 
   /**
-   * Adds the values to listed entries, from the cache or by downloading them.
+   * Fetches the value of each listed key, from the cache or from NATS.
    *
-   * @returns null if a key no longer holds the listed write
+   * @returns null if a key has changed since it was listed
    */
   async #withValues(listed: Iterable<BusEntry>, downloadsBefore: number): Promise<BusEntry[] | null> {
     const entries: BusEntry[] = [];
@@ -225,8 +222,8 @@ export class DesiredStateFollower {
         this.#isTaking = true;
         await this.take().finally(() => this.#isTaking = false);
         if (this.#dirty) continue;
-        // A snapshot that lacks a revision announced by the watch may come from a lagging NATS replica, so it is
-        // retried. The retries are limited, because a recreated bucket may never reach that revision.
+        // NATS announced a newer revision than this read returned, so a replica may be lagging. Read again, but only a
+        // few times: if the bucket was recreated, that revision may never appear.
         if ((this.#taken?.lastRevision ?? 0) < this.#awaitedRevision && ++staleSnapshots < NOTICE_READS_MAX) {
           this.#dirty = true;
           await this.#wakeUp.pause(backoff.nextMs(), signal);

@@ -64,8 +64,8 @@ export class PullReports {
   }
 
   /**
-   * Records that a pull has failed. A failure is reported anyway, so its report gets the latest figures. The first
-   * bytes of the next try are reported at once, and the pauses between reports start again from their minimum.
+   * Records a failed image pull. The failure causes a status report anyway, so that report gets the latest byte count.
+   * Also resets the throttling of reports, so that the retry's progress shows at once.
    */
   recordFailure(image: string): void {
     const report = this.#reports.get(image);

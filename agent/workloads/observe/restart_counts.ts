@@ -12,8 +12,8 @@ import { shouldStart, type SlotPlan } from "../plan/plan_slots.ts";
 /** How long a container must run after an unexpected restart to count as healthy again, in ms. */
 export const RESTART_STABLE_MS = 3 * 60_000;
 /**
- * Restarts at most this far apart belong to one crash loop, in ms. A longer run may do useful work, and is not cut
- * short.
+ * The longest gap between two restarts of a crash loop, in ms. A container that stays up longer may be doing useful
+ * work, so the agent does not stop it.
  */
 const LOOP_GAP_MS = 10_000;
 /** The minimum number of restarts in close succession that counts as a crash loop. */
@@ -41,9 +41,9 @@ interface Observation {
 interface Watched {
   observation: Observation;
   readonly firstSeenMs: number;
-  /** The start time of the last run that failed, though Podman did not restart it. */
+  /** When the container fails and Podman does not restart it, its start time is noted here. */
   failedRunS?: number;
-  /** The start time of the last run that the agent has stopped through no fault of the container. */
+  /** When the agent stops a container that has not failed, it notes the container's start time here. */
   stoppedRunS?: number;
   total: number;
   /** Restarts since the container was last stable. */
@@ -55,7 +55,7 @@ interface Watched {
   /** When a restart was last seen. */
   restartedMs: number;
   backoffs: number;
-  /** The end of the backoff. Until then a container that is down stays down, and an unhealthy one is not restarted. */
+  /** The earliest time at which the agent will start or restart this container again. */
   notBeforeMs: number;
 }
 
@@ -101,7 +101,7 @@ export class RestartCounts {
     return [...seen, ...this.#earlier.values()].slice(0, DEVICE_CONTAINERS_MAX);
   }
 
-  /** Counts what has happened to the containers in service since the last listing, and forgets all others. */
+  /** Updates the restart counts from Podman's latest container list. Forgets containers that are no longer wanted. */
   observe(slots: readonly SlotPlan[], listed: readonly EngineContainer[]): void {
     const watched = new Map<string, Watched>();
     for (const { state, wanted } of slots) {
@@ -131,8 +131,8 @@ export class RestartCounts {
   #count(watched: Watched, observation: Observation): void {
     const nowMs = this.#clock.monotonicMs();
     const starts = startsBetween(watched.observation.container, observation.container);
-    // This counts exits rather than starts, so that the first start after a boot is not a restart. A container that was
-    // down had one start without a new exit, and one that is down now had one exit without a start.
+    // Count a restart for each exit, so that the first start after a boot does not count. Exits equal starts, minus one
+    // if the container was down last time, plus one if it is down now.
     const restarts = Math.max(0, starts.all - Number(watched.observation.isDown) + Number(observation.isDown));
     const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
     const { exitCode, startedAtS } = observation.container;
@@ -140,9 +140,11 @@ export class RestartCounts {
     watched.observation = observation;
     watched.total += restarts;
     watched.recent += restarts;
-    // After a long gap, the new restarts may have been far apart too, so they count as one.
+    // `burst` counts rapid restarts. If the last known restart was long ago, the new ones may have been spread over all
+    // that time, so count at most one.
     watched.burst = isClose ? watched.burst + restarts : Math.min(1, restarts);
-    // A loop must show in two listings, so that a container that has recovered since the first listing keeps running.
+    // Declare a crash loop only if two polls of Podman both saw restarts. After just one, the container may have
+    // recovered already, and should be left running.
     watched.isLooping = isClose && starts.byPodman > 0 && watched.burst >= LOOP_RESTARTS_MIN;
     if (watched.recent > 0 && restarts + starts.all > 0) watched.restartedMs = nowMs;
     const isWell = !observation.isDown && observation.container.health !== "unhealthy";
@@ -150,9 +152,10 @@ export class RestartCounts {
   }
 
   /**
-   * Begins a backoff if a slot's container is in a crash loop, or is unhealthy and asks to be restarted.
+   * Starts a restart delay for a container in a crash loop. Does the same for an unhealthy container that has
+   * `healthCheck.restart` set.
    *
-   * @param trustsHealth False while a failed health check says nothing about its container
+   * @param trustsHealth Pass false while health checks are unreliable, to ignore their failures
    */
   beginBackoff(slot: SlotPlan, trustsHealth: boolean): ContainerBackoff | undefined {
     const watched = this.#watchedOf(slot);
@@ -184,7 +187,7 @@ export class RestartCounts {
     watched.stoppedRunS = watched.observation.container.startedAtS;
   }
 
-  /** Whether a slot's container is down and must not be started yet. */
+  /** Whether the container is down and its restart delay has not ended yet. */
   isBackingOff(slot: SlotPlan): boolean {
     const watched = this.#watchedOf(slot);
     return watched !== undefined && watched.observation.isDown && watched.notBeforeMs > this.#clock.monotonicMs();
@@ -196,8 +199,8 @@ export class RestartCounts {
   }
 
   /**
-   * Whether a container has restarted before this agent saw it, and has not been watched for long enough to call it
-   * stable.
+   * Whether it is too early to call the container stable: it has restarted before, and this agent process has only just
+   * begun to watch it.
    */
   isInDoubt(slot: SlotPlan): boolean {
     const { firstSeenMs = 0, total = 0 } = this.#watchedOf(slot) ?? {};
@@ -205,8 +208,8 @@ export class RestartCounts {
   }
 
   /**
-   * The start time of the last run that was unhealthy or crashed, after which the agent had to start the container
-   * again.
+   * Identifies the container's last failed run by its start time. A run has failed if it crashed or became unhealthy.
+   * Crashes that Podman handled with its own restart are not included.
    */
   failedRunOf(slot: SlotPlan): number | undefined {
     return this.#watchedOf(slot)?.failedRunS;

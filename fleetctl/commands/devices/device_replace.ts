@@ -116,8 +116,8 @@ async function replaceCommand(
 }
 
 /**
- * Describes the labels that would change on a successor that already runs deployments. Such a successor, for example
- * one at another site, is probably the wrong device.
+ * Describes how the replacement device's labels would change, if it already runs deployments. Relabeling a device in
+ * use, say from one site to another, suggests that the user named the wrong device.
  *
  * @returns text that completes "This would …". Undefined if no label changes, or if the device runs nothing
  */
@@ -134,7 +134,10 @@ async function describeRelabeling(
   return `relabel ${device.metadata.name} ${changes.join(" and ")}`;
 }
 
-/** Whether a device runs a deployment. Its reports count too, because the operator may take groups from elsewhere. */
+/**
+ * Whether a device runs any deployment. The groups in its spec are not enough to tell, because groups can also come
+ * from an external source. So this also checks what the device reports.
+ */
 async function runsDeployments(device: Device, { fleet }: CommandContext): Promise<boolean> {
   if (device.status?.agentVersion === undefined) return false;
   const { name } = device.metadata;
@@ -155,9 +158,9 @@ async function splitOwnSecrets({ metadata: { name }, spec }: Device, context: Co
 }
 
 /**
- * Builds the new device's resource, with the old device's groups, labels, annotations and metering.
+ * Builds the new device's resource, copying the old device's groups, labels, annotations and `metered` flag.
  *
- * @throws {FleetError} `E_CONFLICT` if the names look mistaken, as when they are swapped
+ * @throws {FleetError} `E_CONFLICT` if the user seems to have named the wrong devices, such as by swapping old and new
  */
 function buildSuccessor({ metadata, spec: { groups, metered, retired } }: Device, name: string, stored: Device | null) {
   const refusal = (why: string) => conflictError("replace", "Device", metadata.name, why);

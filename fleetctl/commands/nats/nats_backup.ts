@@ -67,7 +67,8 @@ async function backupCommand(
 ): Promise<void> {
   const keys = await readKeys(dir, { servers: settings.servers, secretFile: secretFileOf(settings.auth) }, signal);
   const takeBackup = async (target: Folder) => {
-    // A person who takes a single backup may do so because the disk is filling up, and must not be refused.
+    // Only rotating backups (`--keep`) must leave disk space for NATS. A one-off backup is exempt, because the user may
+    // be rescuing data from a disk that is filling up.
     const reservedBytes = keep === undefined ? 0 : await bytesReservedOn(folder, keys?.dataDir, core);
     await backUp(core, target, {
       onBucket: bucketPrinter(terminal),
