@@ -49,7 +49,7 @@ import { readHostSettings } from "./reporting/host_settings.ts";
 import { type UpdaterClient, updaterClient } from "./upgrade/updater_client.ts";
 import { FormerIds } from "./workloads/former_ids.ts";
 
-/** The configuration, and the server addresses that the device has adopted since root wrote it. */
+/** The agent's configuration file, plus any newer server addresses that the device has learned. */
 interface Settings extends AgentConfig {
   readonly book: AddressBook;
 }
@@ -86,7 +86,7 @@ function connector(config: Settings, name: string, auth: BusAuth, changes: Parti
     connectBusWithin({ ...busOptions(config, `${name} ${config.deviceId}`, auth), ...changes }, window);
 }
 
-/** The login of a device that does not join. */
+/** The NATS credentials from the configuration, for a device that was not enrolled with a join token. */
 function configuredAuth({ nats }: AgentConfig, tokens: TokenKeeper | null): BusAuth {
   return tokens === null ? natsAuth(nats) : { kind: "token-source", source: tokens };
 }
@@ -146,9 +146,10 @@ function loansOf(config: AgentConfig, log: Logger): ReserveLoans {
 }
 
 /**
- * Creates the container engine. Returns null when the agent manages no workloads.
+ * Creates the client for Podman. Returns null if this agent manages no containers.
  *
- * @param parts Left out by a self-test, because the running agent owns the saved logs and the disk reserve
+ * @param parts Access to saved container logs and to reserved disk space. The self-test of a new agent omits this,
+ * because the running agent is still using both
  */
 function engineOf(
   config: AgentConfig,

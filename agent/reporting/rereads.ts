@@ -15,8 +15,8 @@ const METERED_FACTOR = 12;
  */
 const UNSYNCED_MS = 5 * 60_000;
 /**
- * How often a status document is reread from NATS, as a multiple of the basic 30-minute interval. This can be rare,
- * because the device info document is reread at every interval, and reveals when the server has lost data.
+ * The agent rereads its status documents from NATS only at every fourth interval, normally every two hours. That is
+ * enough, because it rereads the device info document at every interval, and so notices if the server has lost data.
  */
 const STOOD_IN_FOR_INTERVALS = 4;
 /**
@@ -85,19 +85,19 @@ export class Rereads {
   }
 
   /**
-   * Makes the rereads that were postponed after an outage due now. Called when the desired state or an upgrade request
-   * changes, because the operator then needs the device's status documents. Restoring the server from a backup also
-   * shows as such a change, even if the device info document stays the same.
+   * Cuts short the random wait after an outage, so that the agent checks its status documents in NATS now. Called when
+   * the device's deployments or upgrade requests change. The operator then needs those documents, and the change may
+   * also mean that the server was restored from a backup.
    */
   onChange(): void {
     this.#recheckAtMs = -Infinity;
   }
 
   /**
-   * Whether a cached document must be reread from NATS. After an outage, a document that changed shortly before it is
-   * due at once, because the server may have lost that write. The others are due after a random delay.
+   * Whether it is time to reread a cached document from NATS. After an outage, recently written documents are reread at
+   * once, because the server may have lost those writes. The rest are reread after a random delay.
    *
-   * @param standsIn Whether the loss of this document makes the agent reread the others
+   * @param standsIn True for the document that the agent checks most often, to detect that the server has lost data
    */
   isDue({ changedAtMs, checkedAtMs }: CopyTimes, standsIn: boolean): boolean {
     const nowMs = this.#options.clock.monotonicMs();

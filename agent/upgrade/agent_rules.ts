@@ -1,9 +1,9 @@
 /**
- * The pure rules of an agent upgrade, in the order in which they apply: read the intent, decide about it, interpret the
- * updater's response, and work out the status to publish.
+ * The decisions of an agent upgrade, as pure functions. In order, they read the upgrade request (the *intent*), decide
+ * whether to send it to the updater, interpret the updater's response, and work out the status to publish.
  *
- * If an old attempt becomes the intent again, the agent publishes the recorded outcome of that attempt, because readers
- * want the status of the current intent.
+ * If a finished upgrade is requested again, the agent publishes its recorded outcome, so that the status matches the
+ * current request.
  *
  * @module
  */
@@ -36,8 +36,8 @@ import type { Decision, Intent, Rejection, ValidIntent } from "./intent_loop.ts"
 import { clockDeferral, defer, type Deferral, DEFERRALS } from "./updater_client.ts";
 
 /**
- * Identifies an attempt by its UUID and content digest, so that a reused UUID is a different attempt. An intent without
- * a valid UUID is identified by its revision.
+ * Returns a string that identifies an upgrade request. It combines the UUID and the content's digest, so two different
+ * requests stay distinct even if they share a UUID. Without a valid UUID, the request's revision in NATS is used.
  */
 export function identityOf({ attemptId, attemptDigest, rejectedRevision }: {
   readonly attemptId?: string | undefined;
@@ -58,7 +58,7 @@ function attemptIdOf(document: unknown): string | undefined {
   return accepts(uuid, document.attemptId) ? document.attemptId : undefined;
 }
 
-/** Decodes an agent upgrade intent. Never throws: an unreadable value becomes an invalid intent. */
+/** Decodes an agent upgrade request from NATS. Never throws: unreadable input gives a result of kind `invalid`. */
 export function readIntent(value: Uint8Array, revision: number): AgentIntent {
   let digest: string | undefined;
   let attemptId: string | undefined;
@@ -92,13 +92,18 @@ export interface IntentFacts {
   readonly updater: UpdaterState | null;
   /** The status in NATS; null if it is missing or unreadable. */
   readonly published: AgentUpgradeStatus | null;
-  /** Space for the binary; null if it is already installed, or unknown, which leaves the check to the updater. */
+  /**
+   * Free disk space for the new agent binary. Null skips the agent's check for space: either the binary is already
+   * installed, or the space is unknown and the updater will check it.
+   */
   readonly freeBytes: number | null;
 }
 
 /**
- * Decides whether to forward, defer or reject an intent. The first check that applies decides. There is only one status
- * key, and it must keep showing an active or quarantined attempt, so even a rejection waits until the updater is idle.
+ * Decides whether to send an upgrade request (`intent`) to the updater, postpone it or reject it.
+ *
+ * Even a rejection waits until the updater is idle. NATS stores one upgrade status per device, so the rejection would
+ * overwrite the status of an upgrade that is still running or needs repair.
  */
 export function decideIntent(intent: AgentIntent, facts: IntentFacts): IntentDecision {
   const { freeBytes, published, updater } = facts;
@@ -153,8 +158,8 @@ function lostTransaction(
 ): AgentRejection | undefined {
   const { transaction } = updater ?? {};
   if (transaction === undefined || published === null || identityOf(published) !== identity) return undefined;
-  // An updater that still has a transaction has not lost its journal. The exception is the placeholder transaction that
-  // the repair of a corrupt journal leaves behind.
+  // If the updater remembers any upgrade, its journal on disk is intact. A `JOURNAL_CORRUPT` record does not count: it
+  // is only a placeholder, written when a corrupt journal was repaired.
   if (transaction !== null && transaction.status.reason !== JOURNAL_CORRUPT) return undefined;
   if (published.phase === "preparing") return undefined;
   const error = `the updater no longer knows this attempt, which was ${published.phase}`;
@@ -162,8 +167,9 @@ function lostTransaction(
 }
 
 /**
- * Whether an intent has replaced the updater's attempt. Only an attempt from an operator can be replaced, because root
- * may send an attempt directly to the socket while an earlier intent stays in NATS.
+ * Whether the upgrade request in NATS (`intent`) supersedes the upgrade that the updater is running. It never
+ * supersedes an upgrade that root started by hand on the device, because the request in NATS may be the older of the
+ * two.
  */
 export function replaces(intent: AgentIntent, transaction: TransactionView): boolean {
   const isOperators = transaction.status.releaseIdentity !== undefined;
@@ -261,7 +267,7 @@ export function rejectedStatus(
   return statusAt("failed", intent, author, { reason, failureClass, error: bounded(error) });
 }
 
-/** Answers a repeated intent with the outcome that the updater remembers. */
+/** Builds the status for a request to repeat a finished upgrade. It reports the outcome of the first run. */
 export function replayedStatus(
   intent: ValidAgentIntent,
   outcome: AttemptOutcome,
@@ -279,12 +285,14 @@ export function stoppingStatus(status: AgentUpgradeStatus, nowMs: number): Agent
 
 export const LAST_DRAIN_SCHEMA = 1;
 
-/** `last-drain.json`: how long the previous agent took to drain, which its successor adds to the attempt's status. */
+/**
+ * `last-drain.json`: how long the previous agent took to shut down. The next agent adds this to the upgrade's status.
+ */
 export const lastDrain = object({
   schema: integer(1, LAST_DRAIN_SCHEMA),
-  /** The attempt whose switch stopped the agent. */
+  /** The upgrade for which the agent was stopped. */
   attemptId: uuid,
-  /** The time from SIGTERM until mutations had finished and `stopping` was published or had failed. */
+  /** How long the agent took after SIGTERM to finish its container operations and try to publish `stopping`. */
   drainMs: integer(0),
   at: instant,
 });
@@ -299,7 +307,7 @@ export interface MirrorFacts {
   readonly deviceId: string;
   readonly transaction: TransactionView | null;
   readonly published: AgentUpgradeStatus | null;
-  /** Identity of the current intent. */
+  /** The `identityOf` the upgrade that the device is currently asked to perform, if any. */
   readonly intent: string | null;
   /** Identity of the attempt that is being sent to the updater. */
   readonly forwarding: string | null;
@@ -314,13 +322,13 @@ type MirrorDecision =
   | { readonly kind: "write"; readonly status: AgentUpgradeStatus };
 
 /**
- * Whether the published status wins over the updater's transaction. The status key holds one attempt, so if the two
- * are about different attempts:
+ * Whether to keep the upgrade status in NATS (`published`) rather than overwrite it with the updater's `status`. NATS
+ * stores only one status per device. If the two describe different upgrades, the first matching rule decides:
  *
- * 1. An active transaction always wins.
- * 2. Otherwise the attempt that is being sent, or that the intent names, wins.
- * 3. Otherwise an unfinished published status is a leftover and loses.
- * 4. Otherwise the later start wins; both times come from this device's clock.
+ * 1. Overwrite if the updater's upgrade is still running.
+ * 2. Prefer the upgrade that is currently requested, or is being sent to the updater.
+ * 3. Overwrite if the published upgrade is unfinished, because it was abandoned.
+ * 4. Prefer the upgrade that started later. Both times come from this device's clock.
  */
 function publishedIsNewer(published: AgentUpgradeStatus, status: AgentUpgradeStatus, facts: MirrorFacts): boolean {
   const theirs = identityOf(published);
@@ -351,7 +359,7 @@ function endLeftover({ forwarding, intent, nowMs, published }: MirrorFacts): Mir
   };
 }
 
-/** Decides whether to copy the updater's transaction to the status key. */
+/** Decides whether to publish the status of the updater's latest upgrade to NATS. */
 export function decideMirror(facts: MirrorFacts): MirrorDecision {
   const { deviceId, lastDrain, published, transaction } = facts;
   if (transaction === null) return endLeftover(facts);

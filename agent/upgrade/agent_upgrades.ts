@@ -1,6 +1,6 @@
 /**
- * The agent's part in its own upgrade: announces an attempt, forwards it, and mirrors the updater's transaction to the
- * device's single status key. The rules are in `agent_rules.ts`.
+ * The agent's part in its own upgrade. It passes upgrade requests from NATS to the updater, and publishes their
+ * progress back to NATS. The decisions are made in `agent_rules.ts`.
  *
  * @module
  */
@@ -59,8 +59,8 @@ interface AgentUpgradesOptions extends ReconcilerOptions {
 }
 
 /**
- * An attempt that was sent to the updater, with its answer once there is one. The updater responds only when the
- * attempt has finished, so the request runs in the background.
+ * An upgrade request that was sent to the updater, and its answer once that arrives. The updater answers only when the
+ * upgrade has finished, so the agent waits in the background.
  */
 interface UpgradeRequest {
   readonly intent: ValidAgentIntent;
@@ -146,15 +146,15 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
       this.#request = null;
       wake();
     }
-    // `state` may have been read before the updater answered the upgrade request, and so be out of date. Returning
-    // false postpones all decisions to the next pass, which reads the state again.
+    // The updater may have answered after `state` was read, so `state` may be out of date. Return false, so that the
+    // caller reads it again before deciding anything.
     return false;
   }
 
   /**
-   * Asks the updater to cancel a long download whose intent has been replaced. A download may last for hours. If its
-   * intent is replaced meanwhile, the download must neither delay an undo nor install the release that was undone. A
-   * download that ends within {@link HTTPS_REQUEST_TIMEOUT_MS} is left to finish.
+   * Asks the updater to cancel its download if a different upgrade has been requested since. Otherwise a download that
+   * takes hours would delay an undo, and then install the unwanted release. Every download first gets
+   * {@link HTTPS_REQUEST_TIMEOUT_MS} to finish.
    */
   async #withdrawIfReplaced({ transaction }: UpdaterState, signal: AbortSignal): Promise<void> {
     if (transaction?.phase !== "preparing") return;
@@ -183,8 +183,8 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
       this.postpone(intent, answer);
       return true;
     }
-    // A device has only one agent upgrade status in NATS, which must keep showing a running upgrade. So this answer is
-    // published only once the updater is known to be idle.
+    // Wait until the updater is idle before publishing its answer. NATS stores one upgrade status per device, so
+    // publishing now could overwrite the status of a running upgrade.
     if (state === null || state.busy) return false;
     if (answer.kind === "reject") return await this.reject(intent, answer.rejection);
     if (!await this.status.write(replayedStatus(intent, answer.outcome, this.#author()))) return false;
@@ -244,10 +244,7 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
   }
 }
 
-/**
- * Describes where a device's agent upgrade intent is stored. A device has one intent key, so only its newest intent
- * counts.
- */
+/** Describes where a device's agent upgrade request is stored in NATS. Each new request overwrites the previous one. */
 export function agentIntentSource(deviceId: string, bucket: KvBucket): IntentSource<AgentIntent> {
   return {
     bucket: bucket.name,
@@ -263,7 +260,7 @@ export class InstallSpace {
   readonly #fs: FileSystem;
   readonly #paths: ManagedPaths;
   readonly #free: (path: string) => number | null;
-  /** The last digest, so that a deferred attempt does not hash the same file on every pass. */
+  /** The binary that was hashed last. A postponed upgrade is checked repeatedly, and need not hash it each time. */
   #read: { readonly path: string; readonly sizeBytes: number; readonly sha256: string } | null = null;
 
   constructor(fs: FileSystem, paths: ManagedPaths, free = freeBytes) {

@@ -178,8 +178,8 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
 }
 
 /**
- * The field that says that the application is still up. It is empty unless devices have rolled a change back, when a
- * reader first wants to know whether anything is down.
+ * The "Application" line of a deployment's description. After devices have rolled back a failed change, it assures the
+ * user that the application is still up. Otherwise it is empty.
  */
 export function applicationField({ status }: FleetDeployment): Field {
   return ["Application", toned(upText(status), "good")];
@@ -220,8 +220,8 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
 }
 
 /**
- * Advice about unhealthy devices. It is given only if they outnumber the failed ones, which have their own advice, as
- * when devices are down while they wait for a change.
+ * Advises the user to list the devices whose containers are unhealthy. Devices on which a change has failed get
+ * separate advice, so this one appears only if more devices are unhealthy than have failed.
  */
 function healthAdvice({ metadata: { name }, status }: FleetDeployment): Advice[] {
   const { failed = 0, unhealthy = 0 } = status ?? {};

@@ -14,9 +14,9 @@ export type Failure = {
 };
 
 /**
- * Which workload serves on a device, and whether it is healthy, as far as a report tells.
+ * Reads from a device's report whether it runs the new containers, the previous ones or none, and if they are healthy.
  *
- * Older agents say so only in their error, and no other function may search that text.
+ * Older agents give this information only in their error message. Keep all parsing of that message in this function.
  */
 export function serviceOf({ error = "", healthy, reason, serving }: Failure): Pick<Failure, "healthy" | "serving"> {
   if (serving !== undefined) return { serving, healthy };

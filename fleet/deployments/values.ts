@@ -1,6 +1,7 @@
 /**
- * The rollout of a deployment's secrets and labels. An edit begins a *round*: a new record, which the usual rollout
- * rules advance. A later edit of one device's value joins that round, unless the round has already reached the device.
+ * Rolls out edits to the secrets and labels that a deployment uses, by the same rules as any other change. Each such
+ * rollout is called a *round*. An edit for a single device joins the running round, if that has not reached the device
+ * yet.
  *
  * @module
  */
@@ -28,7 +29,10 @@ import {
 /** Caches a list of versions as a set: every device searches it, and a secret may be set for thousands of groups. */
 const setOf = memoize((versions: readonly string[]) => new Set(versions));
 
-/** A device's values for a workload: the `latest`, which it gets in its wave, and the `stable` ones until then. */
+/**
+ * Returns two sets of the secrets and labels that a device's containers use. The device gets `stable` until a rollout
+ * reaches it, and `latest` from then on.
+ */
 export function valuesFor(
   { records }: StagedDeployment,
   source: ValueSource | undefined,
@@ -43,9 +47,11 @@ export function valuesFor(
 }
 
 /**
- * The secrets and labels to send to a device with a workload: those that it already has, or else the stable ones. If a
- * restore has lost track of what it has, the stable values could be a step back. The device then gets the latest
- * values, unless their rollout has been stopped.
+ * Chooses the secrets and labels to send to a device along with its containers. The device normally keeps those that it
+ * has, and otherwise gets the last versions that proved good.
+ *
+ * After a restore from a backup, the device's versions may be unknown. It then gets the newest versions, to avoid a
+ * downgrade, unless their rollout has been stopped.
  */
 export function valuesWith(
   deployment: StagedDeployment,
@@ -63,7 +69,7 @@ export function valuesWith(
   return valuesBeforeWave(workload, source, setOf(stableSecrets(records.values)), entry?.document, isSecretInUse);
 }
 
-/** Whether `values` include a version of a secret that has not proved stable, and whose rollout has been stopped. */
+/** Whether `values` contain a suspect version of a secret: one whose rollout was stopped before it proved good. */
 export function namesHeldSecret(
   { records: { values: record } }: StagedDeployment,
   values: DeviceValues | undefined,
@@ -74,17 +80,18 @@ export function namesHeldSecret(
 }
 
 /**
- * Whether a device got its secrets and labels in their current rollout (round), or in an earlier round that was not yet
- * stable when the current one took over.
+ * Whether the current rollout of secrets and labels has reached a device. If that rollout replaced unfinished ones, the
+ * devices that they reached count too.
  */
 export function isInRound({ records }: StagedDeployment, { round = 0 }: Pick<DeviceEntry, "round">): boolean {
   return round >= (records.values?.round?.since ?? Infinity);
 }
 
 /**
- * Finds an edit of a device's secrets or labels that no rollout (round) covers yet, and that needs a new one.
+ * Finds an edit of a device's secrets or labels that needs a new rollout, because the current rollout does not cover
+ * it.
  *
- * @param isDue Whether the device must wait for a wave to get its latest values
+ * @param isDue Whether the device has newer secrets or labels waiting that only a rollout can deliver
  */
 export function unstagedEdit(
   { records: { values: record } }: StagedDeployment,
@@ -94,14 +101,14 @@ export function unstagedEdit(
   isDue: boolean,
 ): ValueChange | undefined {
   const changes = changesBetween(entry.document.values, latest, source);
-  // Look for a group secret whose newest version is missing from the current rollout's list. Secrets that the device
-  // already has are searched too, because only listed versions can ever become stable.
+  // Look for a secret whose newest version is not part of the current rollout. Check even the versions that the device
+  // already has, because only a rollout can mark a version as good.
   const unlisted = [...changes, ...changesBetween(undefined, latest, source)].find(({ group, version = "" }) =>
     group !== undefined && !setOf(record?.round?.versions ?? []).has(version) &&
     source.catalog.ofVersion(version)?.versions[0]?.version === version
   );
-  // An edit can join the running rollout of secrets and labels only if that rollout has not reached the device yet.
-  // Otherwise the device's earlier success would count for values that it has never run.
+  // The running rollout can carry this edit too, but only if it has not updated the device yet. Otherwise the device
+  // would count as a success for secrets or labels that it has never used.
   const mayJoin = record !== undefined && !isStable(record) && entry.round !== record.round?.id &&
     !listedIn(record).taken.has(source.id);
   const edit = unlisted ?? (isDue && !mayJoin ? changes[0] ?? lostValue(entry, source) : undefined);
@@ -109,8 +116,8 @@ export function unstagedEdit(
 }
 
 /**
- * Makes up an edit for a device that runs secrets or labels which are no longer stored. The real edit is unknown, but a
- * rollout of the latest values needs an edit to name.
+ * Returns a placeholder for an unknown edit of a secret or label. A rollout must name the edit that caused it, but the
+ * real edit cannot be worked out once the device's old secrets and labels have been lost.
  */
 function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): ValueChange {
   const { labels: [label = ""], secrets: [secret] } = namedBy(document.podmanV0);
@@ -119,12 +126,12 @@ function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): Valu
 }
 
 /**
- * Creates the round that rolls out an edit.
+ * Creates the record for rolling out an edited secret or label. It lists the versions of the secrets to be tested.
  *
- * All the versions that a round lists become stable together. So if a whole group goes offline just after the round has
- * begun, and another group's secret passes, the offline devices get an untried value when they return.
+ * Known limit: all listed versions are marked good together. Suppose that group A goes offline just after the rollout
+ * starts, and group B's secret passes. Group A's devices then get an untested secret when they return.
  *
- * @param present The groups that have a device online. Another group's secret gets its own round when a device returns
+ * @param present The groups with a device online. An offline group's secret is rolled out later, when a device returns
  */
 export function nextRound(
   { records: { values: record }, resource: { spec } }: StagedDeployment,
@@ -144,8 +151,8 @@ export function nextRound(
   });
   return {
     id,
-    // `since` is the id of the oldest round (rollout of values) that has not proved stable. If the previous round's
-    // record is lost, 1 covers all rounds, because any of them may have sent a bad value.
+    // Each edit of a secret or label is rolled out as a numbered round. `since` is the oldest round that has not yet
+    // proved good. If that is unknown, use 1, because any earlier round may have sent a bad value.
     since: isStable(record) ? id : round?.since ?? 1,
     revision: spec.revision ?? 1,
     change,
@@ -164,8 +171,8 @@ export function valuesChange(deployment: StagedDeployment, round: ValueRound): C
     identity: sha256Hex(`values ${round.id}`),
     content: `values.${round.since}`,
     summary: undefined,
-    // Devices may have received these secrets and labels together with a new workload, leaving none to update. If that
-    // workload has worked, it has tested them too, so this rollout may succeed without any devices.
+    // The new secrets and labels may have reached every device along with new containers. If those containers worked,
+    // nothing is left to test, so this rollout can succeed without updating any device.
     needsNoTargets: hasWorked || isStableVersion(deployment),
   };
 }

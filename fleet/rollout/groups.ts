@@ -9,9 +9,9 @@ import { kindLabels, type Member, traitOf } from "./sample.ts";
 import { SITE_LABEL, SOON_AFTER_MS, type Target, UNNOTICED_MS } from "./target.ts";
 import { addCount } from "./timeline.ts";
 
-/** Fewest devices in trouble that hold a rollout: one or two may simply be broken. */
+/** At least this many devices must be in trouble before a rollout stops. One or two may simply be broken. */
 export const BRAKE_FAILURES_MIN = 3;
-/** A rollout is held only if more than one in this many devices are in trouble. */
+/** A rollout tolerates trouble on up to one device in ten. */
 const BRAKE_ONE_IN = 10;
 
 /** How many devices can be compared, and how many of them are in trouble. */
@@ -34,7 +34,10 @@ export function shareOf({ hit, size }: Share): number {
   return size === 0 ? 0 : hit / size;
 }
 
-/** Devices that have the change: all of them, those of one cohort, or those with one value of a label. */
+/**
+ * A set of updated devices that are judged together. It contains all updated devices, or those of one kind, such as an
+ * architecture (`cohort`), or those that share a label value (`trait`).
+ */
 export interface Group {
   readonly cohort?: string;
   readonly trait?: string;
@@ -51,10 +54,10 @@ export function countOf({ hit, members }: JudgedDevices): Share {
 }
 
 /**
- * Yields the groups in which too many devices are in trouble, and nothing but the change explains that. The widest
- * groups come first.
+ * Yields the groups of devices that the change appears to have harmed, widest first. A group qualifies if too many of
+ * its devices are in trouble, and no other cause explains it.
  *
- * @param areTooMany The threshold for all devices and for a cohort. A label's group always uses {@link areMost}
+ * @param areTooMany Decides what "too many" means. Groups formed by a label ignore it, and use {@link areMost}
  */
 export function* blamedGroups(
   changed: readonly Member[],
@@ -77,7 +80,8 @@ export function* blamedGroups(
     const group = groupOf((target) => target.cohort === cohort);
     if (isBlamed(group, areTooMany)) yield { ...group, cohort };
   }
-  // Sites are not judged as groups: a whole site goes offline for reasons of its own, which has its own finding.
+  // Do not group devices by site. A whole site can go offline for unrelated reasons, such as a power cut, and `fleetctl
+  // status` reports that separately.
   for (const key of kindLabels(facts.targets.values()).filter((key) => key !== SITE_LABEL)) {
     for (const trait of new Set(troubled.map(([, target]) => traitOf(target, key)))) {
       const group = groupOf((target) => traitOf(target, key) === trait);
@@ -86,12 +90,16 @@ export function* blamedGroups(
   }
 }
 
-/** Something besides the change that may have caused the trouble. It says whether a device was exposed to it. */
+/** Tests whether a device was exposed to another possible cause of trouble, such as a site outage. */
 type Cause = (member: Member) => boolean;
 
 /**
- * Leaves out the site with the most silent devices, if it is *dark* and the change runs well elsewhere. A site is dark
- * if most of its targets are silent, and so are at least half of those without the change.
+ * Excludes the site with the most offline devices if it seems to have an outage unrelated to the rollout. That
+ * requires:
+ *
+ * - Most of the site's targets are offline.
+ * - At least half of its targets that never got the change are offline too.
+ * - The change runs well elsewhere.
  */
 function withoutDarkSite(devices: JudgedDevices, facts: RolloutFacts): JudgedDevices {
   const [{ hit, members }, { targets }] = [devices, facts];
@@ -112,15 +120,15 @@ function withoutDarkSite(devices: JudgedDevices, facts: RolloutFacts): JudgedDev
 
 /** Whether another change explains the group's trouble. */
 function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
-  // Harm takes a while to show. A healthy device proves nothing if it got the change only moments ago, and later than
-  // the devices in trouble.
+  // Harm takes a while to show, so a healthy device counts as evidence only if it got the change by `tookByMs`. That
+  // means `UNNOTICED_MS` ago, or no later than the last of the devices in trouble.
   const tookByMs = group.hit.reduce(
     (last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs),
     facts.nowMs - UNNOTICED_MS,
   );
-  // If every device of the group has both this change and another, only devices outside the group can show which change
-  // is harmful. That evidence is weaker, so it is used only once this change has reached the whole group, and can harm
-  // no more of its devices.
+  // If the whole group also got a second change, only devices outside the group can show which change is at fault.
+  // Those devices are less comparable, and could wrongly clear this rollout. So use them only once the rollout has
+  // reached the whole group, when a mistake can do the group no further harm.
   const isComplete = () => !facts.targets.values().some((one) => group.includes(one) && one.tookAtMs === undefined);
   return otherChanges(group, facts).some((cause) => {
     const compared = group.members.every(cause) && isComplete() ? all : group;
@@ -145,18 +153,21 @@ function otherChanges(group: Group, facts: RolloutFacts): Cause[] {
     .map((takenAt): Cause => ([id]) => takenAt(id) !== undefined).toArray();
 }
 
-/** Returns when a device installed a certain other change, or undefined if it has not. */
+/** Looks up when a device installed one particular change. Returns undefined if the device does not have it. */
 type TakenAt = (deviceId: string) => number | undefined;
 
 /**
- * Whether another change is harmless on the devices that have it without the change being rolled out. At most a tenth
- * of them may be down, and they must be so many that the group's failure rate would predict at least three failures.
- * Without this check, two changes that do harm only together would each be blamed on the other, and both would spread.
+ * Whether another recent change works well on devices that this rollout has not reached. If so, that change cannot
+ * excuse this rollout's failures. Without this check, two changes that fail only together would excuse each other, and
+ * both spread.
+ *
+ * "Works well" means that at most a tenth of those devices are down. The sample must also be large enough: at the
+ * group's failure rate, at least three of them would have failed.
  */
 function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { targets }: RolloutFacts): boolean {
   const hasChange = ([id]: Member) => takenAt(id) !== undefined;
-  // Count only the devices that are down right now. They are compared with devices that lack the change, whose past
-  // crashes are not recorded.
+  // Ignore devices that crashed but have recovered. Past crashes are recorded only for devices that the rollout has
+  // reached, so counting them would skew the comparison with the other devices.
   const down = hit.filter(([, { isOnline, stage }]) => !isOnline || stage === "failed").filter(hasChange);
   const tookByMs = down.reduce((last, [id]) => Math.max(last, takenAt(id) ?? 0), 0);
   const alone = targets.entries().filter(([id, target]) =>
@@ -170,11 +181,11 @@ function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { ta
 }
 
 /**
- * Whether another cause, such as a site outage, explains the trouble, so that the change is not to blame. This looks at
- * the devices that have the change but were not exposed to that cause. At most a tenth of them may be in trouble. The
- * healthy ones must also be so many that the failure rate of the exposed devices would predict at least one failure.
+ * Whether another cause, such as a site outage, explains the trouble better than the rollout does. It does if the
+ * updated devices that escaped that cause are fine: at most a tenth of them are in trouble. The sample must also be
+ * large enough: at the failure rate of the exposed devices, at least one healthy device would have failed.
  *
- * @param tookByMs A device that took the change after this time does not count as running it well
+ * @param tookByMs Devices updated after this time are too recent to count as healthy
  */
 function explainsTrouble(isExposed: Cause, { hit, members }: JudgedDevices, tookByMs: number): boolean {
   const troubled = new Set(hit.map(([id]) => id));

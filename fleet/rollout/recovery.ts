@@ -18,14 +18,14 @@ export function currentRollout(stored: RolloutRecord | undefined, facts: StartFa
   if (stored?.releaseUid === change.uid) return newRollout(stored, facts);
   const fresh = newRollout(undefined, facts);
   if (summary === "unguarded") return openToAllDevices(fresh);
-  // Canaries that had not passed are chosen again.
+  // Unless the status shows that this rollout got past its canaries, start over and choose canaries again.
   if (summary?.identity !== identity || summary.openedAt === undefined) return fresh;
   return withPhase(fromSummary(fresh, summary, facts), facts);
 }
 
 /**
- * Rebuilds a lost record from the resource's status, which has the phase, the hold and the waves. The next step finds
- * the members of the waves from the devices' own state.
+ * Rebuilds a rollout's lost record from the summary in the resource's status. The summary does not list the devices of
+ * each wave. The rollout's next step works those out from the devices' own state.
  */
 function fromSummary(fresh: RolloutRecord, status: RolloutStatus, { change, nowMs }: StartFacts): RolloutRecord {
   const { waitingFor: _, waves, ...summary } = status;

@@ -1,5 +1,6 @@
 /**
- * The lines in which a finding about silent or crashing devices names what they installed shortly before.
+ * Builds the "Last change: …" lines of `fleetctl status`. They say what devices installed shortly before they went
+ * offline or began to crash.
  *
  * @module
  */
@@ -11,9 +12,9 @@ import type { Tally } from "../rollout/tally.ts";
 import type { FleetView } from "./fleet_view.ts";
 
 /**
- * One line for each change, latest first.
+ * Returns one line for each change that devices installed shortly before their trouble, latest first.
  *
- * @param isMeant Picks the devices of the finding from the sample
+ * @param isMeant Selects the devices to include
  */
 export function changeLines(
   view: FleetView,
@@ -24,8 +25,8 @@ export function changeLines(
     const device = view.devices.get(name);
     return device !== undefined && isMeant(device, changes);
   }).map(([, changes]) => changes).toArray();
-  // Changes are ordered by how long before each device's trouble they came, because a rollout reaches its devices at
-  // different times.
+  // A rollout reaches each device at a different time, so a change has no single date to sort by. Sort instead by the
+  // median time between installing the change and the start of the trouble.
   const byTitle = Map.groupBy(sample.flat(), ({ title }) => title).values().flatMap((same) => {
     const median = same.toSorted((a, b) => a.beforeMs - b.beforeMs)[Math.floor(same.length / 2)];
     return median === undefined ? [] : [{ ...median, devices: same.length }];
@@ -38,22 +39,24 @@ export function changeLines(
 }
 
 /**
- * Lists the recent changes of the troubled devices that installed a change of one release or deployment. Empty if that
- * change is the only one, because the finding names it anyway.
+ * Lists everything that devices installed shortly before their trouble, for the devices that got a change of `subject`.
+ * Returns no lines if that change was the only one, because the problem report already names it.
  *
- * @param example A device that the finding names, which may not have installed any change of `subject`
+ * @param subject A release or deployment, such as `deployment/web`
+ * @param example The device that the report uses as an example. If offline, it is included whatever it installed
  */
 export function otherChangeLines(view: FleetView, subject: string, example?: string): string[] {
   const titles = new Map<string, RecentChange>();
   const lines = changeLines(view, ({ metadata, status }, changes) => {
-    // The example device gets special treatment only while it is offline. If it is online and has rolled the change
-    // back, its other recent changes are not the cause, and listing them would mislead.
+    // Always include the `example` device if it is offline. If it is online, it may just have rolled back `subject`,
+    // and listing its other changes would wrongly cast suspicion on them.
     const isSilentExample = metadata.name === example && status?.liveness !== "Online";
     const isMeant = isSilentExample || changes.some((change) => change.subject === subject);
     for (const change of isMeant ? changes : []) titles.set(change.title, change);
     return isMeant;
   }, changesFor(view, subject));
-  // While a deployment's status is about a secret or a label, its findings do not name the workload.
+  // While a secret or label is rolling out, the problem report names only that edit. A recent change of the
+  // deployment's containers must then be listed here.
   const [kind, name = ""] = subject.split("/");
   const isAboutValues = kind === "deployment" && view.deployments.get(name)?.status?.valueChange !== undefined;
   const isOwn = (change: RecentChange) =>
@@ -62,8 +65,8 @@ export function otherChangeLines(view: FleetView, subject: string, example?: str
 }
 
 /**
- * Lists the changes of the devices that a tally counts as failed, if a system upgrade is among them. A deployment's own
- * changes need no such lines, because its rollout reports them.
+ * Lists what a deployment's failed devices installed recently, but only if that includes a system upgrade. The
+ * deployment's own changes are already reported by its rollout.
  */
 export function systemUpgradeLines(view: FleetView, tally: Tally | undefined): string[] {
   const sampled = new Set(tally?.failedDevices().map(([name]) => name).filter((name) => view.recentChanges.has(name)));

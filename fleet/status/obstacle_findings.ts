@@ -1,5 +1,5 @@
 /**
- * Findings about what keeps a release or a deployment from devices on which it has not failed.
+ * Explains why a release or deployment is not reaching some devices. Failed installations are reported elsewhere.
  *
  * @module
  */
@@ -21,12 +21,12 @@ import { secretProblemText } from "../secrets/advice.ts";
 import { type Finding, instantOf, suggest, suggestWithNext } from "./finding.ts";
 import type { FleetView } from "./fleet_view.ts";
 
-/** How long online devices may wait for a release while none is upgrading, in ms. */
+/** A release counts as stuck if online devices have waited this long for it, in ms, and none is upgrading. */
 export const RELEASE_STUCK_AFTER_MS = 3_600_000;
 /** How long a healthy device may take to get a deployment ready, in ms, not counting a pull that progresses. */
 export const DEPLOYMENT_STUCK_AFTER_MS = 3_600_000;
 
-/** What keeps a release from devices on which it has not failed. */
+/** Reports why devices are not getting an agent release, such as a pause. Failed upgrades are reported elsewhere. */
 export function* releaseObstacles(release: AgentRelease, view: FleetView, nowMs: number): Generator<Finding> {
   const { creationTimestamp, name } = release.metadata;
   const common = { subject: `release/${name}`, urgent: false };
@@ -46,14 +46,14 @@ export function* releaseObstacles(release: AgentRelease, view: FleetView, nowMs:
       command: shell`fleetctl get releases`,
     };
   }
-  // Devices without an updater have a finding of their own.
+  // Skip this problem if all of these devices merely lack an updater, because that is reported separately.
   if (ineligible > view.releaseCounts.of(name).count("awaitingUpdater")) {
     yield {
       ...common,
       code: "DevicesIneligible",
       what: `${counted(ineligible, "device")} cannot install it`,
       why: ["There is no matching artifact, or no updater that can fetch it"],
-      // If other devices have failed, the condition's time is about those failures, so it is not used.
+      // With the reason `DevicesFailed`, the timestamp says when upgrades began to fail, which is a different problem.
       since: degraded?.reason === "DevicesFailed" ? undefined : degraded?.lastTransitionTime,
       next: "They keep their agent, and upgrade by themselves once that is fixed",
       ...suggest(devicesAction("release", name, "ineligible")),
@@ -73,7 +73,7 @@ export function* releaseObstacles(release: AgentRelease, view: FleetView, nowMs:
     };
   }
   const online = view.releaseCounts.of(name).count("due");
-  // A release that is soaking is not stuck, because the spec may ask for a soak of any length.
+  // A rollout that is watching its upgraded devices ("soaking") is not stuck: the spec can ask for a long wait.
   if (state !== "Waiting" || online === 0 || isSoaking(release)) return;
   const { failed, succeeded } = view.releaseCounts.of(name);
   const sinceMs = Math.max(
@@ -100,7 +100,7 @@ export function* releaseObstacles(release: AgentRelease, view: FleetView, nowMs:
   };
 }
 
-/** Whether the first wave is soaking, or the rollout waits for the length of a soak before its next wave. */
+/** Whether a rollout is waiting on purpose, to see if its updated devices stay healthy before it updates more. */
 export function isSoaking(resource: AgentRelease | FleetDeployment): boolean {
   const { soaking, waitingFor, waves = [] } = resource.status?.rollout ?? {};
   if (waitingFor !== undefined) return isAwaited(resource, "Soak", "NextWave");

@@ -167,7 +167,10 @@ function waitText(stored: FleetDeployment, cause: string): string {
   return `${cause}, so the removal is delayed: without --yes, its containers stay ${stay} '${undo}' keeps them`;
 }
 
-/** Returns the stored deployments whose targets the documents change, or that already have a pending removal. */
+/**
+ * Returns the deployments for which the manifests change the choice of devices. Also includes those in the manifests
+ * that are already waiting to be removed from some devices.
+ */
 function retargetedBy(inputs: readonly ManifestInput[], fleet: FleetState): FleetDeployment[] {
   const deployments = byName(ofKind(fleet, "FleetDeployment"));
   return inputs.flatMap(({ kind, name, spec }) => {
@@ -191,7 +194,10 @@ function renamesVolume(inputs: readonly ManifestInput[], fleet: FleetState): boo
   });
 }
 
-/** Returns the documents that precede the first outdated one. `apply` writes those before it reports the conflict. */
+/**
+ * Returns the manifests that `apply` will write. It stops with a conflict at the first manifest that is based on an
+ * outdated version of its resource.
+ */
 function inputsBeforeConflict(inputs: readonly ManifestInput[], before: FleetState): ManifestInput[] {
   const stored = new Map(before.map((resource) => [keyOf(resource), resource]));
   const ordered = inWriteOrder(inputs);
@@ -203,8 +209,8 @@ function inputsBeforeConflict(inputs: readonly ManifestInput[], before: FleetSta
 }
 
 /**
- * Adds a confirmation of the removal to the document of each confirmed deployment. The confirmation names the
- * generation that the write is about to create.
+ * Records in each deployment's manifest that the user has agreed to remove its containers. The confirmation is tied to
+ * the deployment's next `metadata.generation`, so it covers only this edit.
  */
 function withConfirmations(inputs: readonly ManifestInput[], confirmed: readonly DelayedRemoval[]): ManifestInput[] {
   const deployments = byName(confirmed.map(({ stored }) => stored));
@@ -229,8 +235,8 @@ function typoWarnings(losses: readonly DeploymentImpact[], after: FleetState): s
 }
 
 /**
- * Computes how many targets a deployment would have left, when the impact covers only some devices. Undefined if the
- * deployment has no status to take the total from.
+ * Predicts how many devices a deployment will target after the edit. The current total comes from the deployment's
+ * status, because not all devices may have been read. Undefined if there is no status.
  */
 function targetsLeft({ deployment, gained, lost }: DeploymentImpact, before: FleetState): number | undefined {
   const { status } = byName(ofKind(before, "FleetDeployment")).get(deployment) ?? {};

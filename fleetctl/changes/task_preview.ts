@@ -34,9 +34,9 @@ interface RunPreview {
   /** Devices that match but cannot run the workload. They are not targets. */
   readonly incapable: number;
   readonly incapableCanaries: number;
-  /** The part of `incapableCanaries` that is on hold, if there are any. */
+  /** How many of `incapableCanaries` are left out because changes to them are suspended. Absent if none are. */
   readonly canariesOnHold?: number;
-  /** The part of `incapable` that is on hold. */
+  /** How many of the `incapable` devices are left out because changes to them are suspended. */
   readonly onHold: number;
   /** Devices that have the labels but are not in an allowed group. They are not targets. */
   readonly unauthorized: number;

@@ -56,7 +56,8 @@ function warnOfMisspelledExtension(parent: Field): void {
 }
 
 /**
- * Reports an unknown key as an error. It cannot be waived: a misspelled window would let devices change at any time.
+ * Reports an unknown key as an error that the user cannot override. If a misspelled key for a maintenance window were
+ * ignored, devices would install changes at any time.
  */
 function refuseUnknownKey(field: Field, known: readonly string[]): void {
   if (known.includes(field.key)) return;

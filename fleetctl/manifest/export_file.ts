@@ -28,10 +28,13 @@ export const IMPORT_MAX_BYTES = 400 * 1_024 * 1_024;
  */
 export const MOVED_KINDS = RESOURCE_KINDS.filter((kind) => kind !== "TaskRun");
 
-/** The kinds that are known by their UID outside the store: to devices, and in the record of a rollout. */
+/** The kinds whose UID must survive an export and import, because devices and rollout records refer to it. */
 const IDENTIFIED_KINDS: readonly ResourceKind[] = ["AgentRelease", "FleetDeployment"];
 
-/** The kinds that an import may lack without harm. Without a device or a release, devices would lose containers or downgrade. */
+/**
+ * The kinds of resources that an import can safely skip if they are unreadable. Skipping a Device would remove its
+ * containers, and skipping an AgentRelease would downgrade agents.
+ */
 const DISPENSABLE_KINDS: readonly ResourceKind[] = ["FleetDeployment", "TaskSchedule"];
 
 export interface MovedResource<K extends ResourceKind = ResourceKind> extends ResourceInput<K> {

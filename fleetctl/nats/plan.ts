@@ -151,8 +151,8 @@ export function tokenSettingsOf(plan: Plan): TokenSettings | undefined {
 }
 
 /**
- * Whether the plan needs an auth callout. Without a callout, devices log in only by password, and reloading the server
- * is enough to add or remove a device.
+ * Whether the control plane needs an auth callout, the service that checks device logins for NATS. It needs none if all
+ * devices use passwords, because those are listed in the server's configuration.
  */
 export function hasCallout(plan: Plan): boolean {
   return plan.joinTokens === true || tokenSettingsOf(plan) !== undefined;

@@ -1,14 +1,14 @@
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 
 /**
- * How long a resource's deletion is remembered although nothing refers to the resource, in ms: a bucket restored from a
- * backup may refer to it again.
+ * How long to remember that a resource was deleted, in ms. This applies even if nothing refers to the resource any
+ * more, because restoring a backup can bring references back.
  */
 export const DELETION_KEPT_MS = 21 * 24 * 3_600_000;
 
 /**
- * The names of resources whose deletion was seen. The names expire by age, because no watch reports that a delete
- * marker was purged.
+ * Remembers the names of deleted resources. Names expire after a set time, because NATS does not announce when it
+ * discards its own record of a deletion.
  */
 export class Deletions {
   readonly #clock: Clock;

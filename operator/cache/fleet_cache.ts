@@ -39,7 +39,7 @@ export interface DeviceRecord {
   beats?: BeatHistory;
   /** How often its agent has restarted since it last ran steadily. */
   restarts?: number;
-  /** Whether the resource took the place of one that somebody deleted, as opposed to one that was lost. */
+  /** True if someone deleted the previous Device resource of this name. A resource that was lost does not count. */
   followsDeletion?: boolean;
 }
 
@@ -59,13 +59,13 @@ export class FleetCache {
   watchedVersion: string | null = null;
   /** How far the device informer's watch has caught up with the store. */
   readonly deviceWatch: WatchProgress;
-  /** The position of the mark that records the last jump of the broker's clock; see `fleet/liveness/clock_step.ts`. */
+  /** Where in the stream of heartbeats the NATS server's clock last jumped. See `fleet/liveness/clock_step.ts`. */
   clockStep: Position | null = null;
   readonly deletions: Deletions;
   /**
-   * The devices whose resource went missing although nobody deleted it, and whether each had groups. A device that had
-   * groups counts as lost until it has groups again or is retired, because its agent's next report registers it without
-   * groups.
+   * The devices whose Device resource vanished without being deleted. The value is true if the device had groups. The
+   * agent's next report recreates the resource, but not its groups. So a device that had groups stays listed until it
+   * is given groups again, or is retired.
    */
   readonly lost = new Map<string, boolean>();
   readonly counts = new ReleaseCounts();
@@ -121,7 +121,7 @@ export class FleetCache {
   putDevice(device: Device): { change: ResourceChange; releases: string[] } {
     const record = this.#ensureRecord(device.metadata.name);
     const change = resourceChange(record.device, device);
-    // The echo of our own write, which is counted and indexed already.
+    // The watch is reporting a write that this process made itself, so the counts and indexes are already up to date.
     if (change === "none" && device.status !== undefined && record.device?.status === device.status) {
       record.device = device;
       return { change, releases: [] };
@@ -130,7 +130,8 @@ export class FleetCache {
     this.deletions.delete(record.id);
     const isDecided = device.spec.groups.length > 0 || device.spec.retired !== undefined;
     if (isDecided || this.lost.get(record.id) === false) this.lost.delete(record.id);
-    // A person has confirmed the device, so earlier heartbeats no longer count against it.
+    // The heartbeat history is used to detect machines that share one device id. Start it afresh when an administrator
+    // confirms the device.
     if (record.device?.spec.confirmedAt !== device.spec.confirmedAt) delete record.beats;
     this.fleetCounts.replace(record.device, device);
     this.#index(record, false);
@@ -141,10 +142,11 @@ export class FleetCache {
   }
 
   /**
-   * Drops a resource that is gone, or unreadable with a `problem`. An unreadable device stays in its release's counts,
-   * because nothing is known to have changed.
+   * Removes a Device resource from the cache, because it is gone or unreadable. An unreadable device still counts
+   * towards its agent release's totals, because the device itself may be unchanged.
    *
-   * @returns the releases whose counts changed
+   * @param problem Why the resource is unreadable, or null if it is gone
+   * @returns the releases whose device totals changed
    */
   dropDevice(id: string, problem: string | null): string[] {
     const record = this.#ensureRecord(id);
@@ -197,9 +199,9 @@ export class FleetCache {
   }
 
   /**
-   * Adds a heartbeat to the device's history.
+   * Adds a heartbeat to the device's history, which reveals whether several machines use the same device id.
    *
-   * @returns whether the verdict on several machines sharing the device's id has changed
+   * @returns true if this heartbeat raised or cleared that suspicion
    */
   putBeat(id: string, beat: Beat): boolean {
     const record = this.#ensureRecord(id);
@@ -242,8 +244,8 @@ export class FleetCache {
   }
 
   /**
-   * The devices for which this release is the selected one, whatever their status says so far. A device in two of the
-   * release's groups is yielded twice.
+   * Yields the devices that should run this agent release, even if their status does not show that yet. A device in two
+   * of the release's groups is yielded twice.
    */
   *targetsOf({ metadata, spec }: AgentRelease): Generator<Device> {
     for (const group of spec.allowedGroups) {

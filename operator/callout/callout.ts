@@ -1,8 +1,9 @@
 /**
- * `fleet-operator auth-callout`: the server asks it about each device's login, and it answers with that device's
- * permissions or a refusal. Callouts share nothing but the registry, so any number can run side by side.
+ * `fleet-operator auth-callout`: the service that checks device logins. NATS asks it about each login, and it answers
+ * with the device's permissions or a refusal. Its shared state is all in NATS, so any number of instances can run.
  *
- * A device logs in with an issuer's token or with its own key. Neither kind waits for what only the other needs.
+ * A device logs in with its own key, or with a token from an identity provider. The two ways are independent: for
+ * example, logins by key still work while the provider is down.
  *
  * @module
  */
@@ -39,7 +40,7 @@ interface Login extends QueuedLogin {
   readonly message: IncomingRequest;
   /** Whether the issuer's keys were fetched again for this login. */
   readonly isRetry: boolean;
-  /** Whether the request came through {@link KEYS_ONLY_GROUP}. */
+  /** True for a duplicate of a login request, which NATS delivered through the queue group {@link KEYS_ONLY_GROUP}. */
   readonly isCopy: boolean;
 }
 
@@ -49,22 +50,22 @@ interface Login extends QueuedLogin {
  */
 const DROPS_LOG_GAP_MS = 10_000;
 /**
- * Longest wait for the revocations at the start, in ms. After that, tokens are admitted although the revocations are
- * unknown.
+ * How long to wait at startup for the list of revoked devices, in ms. After that, devices with a valid token can log in
+ * even though the list has not loaded.
  */
 const REGISTRY_WAIT_MS = 2_000;
 
 /**
- * The queue group of callouts that lack the issuer's keys. Such a callout must not take a login by token away from a
- * callout that can verify the token. So it gets a copy of each request through this group, and answers only logins by
- * key.
+ * The NATS queue group that this process joins while it cannot verify tokens. In the usual group, it would take token
+ * logins away from instances that can verify them. In this group it gets copies of the login requests, and answers only
+ * the devices that log in with their own key.
  */
 const KEYS_ONLY_GROUP = "auth-callout-keys";
 
 const NO_REGISTRY: LoginVerdict = { admitted: false, reason: "NoRegistry" };
 
 export class Callout implements Monitored {
-  /** Requests by their result. */
+  /** The number of login requests with each outcome. */
   readonly counts = { admitted: 0, refused: 0, dropped: 0, malformed: 0 };
   /** Counts the answers to devices that join or ask whether they are approved, by state. */
   readonly answers = { admitted: 0, waiting: 0, refused: 0 };
@@ -72,7 +73,7 @@ export class Callout implements Monitored {
   readonly #log: Logger;
   readonly #issuerKeys: IssuerKeys | undefined;
   readonly #queue: LoginQueue<Login>;
-  /** Logins that must read the bucket. They have their own queue, so that they do not delay other logins. */
+  /** Logins that need a lookup in NATS. They queue separately, so that they do not delay the other logins. */
   readonly #slowQueue: LoginQueue<Login & { readonly request: LoginRequest }>;
   readonly #registryTried = Promise.withResolvers<void>();
   #registry: Registry | undefined;
@@ -96,7 +97,7 @@ export class Callout implements Monitored {
     this.#slowQueue = new LoginQueue({ ...queueing, handle: (login) => this.#answerKey(login, login.request) });
   }
 
-  /** Why the callout is not answering all logins, or null if it is. */
+  /** Why this process cannot answer every kind of login yet. Null when it is ready. */
   notReady(): string | null {
     if (this.#issuerKeys?.current === null) return "waiting for the issuer's keys";
     if (!this.#subscribed?.connected) return "waiting for NATS";

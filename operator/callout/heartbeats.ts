@@ -1,9 +1,9 @@
 /**
- * Tells the operators that a callout answers logins. To a device, a callout that is down looks like a wrong credential,
- * and the devices that are connected notice nothing.
+ * Sends heartbeats from the auth callout, the service that checks device logins, so that the operator can tell when it
+ * is down. Devices cannot tell: new logins fail as if the credentials were wrong, and open connections keep working.
  *
- * A trial login by the operator would put an error into the server's log each time, and only its delay would tell a
- * refusal from a missing callout.
+ * The operator could probe the service with a dummy login instead. But each probe would log an error on the server, and
+ * only timing would distinguish a refusal from an outage.
  *
  * @module
  */
@@ -15,10 +15,12 @@ import type { Logger } from "../../lib/log.ts";
 import { documentBytes } from "../runtime/documents.ts";
 import type { Registry } from "./registry.ts";
 
-/** Pause between checks of a callout that is not ready, in ms. They cost no request. */
+/** How often to check whether this process has become ready, in ms. The check is local, so it can be frequent. */
 const READY_POLL_MS = 250;
 
-/** Writes heartbeats whenever the callout is ready, until the signal aborts. */
+/**
+ * Writes regular heartbeats to NATS while this process is ready to answer device logins. Runs until `signal` aborts.
+ */
 export async function sendHeartbeats(
   registry: Pick<Registry, "bucket" | "isCurrent">,
   isReady: () => boolean,

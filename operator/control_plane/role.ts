@@ -1,7 +1,9 @@
 /**
- * Decides whether an operator works, stands by or is on hold. It works only on the fleet's store, and with the fleet's
- * settings. From `fleetctl nats restore` until `fleetctl nats resume` it only observes, because restored resources may
- * ask for a release that has been withdrawn since.
+ * Decides whether this operator process manages the fleet. It stands by if its resource store or its settings differ
+ * from those recorded for the fleet.
+ *
+ * Between `fleetctl nats restore` and `fleetctl nats resume`, it only observes. The restored backup could otherwise
+ * roll out a release that has since been withdrawn.
  *
  * @module
  */
@@ -44,11 +46,11 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
   // there may be no active operator.
   const createIfMissing = (error: unknown) =>
     isFleetError(error, "E_BUS_NO_BUCKET") ? ensureBuckets() : Promise.reject(error);
-  // A standby operator configures the buckets only if the heartbeat bucket is missing. It sizes them by the settings
-  // recorded in NATS, which may be outdated after a restore.
+  // An operator on standby leaves the buckets alone, unless the heartbeat bucket is missing. It would size them by the
+  // settings recorded in NATS, and those may be outdated after a restore.
   await (prevails ? ensureBuckets() : bus.bucket(BUCKETS.deviceHeartbeat).catch(createIfMissing));
   const active = await claimStore(bus, store);
-  // The fleet also counts as moved if NATS has lost the record of which Kubernetes namespace holds it.
+  // NATS records which Kubernetes namespace stores the fleet's resources. Losing that record counts as a move too.
   const hasMoved = async () => (await readActiveStore(bus))?.namespace !== active.namespace;
   if (active.namespace !== store.namespace) {
     const remedy = "Stop it, or move the fleet to its store with 'fleetctl export' and 'import'";
@@ -80,8 +82,9 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
 }
 
 /**
- * Wraps `admin` so that `ensureBuckets` calls `onRestoreHold` and throws if NATS has a restore hold. An operator ensures the
- * buckets after each reconnect before it writes again, so it notices here that the server was restored.
+ * Wraps `admin` to keep the operator from writing to a NATS server that was just restored from a backup. On such a
+ * server, `ensureBuckets` calls `onRestoreHold` and throws. That catches every restore, because the operator calls
+ * `ensureBuckets` after each reconnect, before it writes.
  */
 export function stopOnRestoreHold(admin: BusAdmin, onRestoreHold: () => void): BusAdmin {
   return {
@@ -97,10 +100,11 @@ export function stopOnRestoreHold(admin: BusAdmin, onRestoreHold: () => void): B
 }
 
 /**
- * Returns once the hold has changed or the signal has aborted.
+ * Waits while a restore from a backup keeps the operator from writing. Returns when the state of the restore is no
+ * longer `hold`, or when `signal` aborts.
  *
- * @param ensureBuckets Called while waiting, because a restarted server loses the heartbeat bucket, without which no
- * agent becomes ready
+ * @param ensureBuckets Called while waiting. NATS loses the heartbeat bucket if it restarts, and agents cannot become
+ * ready without it
  */
 export async function waitOutRestoreHold(
   admin: BusAdmin,

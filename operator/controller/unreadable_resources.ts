@@ -30,8 +30,8 @@ export class UnreadableResources {
   }
 
   /**
-   * Wraps a source so that its unreadable resources are noted. A bucket's source, or a second watch of a kind, is
-   * returned as it is.
+   * Wraps a watch of resources to record which of them are unreadable. Returns `source` unwrapped if it watches
+   * something other than resources, or if its kind is already tracked.
    */
   track<E extends Entry>(source: Source<E>): Source<E> {
     const { name } = source;
@@ -75,8 +75,8 @@ export function refusedStatus(
   { kind, metadata: { generation }, problem, status }: UnreadableResource,
   nowMs: number,
 ): UnreadableResource["status"] {
-  // Leave a status that already covers this spec. A newer version of the operator may have understood the spec, and the
-  // two operators would overwrite each other's status for ever.
+  // Do not overwrite a status that was written for this very spec. It may come from a newer operator version that can
+  // read the spec, and the two processes would then overwrite each other for ever.
   if (status?.observedGeneration === generation && (problem.startsWith("spec") || isRefusal(status))) return undefined;
   if (kind === "TaskRun" && status !== undefined && isTerminalRun((status as TaskRunStatus).phase)) return undefined;
   const refused = { status: "False", reason: "NotAccepted", message: "the operator cannot read the spec" } as const;

@@ -1,9 +1,9 @@
 /**
- * Checks the plan for a device against the store, before anything is written for that plan.
+ * Checks that the planned changes to a device's deployments are based on current data, before the operator writes them.
  *
- * The cache follows several watches, which keep no order among them. After a loss of data, it can combine a Device that
- * was just created again, without groups, with a deployment that is long gone. That looks like a reason to remove the
- * deployment's containers.
+ * Plans are made from a cache, whose parts update independently. After a data loss, the cache may hold a recreated
+ * Device, which has no groups yet, next to a deployment from before the loss. The device then seems to have left the
+ * deployment's groups, and the plan would wrongly remove its containers.
  *
  * @module
  */
@@ -27,13 +27,13 @@ interface PlannedDevice {
 
 /** What a plan was made from. Deployments are keyed by name, and are null if they were missing or unreadable. */
 export interface PlanBasis extends PlannedDevice {
-  /** The deployments whose entries the plan writes. */
+  /** The deployments that the plan adds to the device or updates there. */
   readonly written: ReadonlyMap<string, FleetDeployment>;
-  /** The deployments that the device may run, and for which the plan leaves it no entry. */
+  /** The deployments that the plan takes off the device. */
   readonly removed: ReadonlyMap<string, FleetDeployment | null>;
   /** The UIDs of the `removed` deployments. */
   readonly removedUids: ReadonlySet<string>;
-  /** The UIDs of the entries that the device has once the plan is carried out. */
+  /** The UIDs of the deployments that the device will have once the plan is carried out. */
   readonly keptUids: ReadonlySet<string>;
 }
 
@@ -60,8 +60,9 @@ export class PlanCheck {
   }
 
   /**
-   * Captures what a plan was made from. Call it right after planning. After an `await`, the cache may agree with the
-   * store although the plan does not.
+   * Takes a snapshot of the cached resources that a plan is based on. Call it right after planning, with no `await` in
+   * between. Otherwise the snapshot could contain newer data than the plan used, and an outdated plan would look
+   * current.
    */
   basisOf(planned: PlannedDevice, { deletes, puts }: DesiredPlan<KnownDeployment>): PlanBasis {
     const cache = this.#cache;
@@ -81,10 +82,10 @@ export class PlanCheck {
   }
 
   /**
-   * Whether the device and the deployments that a plan was made from are unchanged in the store.
+   * Whether the device and the deployments are still the same in the store as when the plan was made.
    *
-   * The device is checked first, and a deployment that the plan removes is read afresh after that. So the check cannot
-   * combine a device from after a loss of data with a deployment from before the loss.
+   * The order matters: the device is read first, and then the deployments to be removed. If a data loss has reset the
+   * device, the later reads see that loss too, and the check fails.
    */
   async matchesStore({ device, groups, id, removed, written }: PlanBasis): Promise<boolean> {
     if (!await deviceMatchesStore(this.#context, id, device, groups)) return false;
@@ -98,10 +99,11 @@ export class PlanCheck {
   }
 
   /**
-   * Whether telling the device that its cached desired state is complete would remove only the deployments that the
-   * plan removes. Since planning, entries may have been lost, and the device may have reported more deployments.
+   * Checks that the device will remove no deployment by accident. A device removes every deployment that is missing
+   * from its desired state, once it is told that this state is complete. Since the plan was made, NATS may have lost
+   * part of that state, or the device may have reported more deployments.
    *
-   * @param unwrittenUids The deployments whose new entries did not fit into the bucket
+   * @param unwrittenUids The deployments that could not be added to the desired state, because the bucket was full
    */
   removesOnlyPlanned({ id, keptUids, removedUids }: PlanBasis, unwrittenUids: readonly string[]): boolean {
     const { entries } = this.#cache.desiredState(id);

@@ -1,5 +1,6 @@
 /**
- * What the listener reports. It outlives the operators of a process, each of which ends with its connection.
+ * Provides the operator's health and metrics to its HTTP endpoint. The monitor lasts as long as the process, whereas
+ * the operator is recreated whenever its NATS connection ends.
  *
  * @module
  */
@@ -60,7 +61,8 @@ export class Monitor implements Monitored {
       gauge("reconcile_failing", queues.map(([queue, { failing }]) => [[queue], failing])),
       ...this.#controlPlaneGauges(),
       state?.durations.render() ?? "",
-      // Partial or outdated counts would spoil those of the other operators in every aggregation.
+      // Export fleet-wide metrics only once the caches are up to date. Queries combine the metrics of all operator
+      // processes, so wrong numbers from one process would spoil the result.
       ...state?.current ? fleetGauges(state) : [],
     ].join("");
   }

@@ -46,17 +46,17 @@ export interface ApplyOptions {
 
 interface Failure {
   readonly failure: Problem;
-  /** The key of the slot that failed, if the operation covered several slots. */
+  /** Identifies the container that failed, if the operation covered several containers. */
   readonly key: string | undefined;
 }
 
 export type Applied =
   | { readonly kind: "done" }
-  /** An image is being pulled, or the change has its images and waits for its next window. */
+  /** An image is still downloading. With `hasImages`, the downloads are done but the maintenance window is closed. */
   | { readonly kind: "waiting"; readonly hasImages?: true }
   /**
-   * The work was cut short, because `MutationGate` refused it or the signal aborted. Finished steps stay. An unfinished
-   * switch between workloads was undone, or is resumed when the workload loop next starts.
+   * The work was aborted, or refused because the agent is starting or stopping. Completed steps stay in effect. A
+   * half-finished replacement of containers has been undone, or will be resumed later.
    */
   | { readonly kind: "closed" }
   /** A new container failed, and the old workload is running again unless it failed too. */
@@ -65,7 +65,7 @@ export type Applied =
   /** The engine is unreachable, so the state of the containers is unknown. */
   | { readonly kind: "unreachable"; readonly error: unknown };
 
-/** Executes a slot's steps in order until one fails or has to wait. */
+/** Executes the planned steps for one container in order, until a step fails or has to wait. */
 export function applySteps(slot: SlotPlan, options: ApplyOptions): Promise<Applied> {
   const { gate, puller, onProgress } = options;
   const created: Created = { id: null };
@@ -93,9 +93,9 @@ export async function outcomeOf(work: () => Promise<Applied>): Promise<Applied> 
 }
 
 /**
- * Executes only the pulls of several slots, and fetches their secrets.
+ * Pulls the images and fetches the secrets of several containers, without changing the containers.
  *
- * @param pullKeyOf A slot's key for the puller
+ * @param pullKeyOf Returns the key under which a container's pull is tracked
  * @returns whether all images are on the device
  */
 export async function fetchImages(
@@ -163,12 +163,12 @@ async function isImageThere(
   return false;
 }
 
-/** Restarts a container that awaits its repair, so that it serves during the pull. */
+/** Starts a container whose image is damaged, so that it can serve while the image is downloaded again. */
 async function serveMeanwhile(id: string, { engine, gate }: ApplyOptions): Promise<void> {
   try {
     await gate.run(() => callEngine("start", () => engine.start(id)));
   } catch (error) {
-    // The container may fail to start because of the damage that the repair will fix.
+    // A failed start is ignored: the container's image is damaged, and is about to be repaired.
     if (!(error instanceof StepFailure)) throw error;
   }
 }
@@ -204,7 +204,7 @@ async function mutate(
 }
 
 /**
- * The size of a container's own layer if that may be what fills a disk, and otherwise 0. Also 0 if Podman does not say.
+ * The size of a container's writable layer, in bytes. Returns 0 if the size is unknown or below `LARGE_LAYER_BYTES`.
  */
 export async function largeLayerBytes(id: string, engine: Pick<ContainerEngine, "layerBytes">): Promise<number> {
   try {
@@ -270,7 +270,7 @@ const CODE_REASONS: Readonly<Record<string, DeploymentReason>> = {
 /** A failure that affects only one deployment. */
 export class StepFailure extends Error {
   readonly problem: Problem;
-  /** The key of the slot that failed, if the operation covered several slots. */
+  /** Identifies the container that failed, if the operation covered several containers. */
   key: string | undefined;
 
   constructor(problem: Problem, key?: string) {
@@ -280,7 +280,7 @@ export class StepFailure extends Error {
   }
 }
 
-/** Runs a step, and attaches the slot's key to a {@link StepFailure} that the step throws. */
+/** Runs a step for one container. If it throws a {@link StepFailure}, adds the container's `key` to the error. */
 export async function runForSlot<T>(key: string, step: () => Promise<T>): Promise<T> {
   try {
     return await step();

@@ -37,7 +37,7 @@ export class ImagePuller {
     this.#onEnd = onEnd;
   }
 
-  /** The state of a slot's pull. Undefined unless this image was requested for this slot. */
+  /** The state of the pull of `image`. Undefined unless that image was requested under this `key`. */
   state(key: string, image: string): PullState | undefined {
     const request = this.#requests.get(key);
     return request?.image === image ? request.state : undefined;
@@ -60,7 +60,7 @@ export class ImagePuller {
     return this.#running === null && [...this.#requests.values()].every(({ state }) => state.kind !== "pulling");
   }
 
-  /** Drops the requests of all slots except those in `keys`. */
+  /** Cancels and forgets every requested pull whose key is not in `keys`. */
   keepOnly(keys: ReadonlySet<string>): void {
     for (const key of this.#requests.keys()) if (!keys.has(key)) this.#requests.delete(key);
     this.#abortUnwanted();

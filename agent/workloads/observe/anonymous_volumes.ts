@@ -102,7 +102,11 @@ export class AnonymousVolumes {
     });
   }
 
-  /** Deletes the volumes whose wait has ended. @throws `E_ENGINE_*` */
+  /**
+   * Deletes the volumes of deployments that left the device and have not returned in time.
+   *
+   * @throws `E_ENGINE_*`
+   */
   async prune(): Promise<void> {
     const nowMs = this.#clock.monotonicMs();
     for (const expired of this.#volumes.filter(({ endsMs = Infinity }) => endsMs <= nowMs)) {

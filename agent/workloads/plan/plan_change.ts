@@ -28,7 +28,9 @@ import { awaitedBy, presentIn } from "./start_order.ts";
  */
 export interface Incoming extends SlotPlan {
   readonly wanted: WorkloadContainer;
-  /** The new container, if an interrupted switch has left it running or done. */
+  /**
+   * Set if the agent started this container before it was interrupted, and the container still runs or has succeeded.
+   */
   readonly started: EngineContainer | undefined;
 }
 
@@ -37,29 +39,35 @@ export interface Outgoing {
   readonly key: string;
   readonly container: EngineContainer;
   /**
-   * When the container is removed. `first`: at once, because an interrupted switch left it behind. `early`: before any
-   * new container exists, because a boot would otherwise start both. `last`: after the trial, because a boot does not
-   * start it. `spared`: also after the trial, although a boot may start it, because it cannot be recreated.
+   * When the old container is removed:
+   *
+   * - `first`: at once. It is a leftover of an interrupted change.
+   * - `early`: before the new containers are created. Otherwise a reboot would start both old and new.
+   * - `last`: after the new containers have proved to work. A reboot would not start it, so it can stay until then.
+   * - `spared`: as late as `last`, even though a reboot may start it. A rollback could not recreate it.
    */
   readonly removal: "first" | "early" | "last" | "spared";
-  /** The slot for testing that the container can be recreated. Set if the container uses secrets, which may be gone. */
+  /**
+   * A plan for test-creating this container, to prove that a rollback could bring it back. Set if the container uses
+   * secrets, because those may have been deleted.
+   */
   readonly rehearsal?: SlotPlan;
 }
 
 export interface ChangePlan {
   readonly deploymentId: string;
   readonly workload: Workload;
-  /** The desired content and revision that this change serves. */
+  /** Identifies the version of the deployment that the device was asked to run, even if this change rolls it back. */
   readonly revision: string;
   readonly incoming: readonly Incoming[];
   readonly outgoing: readonly Outgoing[];
-  /** Every slot that the change touches: those of `incoming`, then those that the new workload drops. */
+  /** The plans for all affected containers: first those to create, then those to remove without a replacement. */
   readonly slots: readonly SlotPlan[];
   /** The host ports of the old containers, as `80/tcp`. */
   readonly freedPorts: readonly string[];
   /** Whether the change is the device's own rollback from the desired workload to the previous one. */
   readonly isGoingBack: boolean;
-  /** Whether the switch has begun, and was interrupted. */
+  /** Whether the agent had already begun to replace the containers, and was interrupted. */
   readonly isResumed: boolean;
   /**
    * Whether the change has to wait for a container that is busy, paused, not ready, or has yet to be renamed or
@@ -67,16 +75,16 @@ export interface ChangePlan {
    */
   readonly isBlocked: boolean;
   /**
-   * Whether the new containers must pass a trial. False if there is no service to restore: every container is a
-   * finished job or has never run.
+   * Whether the agent watches the new containers, and restores the old ones if they fail. False if nothing is worth
+   * restoring, because the old containers are finished jobs or have never run.
    */
   readonly hasTrial: boolean;
 }
 
 /**
- * Plans which containers a change to `workload` creates, and which it stops.
+ * Plans which containers to create and which to stop, so that a deployment runs `workload`.
  *
- * @param serving The slots of the workload in service
+ * @param serving The plans for the deployment's current containers
  */
 export function planChange(
   deviceId: string,
@@ -110,8 +118,8 @@ export function planChange(
   const leaving = own.filter((one) =>
     !staying.includes(one) && incoming.every(({ started }) => started !== one.container)
   );
-  // An interrupted change may already have removed a container that only the old workload has. That container stays
-  // part of the change, with no steps, so that it is not recreated as missing.
+  // Find the obsolete containers that the agent already removed before it was interrupted. Each gets an empty plan.
+  // Without one, the agent would see the container as missing, and recreate it.
   const gone = (current?.containers ?? []).flatMap((old): SlotPlan[] => {
     const { key, owner } = slotOf(deviceId, record, workload, old);
     const isGone = containerOf(workload, owner) === undefined && own.every((one) => one.owner.container !== old.name);
@@ -141,9 +149,10 @@ export function planChange(
 }
 
 /**
- * Whether a new container depends on an unchanged container that is not ready. Neither the new container nor its
- * predecessor could start then. An unchanged container that waits for its own dependencies does not count, because the
- * change may provide them.
+ * Whether the change must wait for a dependency, such as a database that is not part of the change and is not ready.
+ * Without the database, the new container could not start, and neither could the old one in a rollback.
+ *
+ * A dependency is ignored if it is itself waiting for other containers, because the change may create those.
  */
 function awaitsUnchanged(incoming: readonly Incoming[], workload: Workload, serving: readonly SlotPlan[]): boolean {
   const unchanged = serving.filter(({ awaitsOthers, key }) =>
@@ -180,8 +189,8 @@ function hostPortsOf(container: WorkloadContainer): string[] {
 }
 
 /**
- * Merges the container plans of `changes` into `slots`, replacing those with the same key. The containers of changing
- * deployments come first, in the order in which their new workloads list them.
+ * Returns the per-container plans in `slots`, updated with the plans in `changes`. The containers of changing
+ * deployments come first, in the order of their new specs.
  */
 export function slotsAfter(slots: readonly SlotPlan[], changes: readonly ChangePlan[]): SlotPlan[] {
   const after = new Map([...slots, ...changes.flatMap((change) => change.slots)].map((slot) => [slot.key, slot]));

@@ -1,11 +1,11 @@
 /**
- * Slows down crash loops, and restarts unhealthy containers that ask for it.
+ * Slows down crash loops, and restarts unhealthy containers if their spec asks for that.
  *
- * Podman restarts a container at once and without limit, several times a second if it fails at once. So the agent stops
- * such a container for a while, after which the plan starts it like any other that is down. None of this is in the
- * container's configuration, so it also applies to those of earlier agents.
+ * Podman restarts a crashing container without limit, up to several times a second. So the agent stops the container
+ * for a while, and starts it again later. This needs no container setting, so it also covers containers that older
+ * agents created.
  *
- * Podman has an action of its own for a failed health check, but in 4.3 that action does not start the container again.
+ * Podman's own restart after a failed health check is not used, because in Podman 4.3 it leaves the container stopped.
  *
  * @module
  */
@@ -38,9 +38,9 @@ export class CrashLoops {
   }
 
   /**
-   * Stops the containers that are in a crash loop, and restarts the unhealthy containers that are due.
+   * Stops containers that keep crashing, and restarts unhealthy containers when their restart is due.
    *
-   * @returns whether a container was changed, which makes the listing stale
+   * @returns true if any container was stopped or restarted, so that the caller must list the containers again
    */
   async tend(slots: readonly SlotPlan[]): Promise<boolean> {
     const { clock, engine } = this.#options;
@@ -54,8 +54,8 @@ export class CrashLoops {
   }
 
   /**
-   * Whether the disk has had room for long enough that a slot's health check has run since. On a full disk every check
-   * fails, and a container that still serves might not start again.
+   * Whether a container's health check can be believed. A full disk fails every check, and a working container might
+   * not survive a restart then. So the check must have run again since disk space became free.
    */
   #trustsHealth({ wanted }: SlotPlan): boolean {
     const check = wanted?.healthCheck && containerContent(wanted).healthCheck;

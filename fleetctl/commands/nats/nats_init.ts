@@ -239,7 +239,7 @@ async function askServers(folder: Folder, { hosts, port }: ServedSettings, runne
     passwordFile: join(folder.path, "operator/password"),
     caFile: join(folder.path, CA_FILE),
   };
-  // Only the login and the default servers are replaced, so the user's choice of a Kubernetes namespace still applies.
+  // Connect with the operator's credentials. The user's other flags, such as the Kubernetes namespace, still apply.
   const asOperator = runner.with({
     resolveConnection: (flags) =>
       runner.world.resolveConnection({ ...flags, ...login, servers: flags.servers.length > 0 ? flags.servers : urls }),
@@ -264,7 +264,7 @@ function isBackupDue(folder: Folder, before: ServedSettings, after: ServedSettin
   return before.logins !== after.logins || [...folder.changes.keys()].some(isSource);
 }
 
-/** Builds the new plan. Options override the folder's plan, which overrides the defaults. */
+/** Builds the settings for `plan.json`. Command-line options override saved settings, which override defaults. */
 async function planOf(folder: Folder, options: InitOptions, served: ServedSettings): Promise<Plan> {
   const before = folder.readJson(PLAN_FILE, planDecoder);
   if (before === null && options.host === undefined) {

@@ -142,7 +142,7 @@ class ChangeTable<K extends ResourceKind> {
   readonly #context: CommandContext;
   /** The first listing, which is buffered to be sorted and measured. Null once it is printed. */
   #initial: Map<string, ResourceOf[K]> | null = new Map();
-  /** The measures of each column over all rows so far, so that columns only grow. */
+  /** The widths that each column has needed so far. They are remembered so that columns never shrink. */
   #measures: readonly Measure[] = [];
   #places: readonly Place[] = [];
 
@@ -181,7 +181,8 @@ class ChangeTable<K extends ResourceKind> {
     const { asGet, headers = true, output } = this.#options;
     const columns = [
       ...asGet ? [] : [{ title: "AT", cell: () => at }],
-      // Sparse columns are left out, because the header is printed before it is known whether a row will fill them.
+      // Omit the columns that appear only when some row has a value. A watch prints its header before it knows all
+      // rows.
       ...tableColumns(this.#kind, this.#options, nowMs, terminal).filter(({ isSparse }) => !isSparse),
     ];
     const layout = tableLayout(output, terminal);
