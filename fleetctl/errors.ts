@@ -144,7 +144,10 @@ export function explainError(error: unknown, settings?: ConnectionSettings) {
   return { message, hints: connectionHints(error, settings) ?? hints, exitCode };
 }
 
-/** Finds a `ReadOnlyError` in an error's chain of causes. However it was wrapped, only another login helps. */
+/**
+ * Finds a `ReadOnlyError` in an error's chain of causes. It matters more than the errors that wrap it, because the only
+ * fix is to log in with write access.
+ */
 function readOnlyCause(error: unknown): ReadOnlyError | undefined {
   if (error instanceof ReadOnlyError) return error;
   return error instanceof Error ? readOnlyCause(error.cause) : undefined;

@@ -59,8 +59,8 @@ import { type ListenerSettings, listenerSettings } from "./metrics/listener.ts";
 /** Interval between status writes of one resource, in ms. */
 export const STATUS_WRITE_INTERVAL_MS = 1_000;
 /**
- * Delay before the operator reacts to another writer's change, in ms, so that it catches up with an operator that is
- * ahead instead of overwriting it.
+ * How long to wait before reacting to another process's write, in ms. The other process might have newer data. The wait
+ * lets this one catch up, instead of overwriting the write with stale data.
  */
 export const FOREIGN_WRITE_SETTLE_MS = 2_000;
 

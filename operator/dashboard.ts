@@ -1,9 +1,8 @@
 /**
- * `fleet-operator dashboard` and its `dashboard.json`. It is a process of its own, so a slow page never delays an
- * intent, and its login needs no right to write.
+ * The command `fleet-operator dashboard` and its configuration file, `dashboard.json`. The dashboard runs as a separate
+ * process, so a slow page never delays a rollout, and its NATS login can be read-only.
  *
- * It listens on TCP only, because a Unix socket would need the permission to write files, which `fleet-operator` gives
- * up.
+ * It listens on TCP only. A Unix socket needs permission to write files, and `fleet-operator` drops that permission.
  *
  * @module
  */

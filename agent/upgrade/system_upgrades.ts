@@ -1,9 +1,9 @@
 /**
- * The agent's part in a system upgrade: forwards attempts, mirrors the updater's ledger to one status key per run, and
- * records the first heartbeat after a success. The rules are in `system_rules.ts`. Reboot tasks arrive the same
- * way, and have their rules in `reboot_rules.ts`.
+ * The agent's part in a system upgrade. It forwards each request to the updater, publishes the updater's progress to
+ * NATS, and confirms a success with a heartbeat. It also handles reboot requests. The decisions are made in
+ * `system_rules.ts` and `reboot_rules.ts`.
  *
- * Both buckets are bound lazily, because older operators do not create them.
+ * The NATS buckets for requests and statuses are opened on first use, because older control planes do not create them.
  *
  * @module
  */
@@ -55,7 +55,10 @@ import {
 } from "./system_rules.ts";
 import { type Deferral, errorDeferral } from "./updater_client.ts";
 
-/** Maximum number of system upgrade intents that an agent tracks; the operator removes each when its run ends. */
+/**
+ * The maximum number of system upgrade requests that the agent tracks. The control plane removes a request when its
+ * task ends.
+ */
 export const SYSTEM_INTENTS_MAX = 256;
 
 interface SystemUpgradesOptions extends ReconcilerOptions {
@@ -76,7 +79,7 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   readonly #options: SystemUpgradesOptions;
   readonly #runs = new Map<string, Run>();
   #bucket: KvBucket | null = null;
-  /** Whether the last pass left something to publish soon. */
+  /** True while a status update is expected soon. The loop then polls more often. */
   #isFollowing = false;
   /** The run whose status may still read `rebooting`. Null if there is none, and undefined until that is known. */
   #rebootRunId: string | null | undefined;
@@ -107,9 +110,9 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   }
 
   /**
-   * Publishes the outcome of a reboot whose intent has disappeared. A restore can lose an intent, and the operator can
-   * withdraw one just as the device accepts it. The updater has no record of a reboot to mirror, so the status would
-   * read `rebooting` for good.
+   * Publishes the outcome of a reboot whose request has disappeared from NATS. A restore from backup can lose a
+   * request, or the control plane can withdraw it just as the device accepts it. The updater keeps no record of
+   * reboots, so without this method the status would stay `rebooting` forever.
    */
   async #endRebootWithoutIntent(updater: UpdaterState | null): Promise<void> {
     const { bootId, clock } = this.#options;
@@ -148,9 +151,9 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   }
 
   /**
-   * Copies a run's status from the updater's ledger to NATS.
+   * Publishes to NATS the upgrade status that the updater has recorded.
    *
-   * @returns whether nothing more will have to be published for this run soon
+   * @returns false if the caller should call again soon, for example because the upgrade is still running
    */
   async #mirror(status: SystemUpgradeStatus): Promise<boolean> {
     const { clock, deviceId, log } = this.#options;
@@ -170,16 +173,17 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   }
 
   /**
-   * Whether a status still needs a heartbeat to confirm it. Only a READY agent confirms a success. If the upgrade broke
-   * a canary's Podman, the other devices must not start.
+   * Whether a successful upgrade should now be confirmed with a heartbeat. This is false until the agent has fully
+   * started, so that an upgrade that breaks Podman on a canary does not spread to other devices.
    */
   #awaitsHeartbeat(status: SystemUpgradeStatus | null): boolean {
     return status !== null && needsHeartbeat(status) && status.firstHeartbeat === undefined && this.isReady;
   }
 
   /**
-   * Returns the heartbeat that confirms a success, or null if none is needed or acknowledged yet. Triggers a heartbeat
-   * while one is missing.
+   * Returns a heartbeat that NATS acknowledged after the upgrade succeeded, as proof that the device is still
+   * reachable. If there is none yet, it triggers one and returns null. Also returns null if the status needs no such
+   * proof.
    */
   #firstHeartbeat(run: Run, status: SystemUpgradeStatus): FirstHeartbeat | null {
     return this.#awaitsHeartbeat(status) ? this.#heartbeatAfterSuccess(run) : null;
@@ -289,9 +293,9 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   }
 
   /**
-   * Publishes a run's status.
+   * Publishes the status of a system upgrade or a reboot.
    *
-   * @returns false on a write conflict; the next pass tries again
+   * @returns false on a write conflict. The polling loop then tries again
    */
   async #write(status: SystemUpgradeStatus): Promise<boolean> {
     const { runId, phase, reason, error } = status;

@@ -1,5 +1,6 @@
 /**
- * The entries that devices get, and what is read back from them.
+ * Builds and decodes desired-state entries. An entry is the document that tells one device what to run for one
+ * deployment.
  *
  * @module
  */
@@ -50,9 +51,10 @@ export function entryContent(stored: StagedEntry): EntryContent {
 }
 
 /**
- * Decodes a stored entry. Returns undefined if the bytes contain no workload that this version can read.
+ * Decodes one deployment of a device's desired state. Returns undefined if the bytes cannot be decoded.
  *
- * @param share Deduplicates workloads, which may be large. Whole entries cannot be shared if their values differ
+ * @param share Returns a shared copy of the container definitions, to save memory. The rest of the document cannot be
+ *   shared, because secrets and labels differ between devices
  */
 export function readEntryContent(
   bytes: Uint8Array,
@@ -68,8 +70,10 @@ export function readEntryContent(
 }
 
 /**
- * Rebuilds the entry that a report is about, with its values if those are still known. Undefined unless the report is
- * about the present version or a stable one.
+ * Reconstructs a device's desired state for a deployment from what the device reports to be running. Secrets and labels
+ * are included if they can still be identified.
+ *
+ * @returns undefined if the device runs neither the latest version nor an earlier one that proved stable
  */
 export function reportedEntry(
   deployment: StagedDeployment,
@@ -85,14 +89,14 @@ export function reportedEntry(
   if (found?.podmanV0 === undefined) return undefined;
   const revision = report.version === undefined ? found.revision : specRevision;
   const document = workloadEntry(resource, defined({ ...found, podmanV0: found.podmanV0, revision }), generation);
-  // A report can be published again long after the containers changed. So prefer the time in the stored entry, or else
-  // the time by the device's own clock (`spell`), to the time at which the report arrived.
+  // Estimate when the containers changed. The report's arrival time is the last resort, because a device can resend a
+  // report much later. Prefer the time already stored, and then the time that the device itself gives (`spell`).
   const changedAtMs = existing?.changedAtMs ?? Math.min(report.receivedAtMs, report.spell ?? Infinity);
   const entry = { ...document, changedAtMs };
 
   if (report.values === undefined) return entry;
-  // The report has only a digest of the device's secrets and labels. Try to match it with the stored entry first, which
-  // may still list those values even if they have been edited since.
+  // The device reports only a digest of the secrets and labels that it uses. To find out which they are, try those in
+  // its stored desired state first. That copy can still match after someone has edited them.
   const { round, values: named } = existing?.stored ?? {};
   if (valuesDigest(named) === report.values) return defined({ ...entry, values: named, round });
   const { latest, stable: values } = valuesFor(deployment, source, entry.podmanV0, undefined);
@@ -102,9 +106,11 @@ export function reportedEntry(
 }
 
 /**
- * Whether a report may be about the spec's current workload, if it comes from an older agent that names only a
- * generation number. After a restore from backup, a new workload can reuse the number of one that devices already run,
- * so the rollout must also have allowed this device to start.
+ * Whether the device could be running the deployment's latest containers, given the generation number that it reports.
+ * Older agents report only that number.
+ *
+ * The number alone is no proof, because numbers can be reused after a restore from backup. So the rollout must also
+ * have reached this device.
  */
 function mayHavePresent(deployment: StagedDeployment, { device, entry }: WorkloadView, generation: number): boolean {
   const { records: { version: record }, resource, workloadGeneration } = deployment;
@@ -112,8 +118,8 @@ function mayHavePresent(deployment: StagedDeployment, { device, entry }: Workloa
   if (isStableVersion(deployment) || generation === entry?.generation) return true;
   if (record === undefined) return false;
   const { admitted, taken } = listedIn(record);
-  // An online device must be recorded as having started. For an offline device, being admitted to the wave is enough:
-  // it may have the change from before the restore, and must keep counting towards that wave.
+  // An online device counts once it has started the change (`taken`). An offline device counts once its wave has begun
+  // (`admitted`), because it might have installed the change before a restore from backup erased that fact.
   const listed = device.status?.liveness === "Online" ? taken : admitted;
   return listed.has(device.metadata.name) || isPastWaves(record, cohortName(device.status?.arch));
 }

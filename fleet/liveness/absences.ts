@@ -21,8 +21,9 @@ const DAY_MS = 86_400_000;
 /** How many days an absence stays relevant. A shop's weekends are still on record after a three-week closure. */
 const MEMORY_DAYS = 35;
 /**
- * The patterns in which opening hours repeat: daily or weekly. Each habit is judged by its latest few absences. A daily
- * habit must show within a week, or two outages in a month would make a third look usual.
+ * The schedules on which a device can be routinely switched off: daily or weekly. Each is detected from the `latest`
+ * offline periods in the last `withinDays`. The daily one looks back only a week, so that two outages in a month do not
+ * look like a routine.
  */
 const HABITS = [{ periodDays: 1, latest: 3, withinDays: 7 }, { periodDays: 7, latest: 2, withinDays: MEMORY_DAYS }];
 /** The minimum number of similar offline periods that count as a pattern. One alone may be an outage or a holiday. */
@@ -33,11 +34,11 @@ export const USUAL_HOURS_SLACK_MS = 90 * 60_000;
 type Absence = NonNullable<DeviceStatus["absences"]>[number];
 
 /**
- * The time by which a device should be back, if it is off at its *usual hours*. From that time on, the device is silent
- * like any other.
+ * Predicts the time by which a routinely switched-off device, such as one in a shop at night, should be back. After
+ * that time, it counts as unexpectedly offline.
  *
- * The device may stay off as long as in the shortest of its last three absences that began at about this hour, or of
- * its last two at this hour and weekday, whichever is longer.
+ * There are two estimates, and the later one wins. The daily estimate is the earliest return among the last three
+ * absences that began at about this hour. The weekly estimate does the same with the last two on this weekday.
  *
  * @returns undefined if the device is online, or has gone offline at an unusual time
  */
@@ -74,7 +75,8 @@ function longAbsencesOf({ absences = [], earlierAbsences = [] }: DeviceStatus): 
 
 /** The recorded absences of any length that ended after a time, oldest first. */
 export function absencesSince(status: DeviceStatus, sinceMs: number): { fromMs: number; untilMs: number }[] {
-  // If the broker's clock has been set back, an absence can end after `livenessSince`. Such absences are ignored.
+  // No offline period should end after `livenessSince`, the device's latest change of state. One that does was recorded
+  // before the NATS server's clock was set back, and is ignored.
   const latestMs = Date.parse(status.livenessSince);
   if (latestMs <= sinceMs) return [];
   return [...longAbsencesOf(status), ...status.shortAbsences ?? []]
@@ -96,7 +98,9 @@ export function withAbsences(previous: DeviceStatus | undefined, status: DeviceS
   return { ...status, ...defined({ absences, earlierAbsences, shortAbsences }) };
 }
 
-/** The lists of a silent device's absences, with the one that has just ended. An empty list is undefined. */
+/**
+ * Returns the updated lists of offline periods for a device that came back at `until`. Empty lists become undefined.
+ */
 function listsOnReturn(silent: DeviceStatus, until: string) {
   const ended = { from: silent.livenessSince, until };
   const long = longAbsencesOf(silent);
@@ -116,8 +120,8 @@ function listsOnReturn(silent: DeviceStatus, until: string) {
 }
 
 /**
- * Makes room in an overfull list of short absences by joining the oldest two, if they are close together. A device in a
- * reboot loop would otherwise forget that the loop began right after a change, and the change's hold would end.
+ * Shortens an overfull list of offline periods by merging the oldest two, if they are close together. Dropping the
+ * oldest would erase the evidence that a reboot loop began right after a change, and the stopped rollout would resume.
  */
 function joinOldest(short: Absence[]): Absence[] {
   const [first, second, ...later] = short;

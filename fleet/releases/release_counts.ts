@@ -72,7 +72,8 @@ export function targetState(status: TargetFacts): TargetState | undefined {
 }
 
 /**
- * The attempt that explains a failing device's state: an earlier failure that blocks its release, or else the latest.
+ * Returns the upgrade attempt that explains why a device is failing. That is its latest attempt, unless an earlier
+ * failure still blocks the device.
  */
 export function failureOf(
   status: DeviceStatus,
@@ -119,12 +120,18 @@ export type ReleaseCount =
   | "awaitingUpdater"
   | "updaterTooOld"
   | `updater ${string}`
-  /** Bytes downloaded by the targets whose latest attempt was for this release, and for the version in the key. */
+  /**
+   * The bytes that devices downloaded for one version, as in `downloaded 1.4.0`. Only each device's latest upgrade
+   * counts.
+   */
   | `downloaded ${string}`
-  /** Devices for which the release is tied with others. They are not its targets. */
+  /** Devices that this release and another one match equally well. They do not count as targets. */
   | "ties";
 
-/** What a device adds to a release's tally. Undefined if the release neither targets the device nor is tied for it. */
+/**
+ * Returns what one device contributes to a release's counts. A device contributes if it is a target, or if this release
+ * and another match it equally well. Otherwise the result is undefined.
+ */
 export function releaseStanding(device: Device | undefined, release: string): Standing<ReleaseCount> | undefined {
   if (device?.status === undefined) return undefined;
   const { spec, status, status: { desiredReason, liveness, updaterVersion, upgrade } } = device;
@@ -158,9 +165,9 @@ class Tallies<Count extends string = never> {
   }
 
   /**
-   * Moves a device within one tally. Undefined stands for a device that is not in it.
+   * Updates the counts under `key` for one device: subtracts `before`, and adds `after`. Either one is undefined if the
+   * device is not counted at that point.
    *
-   * @param before What was last counted for the device
    * @returns whether a count or a failure has changed
    */
   move(

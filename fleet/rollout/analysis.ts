@@ -1,6 +1,7 @@
 /**
- * Compares the devices that have a change with the *baseline*, which are those that do not. Devices also fail because
- * of power cuts, carriers and closing time, and people switch off a guard that raises false alarms.
+ * Decides whether a change is harming devices, by comparing the devices that have it with those that do not (the
+ * *baseline*). Devices also go offline because of power cuts, network outages or shops closing. Without the comparison,
+ * those would stop rollouts, and users would turn the protection off.
  *
  * @module
  */
@@ -22,11 +23,11 @@ import { holdRule, type Problem } from "./holds.ts";
 import type { Member } from "./sample.ts";
 import { fellSilent, hasFailedByChange, isOffAsUsual, isOnProbation, type Silence, type Target } from "./target.ts";
 
-/** The change is to blame if the share of its devices in trouble is more than this many times that of the baseline. */
+/** A change is blamed if devices with it fail more than this many times as often as devices without it. */
 const UNLIKE_FACTOR = 2;
 /**
- * The maximum age of the install attempts that the analysis considers, in ms. It applies if the rollout has succeeded,
- * or if its record does not say from when attempts count.
+ * How far back the analysis looks at installs, in ms. The limit applies to rollouts that have succeeded, and to those
+ * without a recorded start time.
  */
 export const LOOK_BACK_MS = 86_400_000;
 
@@ -40,13 +41,16 @@ export interface Analysis {
   readonly doubtedAt?: string | undefined;
   readonly crashes?: Crashes | undefined;
   readonly outageAt?: string | undefined;
-  /** Whether devices crash with and without the change alike. */
+  /** True if devices without the change crash too, which points to a general outage rather than a bad change. */
   readonly isOutage: boolean;
 }
 
 type Verdict = Pick<Analysis, "doubtedAt" | "dying" | "problem">;
 
-/** The devices that one step compares. Devices on hold are in neither list. */
+/**
+ * The two sets of devices to compare: those with the change, and those without it (`baseline`). A device whose updates
+ * are suspended is in neither set.
+ */
 interface Comparison {
   readonly changed: readonly Member[];
   readonly baseline: readonly Target[];
@@ -57,7 +61,10 @@ interface Comparison {
   readonly baselineCrashes: Share & { readonly sinceMs: number };
 }
 
-/** The time from which attempts count for the analysis. During a hold, attempts do not expire, however old they get. */
+/**
+ * Returns the cutoff time for the analysis: installs before this time are ignored. After a rollout has succeeded,
+ * installs also expire with age, unless a problem has stopped the rollout.
+ */
 export function judgedSinceMs({ content, hold, phase, proceededAt }: RolloutRecord, nowMs: number): number {
   const oldestMs = phase === "Succeeded" && hold === undefined ? nowMs - LOOK_BACK_MS : 0;
   return Math.max(oldestMs, ...[content?.since, proceededAt].map((at) => at === undefined ? 0 : Date.parse(at)));
@@ -68,8 +75,8 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const comparison = compare(record, facts);
   const { baselineCrashes, changed } = comparison;
   if (record.phase === "Succeeded") {
-    // Once the rollout has succeeded, stopping it protects only newly added devices. Those are often switched off for
-    // shipping right after they are set up, so a silent device counts only if it was still installing the change.
+    // After a rollout has succeeded, only new devices still need protection. New devices are often switched off for
+    // shipping right after setup, so going offline is suspicious only in the middle of the install.
     const lost = silentAmong(changed, record, facts).filter(([, { stage }]) => stage === "underWay");
     const { doubtedAt, problem } = judgeSilence(lost, comparison, record, facts) ?? {};
     return { problem: problem ?? brakeProblem(changed, record, facts), doubtedAt, isOutage: false };
@@ -120,7 +127,7 @@ function compare(record: RolloutRecord, { nowMs, targets }: RolloutFacts): Compa
 /**
  * Returns a `DevicesRestarting` verdict if the change is to blame for the crashes in some group of devices.
  *
- * @param sample The changed devices whose crashes are all remembered
+ * @param sample The subset of the updated devices for which the rollout keeps track of every crash
  */
 function judgeCrashes(
   crashed: readonly Member[],
@@ -142,8 +149,10 @@ function judgeCrashes(
 }
 
 /**
- * The devices that fell silent soon after they took the change, outside their usual hours. During a hold for silence,
- * the devices on probation count too. Otherwise a power cycle would let the change spread until they fell silent again.
+ * Returns the devices that went offline unexpectedly soon after they installed the change.
+ *
+ * If offline devices have already stopped the rollout, the result includes those that only just came back. Otherwise a
+ * power cycle would resume the rollout, and the change would spread until they failed again.
  */
 function silentAmong(changed: readonly Member[], { hold }: RolloutRecord, { nowMs }: RolloutFacts): Member[] {
   const isHeld = hold?.reason === "DevicesSilent";
@@ -162,8 +171,8 @@ function judgeSilence(
   const { change: { title }, nowMs, overdueMs } = facts;
   const counted = new Set(silent);
   const expected = changed.filter((member) => counted.has(member) || !isOffAsUsual(member[1], nowMs));
-  // In the `Observing` phase, too few devices lack the change to show how many would go offline anyway. So the change
-  // is blamed only if most devices are silent, rather than a tenth.
+  // Normally the change is suspected when a tenth of its devices go offline. In the `Observing` phase it takes a
+  // majority, because too few unchanged devices remain to show how many would go offline anyway.
   const limit = record.phase === "Observing" ? areMost : areMany;
   for (const group of blamedGroups(expected, silent, facts, limit)) {
     // Compare only with devices that went silent at about the same time as this group. Otherwise shops that close later
@@ -187,8 +196,8 @@ function judgeSilence(
 }
 
 /**
- * Returns a `BrakeApplied` problem if too many finished attempts failed because of the change. Canaries are left out
- * until they have passed, because a failed canary has its own hold reason.
+ * Returns a `BrakeApplied` problem, which stops the rollout, if the change has made too many installs fail. Canaries
+ * that are still on trial are not counted, because a separate rule handles their failures.
  */
 function brakeProblem(
   changed: readonly Member[],
@@ -208,14 +217,17 @@ function brakeProblem(
 }
 
 /**
- * Returns the number of silent or crashing devices if they are too few for a hold, but are most of the changed devices.
- * Such a change has not succeeded.
+ * Detects a bad change in a very small rollout, where too few devices fail to trigger the automatic stop. Returns
+ * `dying`, the number of offline or crashing devices, if they are the majority in such a rollout.
  */
 function fewDying(dying: number, changed: number): number | undefined {
   return dying < BRAKE_FAILURES_MIN && 2 * dying > changed ? dying : undefined;
 }
 
-/** Counts the devices that were online at `fromMs` and are expected online now, and how many fell silent by `toMs`. */
+/**
+ * Measures how many devices went offline in a period. `size` counts the devices that were online at `fromMs`, and `hit`
+ * those of them that were offline by `toMs`. Devices that are routinely switched off at this hour are skipped.
+ */
 function silenceAmong(devices: Iterable<Silence>, fromMs: number, toMs: number, nowMs: number): Share {
   const share = { size: 0, hit: 0 };
   for (const device of devices) {
@@ -252,7 +264,10 @@ function countText({ cohort, hit, members, trait }: Group, devices = "devices"):
   return [`${hit.length} of ${members.length}`, cohort, devices, trait && `with ${trait}`].filter(Boolean).join(" ");
 }
 
-/** Explains why a hold for silence counts devices that are online. Empty if it counts none. */
+/**
+ * Returns a note for the message about offline devices. It says how many have come back but are not trusted yet, and is
+ * empty if none has.
+ */
 function probationText({ hit }: Group): string {
   const back = hit.filter(([, { isOnline }]) => isOnline).length;
   return back === 0 ? "" : `; ${back} came back, but must stay online for twice as long as before`;

@@ -34,9 +34,9 @@ export interface OverdueWork {
 }
 
 export class DeploymentTally extends Tally {
-  /** Devices that have had the deployment for long and are not ready, although nothing else is wrong with them. */
+  /** The devices that received the deployment long ago and are still not ready, but report no error. */
   readonly stuck: string[] = [];
-  /** The online devices that are not healthy, as failures, whichever workload they have. */
+  /** Counts the online devices on which the deployment is unhealthy, whichever version of it they run. */
   readonly unhealthy = new Tally();
 }
 
@@ -68,11 +68,14 @@ export class FleetView {
    */
   harmfulRollouts: readonly { readonly kind: StagedKind; readonly record: RolloutHistoryRecord }[] = [];
 
-  /** What a sample of the silent and crashing devices installed shortly before, by device. */
+  /**
+   * What each offline or crashing device installed shortly before its trouble began. Covers only a sample of those
+   * devices.
+   */
   recentChanges: ReadonlyMap<string, readonly RecentChange[]> = new Map();
   /**
-   * Like `recentChanges`, but separately for each rollout that is held or suspected of harm, keyed by a name such as
-   * `deployment/web`. For an online device, "recent" means shortly before that rollout was held.
+   * For each stopped or suspect rollout, what the troubled devices installed shortly before their trouble. The keys
+   * look like `deployment/web`. For a device that is still online, the period ends when the rollout stopped.
    */
   changesBeforeRolloutHolds: ReadonlyMap<string, FleetView["recentChanges"]> = new Map();
 
@@ -83,7 +86,7 @@ export class FleetView {
   readonly releaseCounts = new ReleaseCounts();
   /** What the silent devices have in common. */
   readonly silence = new Tally();
-  /** The devices that are down, as failures with the reason from their status. */
+  /** Counts the devices that are down. Each is recorded as a failure, with the reason that its status gives. */
   readonly down = new Tally();
   readonly #devices = new Map<string, Device>();
   readonly #affected = new Map<DeviceProblemCode, AffectedDevices>();
@@ -92,7 +95,10 @@ export class FleetView {
   readonly #behind = new Map<number, Set<string>>();
   /** Online devices, by when their credentials expire. */
   readonly #expiring = new Map<number, Set<string>>();
-  /** Silent devices, by the time from which they count as silent. */
+  /**
+   * The names of devices that have stopped sending heartbeats, keyed by the time at which each starts to be reported as
+   * silent.
+   */
   readonly #silent = new Map<number, Set<string>>();
 
   get devices(): ReadonlyMap<string, Device> {
@@ -128,9 +134,7 @@ export class FleetView {
     return this.#expiring.get(this.counts.credentialsExpireAtMs ?? NaN)?.values().next().value;
   }
 
-  /**
-   * The devices whose silence counts from a time in this period, latest first. The caller takes as many as it needs.
-   */
+  /** Lazily yields the devices that became silent between the two times, latest first. */
   *silentBetween(fromMs: number, toMs: number): Generator<Device> {
     const times = this.#silent.keys().filter((atMs) => atMs >= fromMs && atMs <= toMs).toArray();
     yield* this.#listedAt(this.#silent, times.sort((a, b) => b - a));

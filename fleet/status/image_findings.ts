@@ -33,8 +33,8 @@ function canMove(image: string): boolean {
 /** Whether any image finding is possible. If not, the caller can skip reading every device's deployment statuses. */
 export function mayHaveImageFindings(deployments: Iterable<FleetDeployment>): boolean {
   const all = [...deployments];
-  // A registry's pull limit normally shows as failed devices. But a device whose download fails ahead of its change
-  // window still counts as pending, so pending devices matter too if there is a window.
+  // A registry's rate limit normally makes devices fail. But if a deployment has a maintenance window, devices pull
+  // ahead of it, and a refused pull leaves them pending. So pending devices can also indicate a rate limit.
   if (all.some(({ status }) => status?.failed || (status?.window && status.pending))) return true;
   const tagged = all.filter(({ spec }) => spec.podmanV0.containers.some(({ image }) => canMove(image)));
   return tagged.reduce((sum, { status }) => sum + (status?.targets ?? 0), 0) > 1;

@@ -27,9 +27,15 @@ import type { MissReason, RunTally } from "./run_tally.ts";
  * With that many, the upgrade itself is the likely cause.
  */
 export const REBOOTS_OVERDUE_URGENT_MIN = 5;
-/** How long a failed run or a skipped tick is reported, in ms: from Friday night until Monday. */
+/**
+ * How long a failed or skipped run stays in the status report, in ms. A failure on Friday night is still shown on
+ * Monday.
+ */
 const RUN_FAILED_SHOWN_MS = 3 * 24 * 3_600_000;
-/** How long a schedule's tick may stay unhandled, in ms: longer than a restart of the operator. */
+/**
+ * How overdue a scheduled run must be before it is reported as late, in ms. This leaves time for the control plane to
+ * restart.
+ */
 export const SCHEDULE_LATE_AFTER_MS = 15 * 60_000;
 
 export function taskFindings(view: FleetView, nowMs: number): Finding[] {
@@ -56,8 +62,8 @@ function oldOperatorFinding(resource: TaskRun | TaskSchedule): Finding {
 }
 
 /**
- * Active runs, and those that recently failed or left devices out, unless a later one of the same kind for the same
- * devices has succeeded.
+ * Returns the task runs to show in the status report: active runs, and recent runs that failed or skipped devices. A
+ * run is hidden once a later run has done the same job on the same devices.
  */
 export function reportedRuns(view: { readonly runs: ReadonlyMap<string, TaskRun> }, nowMs: number): TaskRun[] {
   const placement = ({ spec }: TaskRun) => [spec.allowedGroups, spec.targetSelector, workloadOf(spec).specMember];
@@ -210,7 +216,10 @@ function missedLines(tally: RunTally | undefined): string[] {
   );
 }
 
-/** The skipped tick to report: a recent one that no suspension explains, unless a run has started since. */
+/**
+ * Returns the schedule's last skipped run, if it is worth reporting. It is not if it is old, if the schedule was
+ * suspended, or if a later run has started.
+ */
 export function reportedSkip(
   { lastRun, lastSkipped }: TaskScheduleStatus,
   nowMs: number,

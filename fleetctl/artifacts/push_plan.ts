@@ -53,7 +53,10 @@ interface PushAgent {
   readonly file: PushFile;
 }
 
-/** A block index, and the manifest that attaches it to an agent's manifest. */
+/**
+ * An attachment to an agent binary in the registry. `blob` indexes the binary's blocks for delta downloads, and
+ * `manifest` links that index to the binary's own manifest.
+ */
 export interface PushReferrer {
   readonly subjectDigest: string;
   readonly manifest: PushDocument;

@@ -62,7 +62,7 @@ function fileOwner({ field, hasReadOnlyRoot, user }: Mount, shown: string): Owne
 }
 
 /**
- * The owner of the volume that stands for a folder of the project.
+ * Chooses the user and group that own a volume. The volume replaces a project folder that the Compose file mounts.
  *
  * @param mounts The mounts of all services
  */

@@ -72,10 +72,10 @@ export function affectsStatus(device: Device | null, before: CachedDocument | nu
 }
 
 /**
- * Returns the new device info, with the time of the previous info if only the inventory has changed.
+ * Returns `after`, a device's new description of itself. If only its inventory (such as its IP address) has changed,
+ * the result keeps the timestamp of `before`.
  *
- * Rollouts treat the time of an info as the start of the agent. A device that has run a change for a long time must not
- * seem to have just started the change because it got a new address.
+ * Rollouts read that timestamp as the time at which the agent started. A new IP address must not look like a restart.
  */
 export function carryOverInfoTime(before: InfoReport, after: InfoReport): InfoReport {
   const { inventory, receivedAtMs } = before;

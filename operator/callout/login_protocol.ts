@@ -1,5 +1,6 @@
 /**
- * The server's authorization requests and the callout's answers: NATS JWTs, sealed for the other side.
+ * The messages of NATS auth callout, in which the NATS server asks our service whether a client is allowed to log in.
+ * Each request and answer is a JWT, encrypted for its recipient.
  *
  * @module
  */
@@ -103,7 +104,10 @@ function userRights({ publish, subscribe }: SubjectPermissions): object {
   return { type: "user", version: 2, pub: publish, sub: subscribe, subs: -1, data: -1, payload: -1 };
 }
 
-/** A login ends up to this share of its token's remaining life early, so that a fleet is not logged out at once. */
+/**
+ * Each login expires early by a random amount, so that devices are not all logged out at once. This is the largest
+ * amount, as a fraction of the token's remaining lifetime.
+ */
 const EARLY_EXPIRY_SHARE = 0.1;
 
 function userClaims({ deviceId, expiresS }: Admission, nowS: number, random: number): object {

@@ -1,12 +1,13 @@
 /**
- * Writes the desired state of one device.
+ * Writes one device's desired state to NATS: an *entry* for each deployment, and a *generation* document that declares
+ * the list of entries complete.
  *
- * Every write is a compare-and-set on what the plan saw, made only after the device, its groups, the deployments and
- * their rollouts were re-read and found unchanged, so any number of operators can run. Entries go first and the
- * generation that counts them last: a device that sees an interrupted update removes nothing. Secrets are written
- * before the entries that name them, and deleted after those entries.
+ * Several operator processes can do this at once. Each checks that its inputs are unchanged, and then writes by
+ * compare-and-set.
  *
- * Entries are added before others are deleted, so a device never keeps too little.
+ * The order of the writes makes an interruption safe. New entries are written before old ones are deleted. The
+ * generation follows the entries, and the device removes nothing until it arrives. A secret is written before the
+ * entries that use it, and deleted after them.
  *
  * @module
  */
@@ -63,7 +64,7 @@ type Context = OperatorContext & { readonly secrets: Secrets };
 
 const GENERATION_SCHEMA = 1;
 
-/** Unwinds a reconcile that another writer has overtaken. Never leaves this file. */
+/** Thrown to abandon a reconcile when another process has changed the data first. It is always caught in this file. */
 const LOST_RACE = Symbol("lost race");
 
 /** Reconciles desired state, by device id. */
@@ -89,7 +90,7 @@ export class DesiredStateReconciler {
     this.#check = new PlanCheck(context, cache);
   }
 
-  /** Drops the recent read of a deployment that has changed. */
+  /** Drops the cached copy of a deployment that has changed, so that the next check reads it from the store. */
   forget(name: string): void {
     this.#check.forget(name);
   }
@@ -116,7 +117,8 @@ export class DesiredStateReconciler {
     this.#warn(id, plan);
     const basis = this.#check.basisOf({ id, device, groups: subject?.groups ?? null }, plan);
     const writes = plan.puts.length + plan.deletes.length;
-    // Entries that find no space delay neither the device's other entries nor its removals.
+    // Collects the deployments that cannot be written because the NATS bucket is full. The device's other writes and
+    // removals go ahead without them.
     const unfit = new Map<KnownDeployment, BucketFullError>();
     try {
       if (!await this.#rolloutsMatchBucket(reliance)) throw LOST_RACE;
@@ -137,10 +139,10 @@ export class DesiredStateReconciler {
   }
 
   /**
-   * The input of placement: null for a deleted device, undefined while nothing may be decided.
+   * Returns the groups and labels that decide which deployments a device gets, or null if the device was deleted.
    *
-   * A resource that is missing without a deletion may have been lost with the store. One that was deleted while its
-   * device is alive will be recreated, without groups.
+   * Returns undefined, meaning "change nothing", in two cases. If the Device resource vanished without a deletion, the
+   * store might have lost it. If it was deleted while the device still reports, it will be recreated without groups.
    */
   #placementSubject(id: string, device: Device | null, names: readonly string[]): PlacementSubject | null | undefined {
     const { fleet, groups } = this.#context;
@@ -155,9 +157,10 @@ export class DesiredStateReconciler {
   }
 
   /**
-   * Checks the plan against the store, and then writes and deletes its entries. Those without space go into `unfit`.
+   * Writes and deletes the deployments in a device's desired state, after checking that the plan is still up to date.
    *
-   * @returns false in observe mode, which stores no entries for a generation to count
+   * @param unfit Receives the deployments that were not written because the NATS bucket is full
+   * @returns false in a dry run (observe mode), which stores nothing
    */
   async #writeEntries(
     basis: PlanBasis,
@@ -184,7 +187,8 @@ export class DesiredStateReconciler {
       };
       const isEssential = () => isEssentialEntry(this.#cache, id, entry, this.#staging.staged(resource).stable);
       const written = await this.#room.write(desired.name, write, isEssential).catch((error) => {
-        // Without this entry, the next generation would remove containers that the device runs.
+        // If the bucket is full, skip this deployment. But fail if skipping would leave a running deployment out of the
+        // desired state, because the device would then remove its containers.
         if (!(error instanceof BucketFullError) || (revision === null && isEssential())) throw error;
         unfit.set(deployment, error);
       });
@@ -212,8 +216,8 @@ export class DesiredStateReconciler {
   }
 
   /**
-   * Whether the cached secrets and registry logins that the plan changes match their bucket. A lagging watch must not
-   * take a device back to a previous value.
+   * Checks that the secrets and registry logins about to be sent to a device are still the latest in NATS. They come
+   * from a cache, and a stale cache would take the device back to an old value.
    */
   async #secretsMatchBucket(device: Recipient, { puts }: DesiredPlan): Promise<boolean> {
     const refs = puts.flatMap(({ deployment, entry: { logins, podmanV0, values } }) => {
@@ -229,9 +233,9 @@ export class DesiredStateReconciler {
   }
 
   /**
-   * Restores lost values, and deletes those that the device does not need any more.
+   * Delivers the secrets that the device is missing, and deletes those that it no longer needs.
    *
-   * @param hasChanged Whether this reconcile has written entries, which shows that its cache is current
+   * @param hasChanged True if the caller has just written the device's desired state, which proves the cache is current
    */
   async #syncSecrets(id: string, subject: PlacementSubject | null, hasChanged: boolean): Promise<void> {
     const { bucket, fleet, secrets } = this.#context;
@@ -244,7 +248,7 @@ export class DesiredStateReconciler {
     // the entry that uses it was stored.
     await secrets.deliver(recipient, documents, hasChanged ? [] : documents);
     const unneeded = secrets.unneeded(recipient, documents, this.#cache.workloadsFor(subject));
-    // An entry that is lost or unreadable may name any of the values that seem unneeded.
+    // Delete no secrets if part of the device's desired state is lost or unreadable, because that part might use them.
     const isAnyUnknown = documents.length < entries.size || (generation === null && this.#cache.reports(id).size > 0);
     if (unneeded.size === 0 || isAnyUnknown) return;
     if (!hasChanged && !await deviceMatchesStore(this.#context, id, device, subject?.groups ?? null)) throw LOST_RACE;
@@ -258,8 +262,8 @@ export class DesiredStateReconciler {
   }
 
   /**
-   * Whether the rollout records that the plan relies on match their bucket. A lagging watch must neither start a change
-   * whose rollout is held, nor undo a change on a device whose wave has just begun.
+   * Checks that the cached state of these rollouts still matches NATS. A stale cache could send a device a change whose
+   * rollout has stopped, or take a change away from a device whose wave has just begun.
    */
   async #rolloutsMatchBucket(reliance: ReadonlyMap<KnownDeployment, Reliance>): Promise<boolean> {
     const planned = Array.from(reliance, ([{ name }, [part, turn]]) => {
@@ -314,14 +318,17 @@ export class DesiredStateReconciler {
       log.state(`uncounted ${id}`, "a device runs unknown deployments, so it will remove nothing", fields, "warn");
     }
     if (first !== "due") return false;
-    // A device that runs deployments once had groups. If it now has neither groups nor desired state, both were lost,
-    // and writing a generation would make it remove its containers.
+    // A device needs groups to get deployments. If it runs some but has neither groups nor a desired state, that data
+    // was lost. Declaring the empty desired state complete would make the device remove its containers.
     const isLost = device !== null && cached.entries.size === 0 && awaitsGroups(groups, fleet, device);
     if (isLost) fleet.lost.set(id, true);
     return !isLost;
   }
 
-  /** Cleans up after a deleted device. Its generation stays, so that it runs nothing if it comes back. */
+  /**
+   * Deletes the deployment statuses of a deleted device. Its empty desired state is kept, so that the device runs
+   * nothing if it comes back.
+   */
   async #deleteReports(id: string): Promise<void> {
     for (const [uid, { revision }] of [...this.#cache.reports(id)]) {
       await this.#delete(BUCKETS.deploymentStatus, deploymentStatusKey(id, uid), revision, () => {
@@ -331,9 +338,9 @@ export class DesiredStateReconciler {
   }
 
   /**
-   * Deletes a key by compare-and-set, and drops it from the cache.
+   * Deletes a key if it still has this revision, and drops it from the cache.
    *
-   * @returns false in observe mode.
+   * @returns false in a dry run (observe mode), which deletes nothing
    * @throws {@link LOST_RACE} on a conflict
    */
   async #delete(name: BucketName, key: string, revision: number, uncache: () => void): Promise<boolean> {
@@ -372,7 +379,7 @@ export class DesiredStateReconciler {
 }
 
 /**
- * Returns true if a write was stored, and false if observe mode only printed it.
+ * Returns true if a write was stored, and false if a dry run (observe mode) only printed it.
  *
  * @throws {@link LOST_RACE} on a conflict
  */

@@ -1,6 +1,6 @@
 /**
- * Rolls deployments out: advances the records of each one's workload and values, keeps its stable versions, and decides
- * each device's entry by them.
+ * Rolls deployments out in waves. It advances each rollout, remembers the versions that proved stable, and decides
+ * which version each device gets. Edits of secrets and labels get a rollout of their own.
  *
  * @module
  */
@@ -68,9 +68,9 @@ export class Staging {
   readonly #context: StagingContext;
   readonly #cache: DeploymentCache;
   readonly #downloads = new Downloads((id) => this.#context.enqueueDevice(id));
-  /** The deployments whose documents have been migrated and loaded, by name. */
+  /** The names of the deployments whose rollout state has been converted from any older format and loaded. */
   readonly #loaded = new Set<string>();
-  /** The deployments whose rollout of values was on hold at their last step, by name. */
+  /** The names of the deployments whose rollout of edited secrets or labels was stopped when it was last checked. */
   readonly #withValuesRolloutHold = new Set<string>();
   #resumedAtMs: number | undefined;
 
@@ -119,7 +119,7 @@ export class Staging {
     };
   }
 
-  /** Decides the entry of a device on which the deployment is placed. */
+  /** Decides which version of the deployment, if any, to write to a targeted device's desired state now. */
   assign({ name, resource }: KnownDeployment, device: Device, groups: readonly string[]): WindowAssignment {
     if (!this.#loaded.has(name) || this.rollouts.version.stableOf(resource) === undefined) return {};
     const deployment = this.staged(resource);
@@ -153,8 +153,8 @@ export class Staging {
   }
 
   /**
-   * Enqueues the waiting devices when the hold on a rollout of values ends. New devices wait during that hold, but they
-   * are not targets of the rollout, so its steps do not enqueue them.
+   * Queues the waiting devices when a stopped rollout of secrets or labels resumes. New devices have to wait while it
+   * is stopped. They are not part of that rollout, so it would not queue them itself.
    */
   #followValuesRolloutHold(resource: FleetDeployment, standings: ReadonlyMap<string, DeploymentStanding>): void {
     const { name } = resource.metadata;
@@ -163,7 +163,10 @@ export class Staging {
     for (const [id, { isWaiting }] of standings) if (isWaiting) this.#context.enqueueDevice(id, "low");
   }
 
-  /** Whether the rollout records of both the workload and the values reflect this spec. */
+  /**
+   * Whether the deployment's rollouts have caught up with its spec. There can be two rollouts: one for its containers,
+   * and one for edited secrets and labels.
+   */
   isCurrent(resource: FleetDeployment): boolean {
     const { values, version } = this.rollouts;
     return version.isCurrent(resource) && (values.of(resource) === undefined || values.isCurrent(resource));
@@ -185,7 +188,11 @@ export class Staging {
     return round && valuesChange(deployment, round);
   }
 
-  /** Begins a round of values if an edit or a retry needs one. @returns false if this operator lags behind */
+  /**
+   * Starts a rollout of edited secrets or labels, if there is a new edit or a user has asked for a retry.
+   *
+   * @returns false if this process's cache turned out to be stale
+   */
   async #stageEdits(resource: FleetDeployment): Promise<boolean> {
     const { enqueueDevice, fleet, onRound, secrets, store, time } = this.#context;
     const { name } = resource.metadata;
@@ -279,7 +286,8 @@ export class Staging {
     const groups = await (await this.#context.groups.read([id])).groupsOf(device);
     if (!isPlacedOn(resource, device, groups)) return undefined;
     const { uid } = deploymentChange(resource);
-    // Read the heartbeat before the report, so that a container crash before that heartbeat cannot be missed.
+    // Read the heartbeat first, and the deployment status second. In the other order, a container could crash between
+    // the reads, and the newer heartbeat would make the outdated healthy status look current.
     const heartbeat = await getHeartbeat(await bucket(BUCKETS.deviceHeartbeat), deviceKey(id));
     const report = await (await bucket(BUCKETS.deploymentStatus)).get(deploymentStatusKey(id, uid));
     const info = await (await bucket(BUCKETS.deviceInfo)).get(deviceKey(id));

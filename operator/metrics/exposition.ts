@@ -13,7 +13,7 @@ type Name = keyof typeof METRICS;
 type Texts<Labels> = { readonly [Index in keyof Labels]: string };
 /** The value of a sample. If it is undefined, the sample is left out. */
 type Value = number | boolean | undefined;
-/** A text for each of a metric's labels, in the catalog's order, and the value. */
+/** One data point of a metric: its label values, in the order that `catalog.ts` declares, and its measured value. */
 export type Sample<Labels extends readonly string[]> = readonly [labels: Texts<Labels>, value: Value];
 type Samples<Labels extends readonly string[]> = Labels extends readonly [] ? Value : readonly Sample<Labels>[];
 type SamplesOf<N extends Name> = Samples<(typeof METRICS)[N]["labels"]>;

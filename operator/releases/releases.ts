@@ -36,7 +36,10 @@ import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 import type { Priority } from "../runtime/work_queue.ts";
 import { countAwaited, nextReleaseStatus } from "./release_status.ts";
 
-/** What releases need from the device controller. A view is undefined if the device has no resource. */
+/**
+ * The part of the device controller that the release controller uses. `view` and `readView` return undefined if the
+ * Device resource does not exist.
+ */
 export interface DeviceAccess {
   readonly heartbeatIntervalMs: number;
   /** Whether the groups of every device have been looked up, so that a release's targets are known. */
@@ -112,9 +115,9 @@ export class Releases {
   }
 
   /**
-   * Enqueues the releases that a change of a device may affect.
+   * Called when a device changes. Queues every release that tracks the device for reconciliation.
    *
-   * @param selected The release that may now be selected for the device
+   * @param selected One more release to queue, because the device might now be its target
    */
   onDevice(id: string, selected?: string): void {
     for (const name of [...this.#standings.namesOf(id), ...selected === undefined ? [] : [selected]]) {
@@ -124,8 +127,8 @@ export class Releases {
   }
 
   /**
-   * Checks the spec and the rollout that a plan has just used, so that a lagging watch starts no attempt of a release
-   * that is paused, held or deleted. See `SharedDocuments.matchesBucket`.
+   * Checks that the cached release and its rollout are still up to date. A stale cache could otherwise start an upgrade
+   * for a release that has been paused, stopped or deleted. See `SharedDocuments.matchesBucket`.
    */
   async matchesStore(release: AgentRelease, isStrict: boolean): Promise<boolean> {
     const { name } = release.metadata;
@@ -168,8 +171,8 @@ export class Releases {
   #targets(release: AgentRelease, polled: Iterable<string>): Promise<Targets> {
     const { generation, name, uid } = release.metadata;
     const digests = this.rollouts.stableOf(release)?.map(({ digest }) => digest) ?? [];
-    // Any change of `basis` recomputes the state of every device. Leave out the release's current version, because no
-    // device's state changes when that version becomes stable.
+    // `earlier` is part of the cache key `basis` below, and a new key recomputes every device's state. The current
+    // version is left out, so that it does not cause a needless recomputation when it becomes stable.
     const earlier = digests.filter((digest) => digest !== releaseVersion(release.spec, generation).digest);
     return this.#standings.refresh(name, {
       basis: [uid, generation, earlier].join(),
@@ -189,8 +192,8 @@ export class Releases {
     const { fleet, statusWriteIntervalMs, time } = this.#context;
     const release = fleet.release(name);
     const rollout = release && this.rollouts.of(release);
-    // Write no status until this spec has a rollout. Clients would take a status without one for that of an older
-    // version of the operator, which releases without canaries.
+    // Wait until the rollout of this spec exists before writing a status. If a status has no rollout, clients assume
+    // that an old version of the control plane wrote it, and that the release has no canaries.
     if (release === undefined || rollout === undefined || !this.rollouts.isCurrent(release)) return null;
     const waitMs = this.#status.throttle.waitMs(release.metadata.uid);
     if (waitMs > 0) return waitMs;
@@ -230,8 +233,8 @@ export class Releases {
     const hadEnded = status?.conditions?.some(({ type, status }) =>
       type === "Stalled" || (status === "False" && (type === "Progressing" || type === "Reconciling"))
     );
-    // Skip the scan below if the status has settled for this spec and the number of targets has not grown. Otherwise,
-    // while devices move to another release, every status write would scan the fleet.
+    // The scan below visits every target, so skip it if the stored status already shows that this spec's upgrades are
+    // over and no targets were added. Otherwise each status write would scan while devices move to another release.
     const isRecounted = status?.observedGeneration === generation && status.targets >= targets;
     if (isRecounted && (hadEnded || conditionOf(release, "Progressing")?.reason === "Soaking")) return false;
     // Just after the operator starts, it does not know all of the release's targets yet.

@@ -29,10 +29,12 @@ import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 /** Interval between checks of whether a denied bucket has become available, in ms. They cost no request. */
 const AVAILABILITY_POLL_MS = 5_000;
 
-/** Is told about changes after which devices' desired state must be planned again. */
+/**
+ * Callbacks for changes to secrets. After such a change, the desired state of the affected devices must be recomputed.
+ */
 interface SecretListener {
   onRecord(secret: SecretRef): void;
-  /** Another operator has written or deleted one of the device's values, or it was lost. */
+  /** Called when a device's copy of a secret is lost, or is written or deleted by another operator process. */
   onDelivery(deviceId: string): void;
 }
 
@@ -64,7 +66,7 @@ export class Secrets {
   }
 
   /**
-   * Checks these records against the bucket, because the watch may lag.
+   * Whether the cached copies of these secrets are still the latest in the NATS bucket.
    *
    * @param isStrict Whether to read each record afresh, instead of reusing a read from the last second
    */
@@ -77,11 +79,11 @@ export class Secrets {
   }
 
   /**
-   * Copies the secrets that these desired-state entries use to the device. A secret that was deleted or lost is
-   * skipped, because the device may still have it. A revoked device gets no secrets.
+   * Gives the device a copy of each secret that the deployments in `entries` use. A secret that no longer exists is
+   * skipped, because the device might still have it. A revoked device gets no secrets.
    *
-   * @param stored The entries that the device already has. Secrets that these do not use are written even if the cache
-   *   lists them as delivered, because another operator may have just deleted them
+   * @param stored The deployments that the device already has. Only for their secrets is the cached "already delivered"
+   *   trusted. Another operator process might just have deleted any other secret as unused
    */
   async deliver(device: Recipient, entries: readonly DesiredDeployment[], stored = entries): Promise<void> {
     const { id } = device;
@@ -101,11 +103,10 @@ export class Secrets {
   }
 
   /**
-   * Returns the versions of secrets that were delivered to the device, and that its desired-state entries no longer
-   * entitle it to. A version that the device may need next is not returned, because another operator may have delivered
-   * it for an entry that it is about to write.
+   * Returns the secret versions that were delivered to the device and can now be deleted. Versions that it might need
+   * next are kept, because another operator process could be about to send a deployment that uses them.
    *
-   * @param coming The workloads of the deployments that are placed on the device, which its entries may not have yet
+   * @param coming The latest containers of the deployments that target the device, even if it has not received them yet
    */
   unneeded(device: Recipient, entries: readonly DesiredDeployment[], coming: readonly PodmanV0[]): ReadonlySet<string> {
     const needed = this.#neededVersions(device, entries);
@@ -132,16 +133,16 @@ export class Secrets {
   }
 
   /**
-   * The versions of secrets that these entries name and that the device may have. An entry changes only in the device's
-   * wave, but a device that leaves a group loses access to the group's values at once.
+   * Returns the secret versions that these deployments use, except those that the device has no right to read. A device
+   * that leaves a group thus loses the group's secrets at once, without waiting for a rollout.
    */
   #neededVersions(device: Recipient, entries: readonly DesiredDeployment[]): Set<string> {
     return new Set(entries.flatMap(versionsOf).filter((version) => !this.catalog.isForeign(version, device)));
   }
 
   /**
-   * Whether a device is revoked. A revoked device may still be connected, and its Device not be retired yet. This asks
-   * the bucket, because an administrator rotates secrets right after a revocation, and a watch may lag.
+   * Whether the device's login has been revoked. Such a device can still be connected and look active. This reads NATS
+   * directly: administrators rotate secrets right after a revocation, and a stale cache would leak the new ones.
    */
   async #isRevoked(id: string): Promise<boolean> {
     const { bucket, unavailable } = this.#context;
@@ -160,8 +161,8 @@ export class Secrets {
   }
 
   /**
-   * The informer's source for a bucket of secrets. The source is empty while the buckets are unavailable, so that
-   * nothing else waits for them.
+   * Returns a stream of the changes in a NATS bucket of secrets. While NATS denies access to the secrets, the stream
+   * reports an empty bucket, so that the rest of the operator need not wait.
    */
   #source(name: BucketName): Source<BusEntry> {
     const { bucket, clock } = this.#context;

@@ -1,6 +1,7 @@
 /**
- * Cleans up after runs that have ended or were deleted: records them in the history, withdraws unaccepted intents, and
- * removes accepted ones as their devices finish. The run itself never changes here; a result only counts as late.
+ * Cleans up after a task run has ended or was deleted. It records the run in the history, and removes the requests
+ * (*intents*) that told devices to run the task. A device that has already accepted its request keeps it until it
+ * finishes. Its result is then counted as late, and does not change the run's status.
  *
  * @module
  */
@@ -19,17 +20,20 @@ import { RunResults } from "./progress.ts";
 
 /** The maximum number of intents (requests that a device run a task) that are removed before yielding to other work. */
 export const WITHDRAW_BATCH = 64;
-/** Interval between checks of an ended run's remaining intents, in ms; a result triggers one sooner. */
+/**
+ * How often to check the task requests that an ended run has left behind, in ms. A device's result triggers a check
+ * sooner.
+ */
 const ENDED_RUN_LOOK_MS = 60 * 60_000;
 
-/** An ended run that still has intents, or late results to record. */
+/** A task run that has ended but still needs cleanup: requests to devices to remove, or late results to record. */
 interface DrainingRun {
   readonly results: RunResults;
-  /** Devices whose intent may be removable. */
+  /** The devices to check next, to see whether their task request can be removed. */
   readonly due: Set<string>;
   readonly finished: Set<string>;
   readonly late: { succeeded: number; failed: number };
-  /** When to next check for intents that have aged out, by the monotonic clock. */
+  /** When to next look for task requests that have expired, on the monotonic clock. */
   ageCheckAtMs: number;
 }
 
@@ -39,9 +43,9 @@ export class EndedRuns {
   readonly #draining = new Map<string, DrainingRun>();
   /** Records of deleted runs, until they are cleaned up. */
   readonly #gone = new Map<string, TaskHistoryRecord | null>();
-  /** Unknown runs that have a plan. */
+  /** The IDs of task runs whose plan is still stored in NATS, although no matching TaskRun resource is known. */
   readonly #planned = new Set<string>();
-  /** When an unknown run was first noticed, by the monotonic clock. */
+  /** When each run's TaskRun resource was first found missing, on the monotonic clock. */
   readonly #orphanSinceMs = new Map<string, number>();
 
   constructor(context: TaskContext) {
@@ -70,8 +74,8 @@ export class EndedRuns {
     const { intents, runs } = this.#context;
     if (!this.#gone.has(runId)) {
       if (intents.of(runId).size === 0 && runs.goneRun(runId) === undefined) {
-        // At most the run's plan is left. There is nothing to do if the history already has the run, as it usually
-        // does.
+        // No device has a request for this run. Work remains only if the run left a stored plan behind and is missing
+        // from the history, which is rare.
         if (!this.#planned.has(runId) || await this.#history.has(runId)) return this.#forget(runId);
       }
       const waitMs = runs.isDeleted(runId) ? null : await this.#orphanWaitMs(runId);
@@ -79,7 +83,7 @@ export class EndedRuns {
       this.#gone.set(runId, await this.#history.reconstructRecord(runId));
     }
     const againMs = await this.#drain(runId, this.#gone.get(runId) ?? null);
-    // Remember the run for as long as it has intents. In observe mode they are never removed.
+    // Forget the run only when all its task requests to devices are gone. A dry run (observe mode) never removes them.
     return againMs === null && intents.of(runId).size === 0 ? this.#forget(runId) : againMs;
   }
 
@@ -97,7 +101,10 @@ export class EndedRuns {
     return null;
   }
 
-  /** How much longer to wait before an unknown run counts as deleted; null once it does. */
+  /**
+   * Returns how much longer to wait for a run's missing TaskRun resource to appear. Null means that the run can be
+   * treated as deleted.
+   */
   async #orphanWaitMs(runId: string): Promise<number | null> {
     const { clock, enqueue, intents, log, runs, settleMs, store } = this.#context;
     const nowMs = clock.monotonicMs();
@@ -116,7 +123,10 @@ export class EndedRuns {
     return null;
   }
 
-  /** Whether a missing run may be one of the malformed runs, which still exist but are known only by name. */
+  /**
+   * Whether a run that seems deleted could still exist as a TaskRun that failed to decode. Only the names of those
+   * resources are known, so the run's ID is first resolved to a name.
+   */
   async #mayBeMalformed(runId: string): Promise<boolean> {
     const { bucket, runs } = this.#context;
     if (runs.malformed.size === 0) return false;
@@ -135,8 +145,8 @@ export class EndedRuns {
       // Write the history record first: its device counts may come from the intents that are removed below.
       await this.#record(record);
     } catch (error) {
-      // Carry on, and retry the write below. Even if the history bucket is full, the intents must be withdrawn, or
-      // devices would still start the task.
+      // Carry on; the history record is written again below. A full history bucket must not stop the removal of the
+      // run's task requests, or devices would still start the task.
       if (!isFleetError(error)) throw error;
     }
     const againMs = await this.#withdraw(runId, record === null ? 0 : lateFromMs(record));
@@ -155,7 +165,7 @@ export class EndedRuns {
     return await this.#history.write({ ...record, lateSucceeded: succeeded, lateFailed: failed });
   }
 
-  /** Removes one batch of intents. */
+  /** Removes one batch of the requests that tell devices to run this task. */
   async #withdraw(runId: string, lateFromMs: number): Promise<RequeueMs> {
     const { clock, intents, time } = this.#context;
     const workload = intents.workloadOf(runId);
@@ -175,11 +185,12 @@ export class EndedRuns {
   async #withdrawOne(run: DrainingRun, attempt: AttemptKey): Promise<"done" | "observed"> {
     const { intents, log } = this.#context;
     const { deviceId, runId } = attempt;
-    // Read the device's status without the cache. If it has just accepted the task, its intent must stay until it
-    // finishes.
+    // Bypass the cache, because the device might have accepted the task a moment ago. Its task request must then stay
+    // until it finishes.
     const result = intents.of(runId).has(deviceId) ? await run.results.get(deviceId) : null;
     if (result?.kind === "accepted") {
-      // If the device has finished since the read above, keep it in `due`, so that the next pass removes its intent.
+      // The device might have finished during the read above. It then stays in `due`, so that the next batch removes
+      // its task request.
       if (!run.finished.has(deviceId)) run.due.delete(deviceId);
       return "done";
     }

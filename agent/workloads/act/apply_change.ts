@@ -1,6 +1,6 @@
 /**
- * Changes a whole deployment: fetches every image, checks that every container can be created, and then switches in one
- * mutation, which ends with either the new workload or the old one running.
+ * Replaces a deployment's containers. It first pulls every image and checks that every new container can be created. It
+ * then switches all containers in one operation, which leaves either the new or the old set running.
  *
  * @module
  */
@@ -119,8 +119,8 @@ export async function rehearse(slot: SlotPlan, options: ApplyOptions): Promise<v
 /**
  * Replaces the old containers with the new ones, and then commits the switch or undoes it.
  *
- * @param spared Old containers that could not be created again
- * @throws {FleetError} if the engine is unreachable; the next pass resumes from what it finds
+ * @param spared Old containers that must not be removed early, because a test showed that they cannot be recreated
+ * @throws {FleetError} if Podman is unreachable. The agent later resumes from the containers that it finds
  */
 async function switchWorkload(
   change: ChangePlan,
@@ -130,8 +130,8 @@ async function switchWorkload(
   const isRecorded = await options.begin();
   const isRemoved = (one: Outgoing) =>
     one.removal === "first" || one.removal === "early" && isRecorded && !spared.has(one);
-  // Whether the switch must continue after the agent stops. Undoing it would start the old program on data that may be
-  // half migrated, or bring back a workload that keeps crashing.
+  // In these cases, an agent shutdown must not bring the old containers back. They could find their data half migrated,
+  // or they are the crashing containers that this switch is meant to replace.
   const mustGoOn = !change.workload.rollBack || change.isResumed || change.isGoingBack;
   const outlivesLoop = mustGoOn && isRecorded &&
     change.outgoing.every((one) => isRemoved(one) || one.removal === "last");
@@ -173,8 +173,8 @@ async function switchWorkload(
 }
 
 /**
- * Finishes or undoes a switch between workloads, by bringing the affected containers in line with the workload that is
- * now recorded as current. A step that fails, or must wait for a health check or a job, is left to later passes.
+ * Makes the containers match the version of the deployment that is now recorded as current. This completes a successful
+ * update, or undoes a failed one. The agent's regular checks later retry any step that fails or has to wait.
  *
  * @returns false if every container that it tried to start has failed
  */
@@ -199,11 +199,11 @@ async function settle({ slots }: ChangePlan, options: ChangeOptions): Promise<bo
 }
 
 /**
- * Stops the old containers, creates the new ones, and runs their trial. All old containers stop before a new one
- * starts, so that ports and volumes can move between them.
+ * Stops the old containers, creates the new ones, and checks that they stay up. All old containers stop before a new
+ * one starts, so that ports and volumes can move between them.
  *
  * @param created Receives the IDs of the new containers
- * @returns false if the switch is to be undone, or the loop has ended before a health check had a result
+ * @returns false if an abort signal interrupted the work
  */
 async function tryOut(
   change: ChangePlan,
@@ -261,11 +261,11 @@ interface Run {
 }
 
 /**
- * Starts each new container once its dependencies allow it, and waits until each has run for `provenMs` and passed its
- * health check, if any, or has completed its job.
+ * Starts the new containers in dependency order, and waits until all have proved to work. A service must run for
+ * `provenMs` and pass any health check. A one-off job must complete.
  *
- * @returns false if the switch is to be undone, or a signal aborted during the wait for a health check or a job
- * @throws {StepFailure} if a container has failed, once no other container may be migrating data
+ * @returns false if an abort signal interrupted the work
+ * @throws {StepFailure} if a container fails. The error is delayed while another container might be migrating data
  */
 async function areProven(
   change: ChangePlan,

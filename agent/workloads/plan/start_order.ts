@@ -14,7 +14,10 @@ import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
 
 type Dependency = NonNullable<WorkloadContainer["dependsOn"]>[number];
 
-/** Removes the start step from each slot whose dependencies are not met. The slot's other steps need not wait. */
+/**
+ * Postpones the start of each container whose dependencies are not ready. Its other steps, such as creating it, stay in
+ * the plan.
+ */
 export function inStartOrder(slots: readonly SlotPlan[], workload: Workload, own: readonly Owned[]): SlotPlan[] {
   const known = [...own, ...presentIn(slots)];
   return slots.map((slot) => {
@@ -24,7 +27,10 @@ export function inStartOrder(slots: readonly SlotPlan[], workload: Workload, own
   });
 }
 
-/** The containers that slots have, including finished jobs that a repair has removed. */
+/**
+ * Lists the containers that these plans treat as existing. A finished one-off job still counts if the agent removed its
+ * container during a repair.
+ */
 export function presentIn(slots: readonly SlotPlan[]): Owned[] {
   return slots.flatMap(({ owner, state }) => state.kind === "present" ? [{ owner, container: state.container }] : []);
 }

@@ -34,8 +34,8 @@ export interface RestartOutcome {
 }
 
 /**
- * Restarts or recreates the planned containers. One container's failure does not keep the others down. Whatever stays
- * undone is left to the upkeep.
+ * Restarts or recreates the planned containers. If one fails, the others still start. The agent's regular checks later
+ * deal with any container that stays down.
  */
 export async function applyRestart(plan: RestartPlan, options: RestartOptions): Promise<RestartOutcome> {
   const { containers, recreates } = plan;

@@ -1,8 +1,8 @@
 /**
- * Shows changes and rollbacks in the status of each deployment: the containers of a change take the place of those that
- * they replace. Pure.
+ * Builds the status that a deployment reports during an update or a rollback. That status lists the incoming containers
+ * instead of the outgoing ones. This module does no I/O.
  *
- * Older operators search the errors for the phrases about rollbacks, so that wording must stay.
+ * Do not reword the rollback errors: older versions of `fleet-operator` recognize a rollback by their text.
  *
  * @module
  */
@@ -14,20 +14,23 @@ import { changesOf, type PassPlan, successorsWith, type Trial } from "../plan/pl
 import type { SlotPlan } from "../plan/plan_slots.ts";
 import { type DeploymentView, deploymentViews, type SlotFacts, withHealth } from "./deployment_view.ts";
 
-/** What is known about changes besides the plan. */
+/** The agent's knowledge of how the updates of its deployments have gone so far. */
 interface ChangeFacts {
   /** The deployments' records, keyed by deployment ID. */
   readonly records: ReadonlyMap<string, DeploymentRecord>;
-  /** The plan's trials and those that have begun since, keyed by deployment ID. */
+  /**
+   * The updates whose new containers are being watched to see if they stay up, by deployment ID. Includes updates that
+   * began after the plan was made.
+   */
   readonly trials: ReadonlyMap<string, Trial>;
-  /** Why the last attempt to change a slot has failed. */
+  /** Returns why the last attempt to replace this container failed, or null if it did not fail. */
   failureOf(slot: SlotPlan): Problem | null;
 }
 
 /**
- * Builds the view of each deployment, including its change or rollback.
+ * Builds the status of each deployment, including any update or rollback.
  *
- * @param serving What is known about the slots in service
+ * @param serving The state of the containers that are currently in service
  */
 export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: SlotFacts): DeploymentView[] {
   const { desired, leftAlone } = plan;
@@ -43,15 +46,18 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     const amended = rollback === undefined ? view : rolledBackView(view, rollback.error, change, facts);
     const unhealthy = change?.workload.awaitsMigration ? successorsWith("unhealthy", change, plan.containers) : [];
     if (unhealthy.length > 0) return migratingView(amended, unhealthy);
-    // The health of the current containers is reported only if it is known. It is unknown during a trial, which has
-    // stopped them, and if the agent has refused the deployment's desired state, because it then does not check them.
+    // Report the health of the current containers only if it is known. It is unknown while their replacements are being
+    // tried, because they are stopped. It is also unknown if the agent has rejected the deployment's spec.
     const isKnown = desired.entries.has(id) && !facts.trials.has(id) && !leftAlone.has(id);
     const inService = plan.slots.filter(({ owner }) => owner.deploymentId === id);
     return isKnown ? withHealth(withServing(amended, change), inService, serving) : amended;
   });
 }
 
-/** Shows a deployment as down, but its change not as failed, while its trial waits for these unhealthy containers. */
+/**
+ * Returns the status of a deployment whose new containers are unhealthy but might still be migrating data. It shows as
+ * unhealthy and in progress, unless it has already failed.
+ */
 function migratingView(view: DeploymentView, unhealthy: readonly string[]): DeploymentView {
   if (view.phase === "failed") return { ...view, healthy: false };
   const reason = "ContainerStarting" as const;
@@ -59,22 +65,28 @@ function migratingView(view: DeploymentView, unhealthy: readonly string[]): Depl
   return { ...view, phase: "progressing", reason, healthy: false, containers };
 }
 
-/** Adds to a failed view which workload is in service, unless a rollback has already set `serving`. */
+/**
+ * Sets `serving` in a failed deployment's status, to say whether the desired or the previous containers are in use. A
+ * value that a rollback has already set is kept.
+ */
 function withServing(view: DeploymentView, change: ChangePlan | undefined): DeploymentView {
   if (view.phase !== "failed") return view;
   return { serving: change === undefined ? "desired" : "previous", ...view };
 }
 
 /**
- * The device's own rollback of the desired workload. The rollback of an earlier workload must not count against a newer
- * change.
+ * Returns the record of a rollback, if the device has rolled back the deployment's current revision. A rollback of an
+ * older revision is ignored, so that it does not make the current one look failed.
  */
 function rollbackOf(deploymentId: string, plan: PassPlan, { records }: ChangeFacts): DeploymentRecord["takenBack"] {
   const { takenBack } = records.get(deploymentId) ?? {};
   return takenBack?.revision === plan.deployments.get(deploymentId)?.revision ? takenBack : undefined;
 }
 
-/** Returns slot facts that cover the slots of changes, and delegate all other slots to `serving`. */
+/**
+ * Returns lookups for the state of each container. If one of `changes` covers a container, the answer describes that
+ * change. For any other container, the answer comes from `serving`.
+ */
 function slotFactsDuring(
   changes: readonly ChangePlan[],
   plan: PassPlan,
@@ -86,8 +98,8 @@ function slotFactsDuring(
   const failureOf = (slot: SlotPlan) => {
     const change = changing.get(slot);
     if (change === undefined) return serving.failureOf(slot);
-    // An earlier change has failed while a newer change waits for it. That failure must not count against the newer
-    // change.
+    // This change is outdated: a newer revision of the deployment is waiting for it to end. Hide its failure, which
+    // would otherwise be blamed on the newer revision.
     if (change.revision !== plan.deployments.get(change.deploymentId)?.revision) return null;
     const trial = facts.trials.get(change.deploymentId);
     if (trial !== undefined) return trial.failures.get(slot.key) ?? null;
@@ -105,8 +117,8 @@ function slotFactsDuring(
 }
 
 /**
- * Combines the failures of a slot's new and old containers. The old container's failure shows only if it blocks the
- * change, or leaves the slot with no container that starts.
+ * Chooses the failure to report when a new container replaces an old one. The old container's failure appears in two
+ * cases: it blocks the replacement, or the new container failed and the old one did not start either.
  */
 function failureOfBoth({ isBlocked }: ChangePlan, ofNew: Problem | null, ofOld: Problem | null): Problem | null {
   if (ofNew === null) return isBlocked ? ofOld : null;

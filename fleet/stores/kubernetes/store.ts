@@ -81,7 +81,10 @@ export class KubernetesStore implements ResourceStore {
     return resources.sort((a, b) => a.metadata.name < b.metadata.name ? -1 : 1);
   }
 
-  /** Compares a new list with the caller's cache, because a watch never says that it has caught up. */
+  /**
+   * Lists all resources of a kind, and reports how they differ from the caller's cache. A Kubernetes watch cannot do
+   * this job, because it never signals that it has delivered all past changes.
+   */
   async changes<K extends ResourceKind>(
     kind: K,
     { cachedVersions, notOlderThan, since }: ChangesSpan,

@@ -152,7 +152,10 @@ function requireNamespace(inputs: readonly ManifestInput[], namespace: string | 
   throw new FleetError(`Cannot apply ${qualifiedName(stray.kind, stray.name)}: ${problem}`, { code: "E_MANIFEST" });
 }
 
-/** Refuses device holds that are too long, except a hold that is already stored. */
+/**
+ * Rejects a Device manifest whose `spec.hold` would suspend changes to the device for too long. A `spec.hold` that the
+ * stored Device already has is accepted.
+ */
 async function refuseLongDeviceHolds(inputs: readonly ManifestInput[], { fleet }: CommandContext): Promise<void> {
   for (const { kind, name, spec } of inputs) {
     if (kind !== "Device" || !spec.hold || Date.parse(spec.hold.until) <= fleet.nowMs() + DEVICE_HOLD_MAX_S * 1_000) {
@@ -192,8 +195,8 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
   // Unreadable deployments get placeholders, because devices still run their containers and a change may remove those.
   const standIns = [...unreadable.values()].filter(isDeployment).flatMap(placeholderForUnreadable);
   const before = [...readable, ...standIns];
-  // A document that replaces an unreadable resource inherits its labels, and fields such as `paused` that commands have
-  // set. Unless it has a placeholder above, the preview treats the resource as new.
+  // A manifest can replace a stored resource that cannot be decoded. It then inherits the stored labels and fields such
+  // as `paused`. The preview shows such a resource as new, unless it is in `standIns`.
   const mended = inputs.map((input) => {
     const stored = unreadable.get(qualifiedName(input.kind, input.name));
     return stored && planApply(input, stored);
@@ -241,11 +244,11 @@ function isStagedInput({ kind }: ManifestInput): boolean {
 }
 
 /**
- * Finds the releases and deployments for which nothing will start, or not yet. The devices are read only if a release
- * or deployment in the documents is changed, paused or held.
+ * Finds the releases and deployments that will not start rolling out when applied, such as paused ones. It reads the
+ * devices only if one of these resources is changed, paused or stopped.
  *
- * @returns The reasons by qualified name
- * @throws {FleetError} `E_CONFLICT` wherever the dry run would, as for a version that has another binary already
+ * @returns The reason for each resource, keyed by its kind and name
+ * @throws {FleetError} `E_CONFLICT` in the same cases as a dry run, such as a version that is reused for another binary
  */
 async function checkRollouts({ inputs }: ApplyRequest, context: CommandContext): Promise<Map<string, string>> {
   const staged = inputs.filter(isStagedInput);
@@ -307,7 +310,8 @@ async function applyAll({ inputs, output }: ApplyRequest, context: CommandContex
     await runBatch({
       what: "applying",
       items: inWriteOrder(inputs),
-      // A document also waits if the previous one may be refused, so that nothing is applied after a conflict.
+      // Documents are applied in parallel. But if one could be rejected, the next waits for its result, so that nothing
+      // is applied after a conflict.
       waits: (input, previous) => mustFollow(input, previous) || mayBeRefused(previous),
       run: (input) => applyInput(fleet.store, input, known(input)),
       done: (input, result) => {
