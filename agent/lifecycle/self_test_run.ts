@@ -130,7 +130,7 @@ async function readKeys(context: Context, _ports: SelfTestPorts, signal: AbortSi
   await need(context.window).retry("buckets", read, signal, RETRY_CODES);
 }
 
-/** Errors that clear by themselves, such as a broken link. They must not fail a release that took long to download. */
+/** Temporary errors that the self-test retries. Failing on one would reject a good release and waste its download. */
 const RETRY_CODES = [
   "E_BUS_CONSUMER_LIMIT",
   // These two occur while a NATS cluster elects a leader, or if it has put our consumer on a server that is down.
@@ -143,9 +143,10 @@ const RETRY_CODES = [
 ];
 
 /**
- * Checks that the device can list its desired state, which needs a NATS consumer. The check does not fail if the server
- * stays at its limit of consumers: older agent releases may hold them all, and only upgrading those agents frees any.
- * The new agent must still load its desired state before it becomes READY.
+ * Checks that the device can list its desired state, which needs a NATS consumer.
+ *
+ * Hitting the server's consumer limit does not fail the check. Older agents may be using up the consumers, and a
+ * failure would block the upgrade that frees them. The new agent must still load its desired state to become READY.
  */
 async function checkSnapshot(context: Context, _ports: SelfTestPorts, signal: AbortSignal): Promise<Result> {
   const { desiredState } = need(context.buckets);
@@ -161,7 +162,7 @@ async function checkSnapshot(context: Context, _ports: SelfTestPorts, signal: Ab
   }
 }
 
-/** Classifies the error of a failed check. Anything but an environment failure is blamed on this version. */
+/** Decides whether a failed check is the fault of the environment or of this agent version, which is the default. */
 function classOf(error: unknown): FailureClass {
   return isFleetError(error) && error.failureClass === "environment" ? "environment" : "version";
 }

@@ -1,5 +1,6 @@
 /**
- * The pure rules of a reboot task. The updater remembers nothing across the reboot, so the agent owns the status.
+ * Decides how the agent handles a reboot task, without doing any I/O. The agent tracks the task's status itself,
+ * because the updater forgets the task when the device reboots.
  *
  * @module
  */
@@ -15,7 +16,8 @@ import type { SystemIntentFacts, SystemRejection } from "./system_rules.ts";
 import { defer, type Deferral, DEFERRALS } from "./updater_client.ts";
 
 /**
- * How far off the computed start of a boot may be, in ms. The broker's time is measured over a link that may be slow.
+ * The margin of error for the device's boot time, in ms. The boot time is calculated from the NATS server's clock, and
+ * a slow link makes that reading imprecise.
  */
 const BOOT_TIME_ERROR_MS = 10_000;
 
@@ -25,9 +27,9 @@ export interface RebootFacts extends Omit<SystemIntentFacts, "freeBytes"> {
   readonly uptimeMs: number | null;
 }
 
-/** The state of a reboot that needs no additional request to the updater. */
+/** The states in which a reboot is under way, done or rejected. In none of them does the agent request it again. */
 type RebootProgress =
-  /** The device has booted since the run was created. That is a success, once a heartbeat has followed. */
+  /** The device has booted since the reboot was requested. The agent reports success after it sends a heartbeat. */
   | { readonly kind: "booted" }
   /** The updater has accepted the reboot. */
   | { readonly kind: "rebooting" }
@@ -68,8 +70,8 @@ function progressAtUpdater(attemptId: string, updater: UpdaterState | null): Reb
 }
 
 /**
- * Decides what to do about a reboot intent. The first check that applies decides. Times are the broker's, so a device
- * with a wrong clock can be rebooted too.
+ * Decides what to do about a reboot request. The first check that applies wins. It uses the NATS server's time, so it
+ * also works on a device whose clock is wrong.
  */
 export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): RebootDecision {
   const { bootId, clockSkewMs, deviceId, lastDeferral, nowMs, published, updater, uptimeMs } = facts;
@@ -80,9 +82,9 @@ export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): Reboot
   if (attempt.bootId === UNKNOWN_BOOT || bootId === UNKNOWN_BOOT) {
     return reject("InvalidAttempt", "bootId: the device's boot was unknown, so the reboot could have happened twice");
   }
-  // The intent's boot id may be wrong either way. It is too old if the device has been offline since an earlier boot,
-  // and too new if the operator has written the intent late or after a restore. So the uptime decides wherever it is
-  // known.
+  // Prefer the uptime to tell whether the device has already rebooted, because the boot ID in the request is
+  // unreliable. The operator may have missed a boot while the device was offline. It may also have written the request
+  // after the reboot, for example following a restore from backup.
   const goesByUptime = published === null && uptimeMs !== null;
   if (!goesByUptime && bootToEnd(attempt, published) !== bootId) return { kind: "booted" };
   const accepted = progressAtUpdater(attempt.attemptId, updater);
@@ -109,7 +111,10 @@ export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): Reboot
   return { kind: "forward" };
 }
 
-/** Ends a reboot whose status reads `rebooting` and whose intent is gone. Without an intent, nothing is sent again. */
+/**
+ * Decides the state of a reboot whose request disappeared after the agent reported `rebooting`. The agent only observes
+ * the outcome, and never asks the updater to reboot again.
+ */
 export function decideWithoutIntent(
   published: SystemUpgradeStatus,
   { bootId, updater }: Pick<RebootFacts, "bootId" | "updater">,

@@ -31,8 +31,8 @@ export const LABELS = {
 } as const;
 
 /**
- * The label with the names of a container's dependencies, separated by commas, by which `stop-containers.sh` orders a
- * shutdown. It is never empty, so that the script can tell it from a missing label.
+ * The label that lists a container's dependencies, separated by commas. `stop-containers.sh` reads it to stop
+ * containers in the right order. Its value is never empty, because the script would take that for a missing label.
  */
 const DEPENDS_ON_LABEL = `${OWN_LABEL_PREFIX}depends-on`;
 
@@ -44,9 +44,9 @@ export interface Ownership {
   readonly deploymentId: string;
   readonly deployment: string;
   readonly container: string;
-  /** The deployment's generation when the container was created. */
+  /** The deployment's `metadata.generation` at the time this container was created. */
   readonly generation: number;
-  /** Content digests by algorithm version. */
+  /** Hashes of the spec from which the container was created, keyed by the algorithm's version, such as `v1`. */
   readonly specs: Readonly<Record<string, string>>;
 }
 
@@ -55,14 +55,17 @@ export function podmanName({ container, deployment }: Pick<Ownership, "container
   return `${deployment}.${container}`;
 }
 
-/** The temporary name of a replacement. It cannot collide: deployment and container names have no underscores. */
+/**
+ * The name that a new container has until it replaces the old one. The `_next` suffix cannot clash with another name,
+ * because deployment and container names contain no underscores.
+ */
 export function successorName(owner: Pick<Ownership, "container" | "deployment">): string {
   return `${podmanName(owner)}_next`;
 }
 
 /**
- * The placeholder digest of a container that is created only to test its creation. It matches no workload, so no agent
- * keeps the container.
+ * A fake spec digest for a throwaway container, which only tests that Podman can create it. No real spec has this
+ * digest, so any agent that finds the container removes it.
  */
 const REHEARSAL = "rehearsal";
 
@@ -119,10 +122,10 @@ function digestV1(container: WorkloadContainer): string {
   return canonicalDigest(containerContent(container));
 }
 
-/** Caches the digests, because every pass compares each container with its workload several times. */
+/** Caches each container spec's digests, which the agent needs several times whenever it checks its containers. */
 const DIGESTS = new WeakMap<WorkloadContainer, Readonly<Record<string, string>>>();
 
-/** Content digests by algorithm version, newest last. */
+/** Hashes a container's spec with each known version of the algorithm, oldest first. Returns `{ v1: "…" }`. */
 export function specDigests(container: WorkloadContainer): Readonly<Record<string, string>> {
   const digests = DIGESTS.get(container) ?? { v1: digestV1(container) };
   DIGESTS.set(container, digests);
@@ -132,7 +135,8 @@ export function specDigests(container: WorkloadContainer): Readonly<Record<strin
 /** Whether an existing container matches the desired digests. */
 export function matchesSpec(owner: Ownership, digests: Readonly<Record<string, string>>, generation: number): boolean {
   const shared = Object.keys(digests).filter((version) => Object.hasOwn(owner.specs, version)).at(-1);
-  // Created by an agent with no algorithm in common, so only the generation can be compared.
+  // Another agent version hashed this container's spec with algorithms that this agent lacks. Compare the deployment's
+  // generation number instead.
   if (shared === undefined) return owner.generation === generation;
   return owner.specs[shared] === digests[shared];
 }

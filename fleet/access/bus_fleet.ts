@@ -55,7 +55,7 @@ import { readPackageVersions } from "./read_packages.ts";
 import { followDeploymentStatuses, readDeploymentStatuses } from "./read_statuses.ts";
 
 export interface FleetOptions {
-  /** Selects the Kubernetes store. */
+  /** If set, resources are stored in this Kubernetes cluster instead of in NATS. */
   readonly cluster?: ClusterAccess | undefined;
   /** The timeout of each request to the Kubernetes API server. */
   readonly timeoutMs: number;
@@ -183,7 +183,7 @@ export function busFleet(
       const reading = readControlPlane({ bus, store, nowMs: brokerNowMs, readRestoreHold }, hasDevices);
       return orUnavailable(reading.then((found) => ({ found })), { found: {} });
     },
-    // With the Kubernetes store, a listing must still work if this read from NATS fails.
+    // Treat a NATS error as "not paused after a restore", so that resources stored in Kubernetes can still be listed.
     isRestoreHeld: () =>
       readAlarm(bus, "hold", brokerNowMs()).then(Boolean, (error) => !isFleetError(error) && Promise.reject(error)),
     onConnection: (listener) =>

@@ -1,5 +1,5 @@
 /**
- * Converts a deployment, and the rollouts of its values, into the forms that the history needs.
+ * Builds the history records of a deployment, including those for rollouts of edited secrets and labels.
  *
  * @module
  */

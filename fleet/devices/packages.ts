@@ -10,7 +10,10 @@ import { compareDebianVersions } from "../../lib/debian_version.ts";
 import type { Column } from "../display/blocks.ts";
 import { counted } from "../display/format.ts";
 
-/** The signs of a comparison that each relation accepts. `<<` and `>>` are how Debian writes the strict ones. */
+/**
+ * The comparison results that satisfy each symbol: -1 is older, 0 equal, 1 newer. `<<` and `>>` are Debian notation for
+ * `<` and `>`.
+ */
 const RELATIONS: Readonly<Record<string, readonly number[]>> = {
   "<": [-1],
   "<<": [-1],
@@ -30,7 +33,9 @@ export const PACKAGE_QUERY_FORM =
 
 export interface PackageQuery {
   readonly name: string;
-  /** The version to compare with, and the results of the comparison that match. Absent if every version matches. */
+  /**
+   * The query's version, and which versions match it: -1 for older, 0 equal, 1 newer. If absent, all versions match.
+   */
   readonly bound?: { readonly signs: readonly number[]; readonly version: string };
 }
 
@@ -57,7 +62,10 @@ export function parsePackageQuery(text: string): PackageQuery | null {
   return signs !== undefined && isVersion ? { name, bound: { signs, version } } : null;
 }
 
-/** Why the fleet's reports cannot answer a query at all. An empty list would then read as "all patched". */
+/**
+ * Returns an error message if no device reports having the package. Without this error, the user would see an empty
+ * result and could conclude that every device is patched.
+ */
 export function whyUnanswerable({ name }: PackageQuery, reported: PackageVersions): string | undefined {
   if (reported.size === 0) return `no device has reported whether it has ${name}`;
   if (reported.values().some((versions) => versions.length > 0)) return undefined;

@@ -1,5 +1,5 @@
 /**
- * Change windows in words, the same in previews, descriptions and findings.
+ * Formats change windows (the hours in which a deployment is allowed to change), so that all commands word them alike.
  *
  * @module
  */
@@ -15,7 +15,8 @@ import { commandStep, rolloutAction } from "./suggestions.ts";
 export function windowFields({ spec, status }: FleetDeployment): Field[] {
   if (spec.window === undefined) return [];
   const { days, end, start, timeZone = "each device's time zone" } = spec.window;
-  // `skipWindowFor` applies only to a change of the workload, so it is not shown while a secret or label rolls out.
+  // `skipWindowFor` lets a container change start outside the allowed hours. It has no effect on the rollout of an
+  // edited secret or label (`valueChange`), so do not mention it then.
   const isSkipped = status?.valueChange === undefined && spec.skipWindowFor === workloadVersion(spec.podmanV0);
   const skipped = isSkipped ? "; skipped for this workload" : "";
   const valuesBefore = status?.valueChange && spec.skipWindowForValuesBefore;
@@ -80,7 +81,7 @@ export function windowAdvice(status: WindowStatus | undefined): Advice[] {
   ];
 }
 
-/** Advises on canaries that are switched off during their window, which keeps the change from reaching any device. */
+/** Warns about canaries that are switched off during the hours when changes are allowed. They block the rollout. */
 export function canaryAdvice(name: string, awaited: readonly Awaited[] = []): Advice[] {
   return awaited.filter(({ reason }) => reason === "CanariesOffInWindow").map((
     { devices = 0, names = [], reason },

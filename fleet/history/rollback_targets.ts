@@ -1,6 +1,6 @@
 /**
- * Finds the rollback target of an undo. The command and the advice both use it, so that no advice offers an undo that
- * the command would refuse.
+ * Finds the version that an undo would restore. The undo command and the hints that suggest it share this code, so a
+ * hint never suggests an undo that would be refused.
  *
  * @module
  */
@@ -17,7 +17,7 @@ export interface RollbackTarget {
   readonly generation: number;
   readonly version: string;
   readonly content: VersionContent | undefined;
-  /** Whether the target comes from the stored list of stable versions, which has the latest download URLs. */
+  /** True if this version comes from the stored list of good versions, whose download URLs are kept up to date. */
   readonly isListed?: boolean;
 }
 
@@ -27,8 +27,8 @@ export function rollbackTargetOf({ artifacts, generation, podmanV0, version }: R
 
 interface RollbackTargets {
   /**
-   * What `undo` restores: the stable version before the spec's version, or the newest stable version if the spec's is
-   * not stable.
+   * The version that `undo` restores. This is normally the newest known good version. If the current version is itself
+   * known to be good, it is the good version before that.
    */
   readonly lastGood: RollbackTarget | undefined;
   /** The stable versions, newest first. */
@@ -56,7 +56,9 @@ async function readStable(resource: StagedResource, fleet: FleetAccess): Promise
   return { found: stable, problem };
 }
 
-/** Derives the stable versions from the history, because older operators keep no list of them. */
+/**
+ * Finds the known good versions in the rollout history. Older versions of the operator did not store a list of them.
+ */
 async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promise<Listing<RollbackTarget[]>> {
   const { metadata, metadata: { name } } = resource;
   const { uid } = resourceIdentity(metadata);
@@ -68,15 +70,15 @@ async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promi
     const earlier = stableFromHistory(records, present).filter(({ version }) => version !== present);
     return { found: earlier.map(rollbackTargetOf), problem };
   }
-  // The history names no other workload and may have been lost, so use the list of stable workloads that older operator
-  // versions kept. Ignore that list if it has the current workload: the others in it may have been undone, which only
-  // the history would show.
+  // The history shows no earlier version, so it may have been lost. Fall back to the legacy list of good versions. Do
+  // not use that list if it includes the current version: an undo may have led here, and without the history we cannot
+  // tell which versions were undone.
   const good = (await fleet.goodWorkloads(name, uid)).found
     .map((entry) => ({ generation: entry.generation, version: versionOf(entry), content: contentOf(entry) }));
   return { found: good.some(({ version }) => version === present) ? [] : good, problem };
 }
 
-/** Whether advice should offer an undo. It reads nothing unless the rollout is in trouble. */
+/** Whether to suggest an undo to the user. Earlier versions are looked up only if the rollout has problems. */
 export async function offersUndo(resource: StagedResource, fleet: FleetAccess): Promise<boolean> {
   // A secret or a label has changed, not the workload, so an undo of the deployment would not help.
   if (resource.kind === "FleetDeployment" && resource.status?.valueChange !== undefined) return false;
@@ -92,7 +94,8 @@ export async function mayBeAtFault(resource: StagedResource, fleet: FleetAccess)
     ? resource.status?.failed || resource.status?.rolledBack || resource.status?.lost
     : resource.status?.failed;
   if (dying || failed || holdRule(hold)?.isUrgent) return true;
-  // A rollout is also held if its devices are offline, or put the change off. An undo would not help those devices.
+  // A rollout can also stop because a device is offline or postpones the change. So blame the change only if the device
+  // that stopped the rollout has started installing it.
   return hold?.device !== undefined && await hasStarted(hold.device, resource, fleet);
 }
 

@@ -1,12 +1,13 @@
 /**
- * Whether a device gets a new attempt at its release. Pure, and shared by the operator and fleetctl's
- * preview. The checks are ordered; the first that applies gives the reason.
+ * Decides whether to send a device a request to upgrade its agent. The code calls this request an "intent". The
+ * operator and fleetctl's preview share these pure checks, and the first check that applies decides.
  *
- * What matters is where the device is *heading*, not what it runs. An intent for a superseded release is replaced even
- * if the device still reports the desired version or is busy with the old attempt: the agent reads the newest intent
- * when its transaction ends, and a withdrawn release must not reach devices that come online later. If nothing replaces
- * such an intent (no release applies, it is paused, or it has no artifact), the intent is withdrawn, unless the device
- * has already picked it up or a person wrote it by hand.
+ * A request for an outdated release is always replaced, so that a device that comes online later cannot install it.
+ * This holds even if the device still runs the desired version. It also holds during an upgrade, because the agent
+ * reads the newest request when it finishes.
+ *
+ * Sometimes there is no replacement: no release applies, or the release is paused or has no suitable binary. The
+ * outdated request is then deleted, unless the device has started on it or a person wrote it by hand.
  *
  * @module
  */
@@ -28,31 +29,31 @@ export const DEVICE_INFO_SETTLE_MS = 60_000;
 export const DESIRED_REASONS = [
   /** The device is in no group. */
   "NoGroups",
-  /** No release places the device. */
+  /** No agent release targets the device. */
   "NoRelease",
   /** Several releases tie for the highest priority. */
   "Conflict",
   /** The device's release cannot be read. No other release takes over until it is fixed or deleted. */
   "ReleaseUnreadable",
-  /** Root must repair the device first. */
+  /** The device takes no upgrades until an administrator repairs it. */
   "Quarantined",
-  /** Two machines use this id; a person must confirm the device. */
+  /** Two machines use the same device ID. Upgrades wait until a person resolves that. */
   "SharedId",
   /** The device runs the release's version. */
   "UpToDate",
-  /** The device has not picked up its attempt yet. */
+  /** The device has not started the requested upgrade yet. */
   "Pending",
-  /** An attempt is in progress. */
+  /** The device is upgrading its agent. */
   "Upgrading",
-  /** The release failed before the switch and is not retried. */
+  /** The upgrade failed before the old agent was replaced. It is not retried. */
   "Failed",
   /** The release was started and rolled back, and is not retried. */
   "RolledBack",
-  /** The device info is missing or malformed. */
+  /** The device's report of its agent version and architecture is missing or malformed. */
   "NoDeviceInfo",
   /** The agent runs from source, which cannot be upgraded. */
   "SourceForm",
-  /** So many existing releases have failed on the device that it gets no new ones. */
+  /** The device's list of failed releases is full, so no further release is tried on it. */
   "TooManyFailures",
   /** No artifact for the device's architecture and build type. */
   "NoArtifact",
@@ -66,9 +67,9 @@ export const DESIRED_REASONS = [
   "WaitingForCanaries",
   /** The device waits for a place in one of the release's waves. */
   "WaitingForWave",
-  /** The release has stopped itself. */
+  /** The release's rollout has stopped automatically because of a problem. */
   "ReleaseHeld",
-  /** The device waits for one of the release's `maxInFlight` slots. */
+  /** The device waits its turn, because `maxInFlight` devices are already upgrading. */
   "Queued",
   /** The device would upgrade, but a person has put it on hold. */
   "OnHold",
@@ -78,7 +79,7 @@ export const DESIRED_REASONS = [
 /** One of {@link DESIRED_REASONS}. */
 export type DesiredReason = (typeof DESIRED_REASONS)[number];
 
-/** The parts of a device info that the decision needs. */
+/** What a device reports about its agent and updater, as far as it matters for deciding on an upgrade. */
 export interface InfoFacts {
   readonly agentVersion: string;
   readonly arch: "x86_64" | "aarch64";
@@ -91,7 +92,7 @@ export interface InfoFacts {
 /** A device's stored intent: the request to upgrade its agent. Every write is a compare-and-set on `revision`. */
 export interface IntentFacts {
   readonly revision: number;
-  /** The attempt that the intent asks for. Null if the intent is malformed. */
+  /** The upgrade that the device is asked to perform. Null if the stored request is malformed. */
   readonly attempt: {
     readonly attemptId: string;
     readonly targetVersion: string;
@@ -118,16 +119,16 @@ type PastAttempt =
   & Pick<UpgradeFacts, "targetVersion" | "artifactSha256" | "reason">
   & Partial<Pick<UpgradeFacts, "phase" | "rolledBack">>;
 
-/** The inputs of a decision. Times are the broker's. */
+/** Everything needed to decide whether a device should upgrade its agent. Times use the NATS server's clock. */
 export interface AttemptFacts {
   readonly deviceId: string;
   readonly nowMs: number;
   readonly info: InfoFacts | null;
   readonly intent: IntentFacts | null;
   readonly upgrade: UpgradeFacts | null;
-  /** The identities of the releases that have failed on this device. */
+  /** Identifies the releases that have failed on this device and are therefore not tried again. */
   readonly notRetried: readonly string[];
-  /** The attempts that the device's status remembers, newest last. Their reports may be gone. */
+  /** The device's earlier upgrade attempts, newest last. They are kept even after the agent's own reports are gone. */
   readonly past?: readonly PastAttempt[];
   /** Digests of the agent binaries that the device has run successfully. */
   readonly goodBinaries?: readonly string[] | undefined;
@@ -139,7 +140,7 @@ export interface AttemptFacts {
   readonly desired: DesiredRelease;
 }
 
-/** An attempt, before its writer assigns a UUID. */
+/** The content of a new upgrade request. Its UUID is added when the request is stored. */
 export interface AttemptContent {
   readonly deviceId: string;
   readonly targetVersion: string;
@@ -149,18 +150,21 @@ export interface AttemptContent {
   readonly releaseRevision: number;
 }
 
-/** What to do with a device's intent, and why. */
+/** Whether to write, delete or keep a device's upgrade request, and why. */
 export interface AttemptDecision {
   readonly reason: DesiredReason;
   /** The attempt that replaces the intent, if any. */
   readonly write: AttemptContent | null;
-  /** Whether to delete an obsolete intent that the device has not picked up. */
+  /** Whether to delete an obsolete upgrade request that the device has not started. */
   readonly withdraw: boolean;
-  /** When to decide again without an event, in the broker's time. */
+  /** When to repeat this decision even if nothing changes, by the NATS server's clock. */
   readonly recheckAtMs: number | null;
 }
 
-/** Blocks a decision's attempt. Like a pause, it withdraws an intent that the device has not picked up. */
+/**
+ * Overrides a decision to upgrade when the rollout does not allow it yet; `gate` gives the reason. If the device has an
+ * upgrade request that it has not started, the request is withdrawn.
+ */
 export function blockAtGate(decision: AttemptDecision, facts: AttemptFacts, gate: ClosedGate): AttemptDecision {
   // The device was removed from the wave while it was postponing its upgrade. Withdraw the upgrade request, or the
   // device would start later, outside any wave.
@@ -179,14 +183,14 @@ export function decideAttempt(facts: AttemptFacts): AttemptDecision {
   const decision = decideByRelease(facts);
   const { leftAlone } = facts;
   if (leftAlone === undefined) return decision;
-  // `OnHold` replaces only the reasons that mean waiting, never a result. An unreachable updater counts as waiting,
-  // because a person who works on the device may have stopped it.
+  // If a person has put the device on hold, show `OnHold` in place of a waiting state, but keep results such as
+  // `Failed`. An unreachable updater counts as waiting, because that person may have stopped it for maintenance.
   const isWaiting = isStalled(facts) || decision.reason === "Pending" || decision.reason === "UpdaterUnavailable";
   const reason = isWaiting || leftAlone === "Retired" ? leftAlone : decision.reason;
   return { ...decision, reason, write: null, withdraw: isStalled(facts) || isIntentPending(facts) };
 }
 
-/** Whether the agent has reported `preparing` for an upgrade that the operator requested, but is postponing it. */
+/** Whether the agent is postponing the operator's upgrade request, even though its status already says `preparing`. */
 function isStalled({ deferredId, intent, upgrade }: AttemptFacts): boolean {
   return upgrade?.phase === "preparing" && intent?.attempt?.releaseIdentity !== undefined &&
     intent.attempt.attemptId === deferredId;
@@ -195,7 +199,7 @@ function isStalled({ deferredId, intent, upgrade }: AttemptFacts): boolean {
 function decideByRelease(facts: AttemptFacts): AttemptDecision {
   const { desired, info } = facts;
   if (desired.kind === "none") return { ...noWrite(desired.reason), withdraw: isIntentPending(facts) };
-  // A person must resolve a tie or an unreadable release. Until then nothing changes.
+  // If releases tie for priority or one is unreadable, leave the device as it is until a person fixes that.
   if (desired.kind === "tie") return noWrite("Conflict");
   if (desired.kind === "unreadable") return noWrite("ReleaseUnreadable");
   if (facts.quarantined || facts.upgrade?.phase === "rollback-failed") return noWrite("Quarantined");
@@ -222,7 +226,7 @@ function noWrite(reason: DesiredReason, recheckAtMs: number | null = null): Atte
   return { reason, write: null, withdraw: false, recheckAtMs };
 }
 
-/** Whether the status refers to this intent. */
+/** Whether the device's upgrade status is its response to the upgrade request `intent`. */
 function answersIntent(upgrade: UpgradeFacts | null, intent: IntentFacts): boolean {
   if (upgrade === null) return false;
   return upgrade.attemptId === undefined
@@ -230,13 +234,16 @@ function answersIntent(upgrade: UpgradeFacts | null, intent: IntentFacts): boole
     : upgrade.attemptId === intent.attempt?.attemptId;
 }
 
-/** Whether an intent carries the desired release; one that was written by hand may have no identity. */
+/**
+ * Whether an upgrade request is for the desired release. Hand-written requests may lack `releaseIdentity`, and are then
+ * compared by version and checksum.
+ */
 function carriesRelease(attempt: NonNullable<IntentFacts["attempt"]>, { spec, artifact, identity }: Target): boolean {
   if (attempt.releaseIdentity !== undefined) return attempt.releaseIdentity === identity;
   return attempt.targetVersion === spec.version && attempt.artifactSha256 === artifact?.sha256;
 }
 
-/** Whether a status refers to the target's version and bytes, whatever their URL. */
+/** Whether a reported upgrade has the same version and checksum as the desired release. The URL is ignored. */
 function isOfSameBytes(upgrade: PastAttempt, { spec, artifact }: Target): boolean {
   return upgrade.targetVersion === spec.version && artifact !== undefined && upgrade.artifactSha256 === artifact.sha256;
 }
@@ -260,8 +267,8 @@ const SWITCH_FAILURES: ReadonlySet<string | undefined> = new Set<UpgradeReason>(
 ]);
 
 /**
- * Whether the last attempt at this binary was rolled back. An older operator stored no phase with a failure, so there
- * only the reason tells a rollback from a failure before the switch.
+ * Whether the device's last upgrade to this binary was rolled back. Records from older operator versions do not say, so
+ * for those the answer is inferred from the failure reason.
  */
 function wasRolledBack({ past }: AttemptFacts, target: Target): boolean {
   const attempt = past?.findLast((attempt) => isOfSameBytes(attempt, target));
@@ -291,7 +298,10 @@ function hasIntentFor({ intent }: AttemptFacts, target: Target): boolean {
   return intent !== null && intent.attempt !== null && carriesRelease(intent.attempt, target);
 }
 
-/** Whether an operator's intent has not been picked up. An intent without an identity was written by hand. */
+/**
+ * Whether the device has yet to respond to an upgrade request from the operator. False for hand-written requests, which
+ * have no `releaseIdentity`.
+ */
 function isIntentPending({ intent, upgrade }: AttemptFacts): boolean {
   return intent !== null && intent.attempt?.releaseIdentity !== undefined && !answersIntent(upgrade, intent);
 }
@@ -308,8 +318,8 @@ function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): A
     // The device has not started the requested upgrade, and no other upgrade is about to change its version. So if it
     // already reports the desired version, there is nothing to do.
     if (!running && info.agentVersion === target.spec.version) return noWrite("UpToDate");
-    // An administrator replaced this agent by a repair on the device. The report of that came late, so the operator
-    // assumed a reflash and requested the upgrade again. Withdraw that request, which would undo the repair.
+    // Withdraw a request that would undo a manual repair. If an administrator replaces the agent on the device, the
+    // operator can see the version change before it learns of the repair, and mistakenly request the upgrade again.
     if (isIntentPending(facts) && isReplacedByRoot(facts, target)) return { ...noWrite("RolledBack"), withdraw: true };
     // Pausing stops only attempts that have not started.
     return target.spec.paused && isIntentPending(facts) ? { ...noWrite("Paused"), withdraw: true } : noWrite("Pending");
@@ -319,13 +329,14 @@ function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): A
   if (running && sameRevision && answersIntent(upgrade, intent) && isOfSameBytes(upgrade, target)) {
     return noWrite("Upgrading");
   }
-  // Somebody deleted the intent of the running attempt, which will finish anyway.
+  // Someone deleted the upgrade request after the device started on it. The upgrade will finish anyway.
   const orphan = running && intent === null && upgrade.releaseIdentity === target.identity;
   return orphan && target.identity !== undefined ? noWrite("Upgrading") : null;
 }
 
 /**
- * Decides by the reported version, if no attempt is pending or running. Null leaves the decision to the later checks.
+ * Checks whether an idle device already runs the desired version, or has just finished upgrading to it. Returns null
+ * otherwise, so that the caller goes on to its next check.
  */
 function decideSettled(facts: AttemptFacts, info: InfoFacts, { spec }: Target): AttemptDecision | null {
   const { intent, upgrade } = facts;
@@ -345,7 +356,7 @@ function decideSettled(facts: AttemptFacts, info: InfoFacts, { spec }: Target): 
   return late ? noWrite("Upgrading", settlesAtMs) : null;
 }
 
-/** The device needs an upgrade: write an attempt unless something prevents it. */
+/** For a device that needs an upgrade, returns either the request to send or the reason why it cannot upgrade. */
 function decideGates(facts: AttemptFacts, info: InfoFacts, target: Target): AttemptDecision {
   const { spec, artifact, identity, candidate } = target;
   if (info.form === "source") return noWrite("SourceForm");

@@ -11,11 +11,11 @@ import type { Silence, Targets } from "./target.ts";
 /** The fields of a spec that steer its rollout. */
 export type RolloutSettings = Pick<FleetDeploymentSpec, "acknowledgedHold" | "maxInFlight" | "paused" | "soakSeconds">;
 
-/** What a resource wants on its devices. */
+/** The change that a rollout delivers to devices, such as a new agent version or new containers. */
 export interface Change {
   /**
-   * This field and the next three are words for messages, such as `release`, `upgrade`, `version 1.2.0` and `its agent
-   * after the upgrade`.
+   * What messages call the resource, such as `release`. The next three fields are also wording for messages, such as
+   * `upgrade`, `version 1.2.0` and `its agent after the upgrade`.
    */
   readonly noun: string;
   readonly attemptNoun: string;
@@ -26,14 +26,17 @@ export interface Change {
   readonly subject: string;
   /** A digest of the version and the revision. A new identity starts a new rollout. */
   readonly identity: string;
-  /** Names the version, and so stays the same through a retry. */
+  /** Identifies the version being rolled out. It does not change when the rollout is retried. */
   readonly content: string;
   readonly settings: RolloutSettings;
-  /** Lengthens the default soak, for a kind whose devices are slow to notice a failure. */
+  /** Multiplies the default trial period. It is set for changes whose failures take longer to show. */
   readonly defaultSoakFactor?: number;
-  /** The rollout's summary in the resource's status. See `summaryIn`. */
+  /**
+   * The rollout's progress, from the resource's status. `unguarded` if an old operator version updated all devices at
+   * once.
+   */
   readonly summary: RolloutStatus | "unguarded" | undefined;
-  /** Whether the version is among the resource's stable ones. */
+  /** Whether this version is on the resource's list of known good versions. */
   readonly isStable?: boolean;
   /** Whether the rollout can succeed with no device to update, as when all devices already have an edited secret. */
   readonly needsNoTargets?: boolean;
@@ -41,7 +44,7 @@ export interface Change {
 
 /** A change that a device has installed. */
 export interface TakenChange {
-  /** Names the agent, a deployment's workload, or its values. */
+  /** What was changed: the agent, a deployment's containers, or a deployment's secrets and labels. */
   readonly subject: string;
   /** Identifies the version. It is the same on every device that has installed this change. */
   readonly content: string;
@@ -54,20 +57,23 @@ export interface RolloutFacts {
   readonly change: Change;
   readonly targets: Targets;
   /**
-   * Lists the devices that are not targets, and since when each has been silent, if it is. They reveal a general outage
-   * even when every target has the change. Former targets that installed the change are left out.
+   * Lists the devices outside the rollout, and when any of them stopped reporting. If they go silent too, the cause is
+   * a general outage and not the change. Devices that installed the change before leaving the rollout are excluded.
    */
   readonly others: () => Iterable<Silence>;
   /** Lists the changes that a device has installed. The analysis calls this only while devices are in trouble. */
   readonly changesOn: (deviceId: string) => readonly TakenChange[];
   /**
-   * One and a half heartbeat intervals, in ms. This is the default soak (trial period), and also the longest gap
-   * between the times at which two devices are marked silent in the same outage.
+   * How long a device can go without a heartbeat before it is overdue, in ms: 1.5 heartbeat intervals. Devices hit by
+   * the same outage are therefore noticed at most this far apart. It is also the default trial period.
    */
   readonly overdueMs: number;
-  /** Says how a former target was retired, if it was, in words that complete "canary NAME …". */
+  /** Explains how a device was taken out of the fleet, as text to follow "canary NAME". Undefined if it was not. */
   readonly retirement: (deviceId: string) => string | undefined;
-  /** Canaries whose resource or groups cannot be read. They may be targets, so they count as offline. */
+  /**
+   * Canaries whose Device resource or groups cannot be read. The change might apply to them, so the rollout treats them
+   * as offline instead of ignoring them.
+   */
   readonly unreadable?: readonly string[];
   /**
    * Whether the rollout must wait before choosing its canaries. `kubectl apply` writes one resource at a time, so
@@ -79,7 +85,9 @@ export interface RolloutFacts {
 /** The facts needed to begin a rollout. */
 export type StartFacts = Pick<RolloutFacts, "change" | "nowMs" | "targets">;
 
-/** Builds a record's `content` field: the version, and the time from which attempts at that version count. */
+/**
+ * Builds a rollout record's `content` field: the version being judged, and since when. Earlier attempts are ignored.
+ */
 export function judgedContent({ content: name }: Change, sinceMs: number) {
   return { name, since: new Date(Math.max(0, sinceMs)).toISOString() };
 }
@@ -90,7 +98,7 @@ export function soakMsOf(
   return settings.soakSeconds === undefined ? overdueMs * defaultSoakFactor : settings.soakSeconds * 1_000;
 }
 
-/** Whether the change is a rollback: its version is stable, or a target has run it successfully before. */
+/** Whether the change returns to a version that is listed as good, or that has run well on a targeted device before. */
 export function isRollback({ change, targets }: Pick<RolloutFacts, "change" | "targets">): boolean {
   return change.isStable === true || targets.values().some(({ prior }) => prior === "ranWell");
 }

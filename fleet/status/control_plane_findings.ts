@@ -12,16 +12,17 @@ import { type Finding, instantOf } from "./finding.ts";
 import { joinFindings } from "./join_findings.ts";
 
 /**
- * Credentials that expire within this many ms are urgent: a weekend. After they expire, the device may be locked out.
+ * A warning about expiring credentials becomes urgent this long before they expire, in ms. Two days cover a weekend.
+ * Expired credentials can lock a device out.
  */
 export const CREDENTIALS_EXPIRY_URGENT_MS = 2 * 24 * 3_600_000;
 
-/** The findings that appear whenever no operator works, whatever the cause. */
+/** Problems that follow from the operator process not working. They are hidden when the root cause is reported. */
 const SYMPTOMS: ReadonlySet<Finding["code"]> = new Set(["OperatorDown", "ScheduleLate", "ReleaseStuck"]);
 
 export const NOTHING_STARTS = "Devices keep running, but nothing new starts and this report goes out of date";
 
-/** Adds the control plane's findings to the others, and drops those that are only their symptoms. */
+/** Adds the control plane's problems to `others`, and removes any of `others` that those problems explain. */
 export function withControlPlane(others: readonly Finding[], plane: ControlPlane, nowMs: number): Finding[] {
   const servers = [
     ...certificateFindings(plane, nowMs),
@@ -30,13 +31,13 @@ export function withControlPlane(others: readonly Finding[], plane: ControlPlane
     ...oldBackupFindings(plane, nowMs),
     ...heartbeatStorageFindings(plane),
   ];
-  // The other findings were derived from a store that the fleet does not use, so they are dropped.
+  // This client reads resources from a different store than the fleet uses. Drop the findings based on those resources.
   if (plane.wrongStore !== undefined) return [wrongStoreFinding(plane.wrongStore), ...servers];
   const down = others.find(({ code }) => code === "OperatorDown");
   const causes = [...restoreHoldFindings(plane), ...fullDiskFindings(plane), ...standbyFindings(plane, down)];
   const isExplained = causes.length > 0 && (down !== undefined || causes.some(({ urgent }) => urgent));
-  // While the operator is down or on hold, nothing registers new devices. Unregistered devices are then no sign of data
-  // loss, so `plane.unregistered` is left out.
+  // Unregistered devices normally suggest data loss. Ignore them while the operator is down or paused after a restore,
+  // because it cannot register new devices then.
   const loss = down === undefined && plane.hold === undefined ? plane : { lost: plane.lost };
   return [
     ...causes,
@@ -47,7 +48,7 @@ export function withControlPlane(others: readonly Finding[], plane: ControlPlane
   ];
 }
 
-/** Why the store's resources do not represent the whole fleet. Undefined if they do. */
+/** Returns a warning if resources were lost, or if this client reads a different store than the fleet uses. */
 export function storeProblem(plane: ControlPlane): string | undefined {
   return plane.wrongStore === undefined ? lossText(plane) : wrongStoreText(plane.wrongStore);
 }
@@ -119,9 +120,9 @@ function* restoreHoldFindings({ hold }: ControlPlane): Iterable<Finding> {
 }
 
 /**
- * Reports an operator that is standing by.
+ * Reports an operator process that is running but on standby.
  *
- * @param down The `OperatorDown` finding, if any, whose urgency this finding takes over
+ * @param down Set if no operator process is working. The standby is then as urgent as that problem.
  */
 function* standbyFindings({ standby }: ControlPlane, down: Finding | undefined): Iterable<Finding> {
   if (standby === undefined) return;

@@ -1,6 +1,6 @@
 /**
- * The finding about devices that are behind with their patches. Unlike a failed task, it is reported for as long as it
- * lasts.
+ * Warns in `fleetctl status` about devices that are behind on system patches. The warning stays until they are patched,
+ * whereas a failed task is reported only temporarily.
  *
  * @module
  */
@@ -25,7 +25,7 @@ export function patchFindings(view: FleetView, nowMs: number): Finding[] {
     why: [...named.map((device) => `${device.metadata.name}: ${whyBehind(device, nowMs)}`), ...more],
     since: instantOf(named[0] && behindFromMs(named[0])),
     next: "Security updates may be missing until a system upgrade succeeds there and keeps nothing back",
-    // `--unpatched-for` filters by age alone, while the wide column PATCHED also shows packages that were kept back.
+    // If apt kept packages back, suggest `-o wide`, which shows them. `--unpatched-for` checks only the patch date.
     command: patching.withKeptPackages > 0
       ? shell`fleetctl get devices -o wide`
       : shell`fleetctl get devices --unpatched-for ${`${BEHIND_AFTER_DAYS}d`}`,

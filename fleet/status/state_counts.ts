@@ -1,5 +1,6 @@
 /**
- * Counts the devices of a fleet or a site by their state, and by when that state begins.
+ * Counts how many devices of a fleet or a site are in each state, such as up or down. It also tracks when each offline
+ * device is due back, so that the counts stay correct as time passes.
  *
  * @module
  */
@@ -17,21 +18,21 @@ export class StateCounts {
   online = 0;
   /** How many devices have reported before and are not online now, whether or not that is expected. */
   offline = 0;
-  /** When the devices that are down went down. */
+  /** For each device in the `down` state, the time at which it entered that state. */
   readonly down = new Timeline();
   /** For each offline device that is not marked as intermittent, the time from which it counts as silent. */
   readonly silences = new Timeline();
   /**
-   * For each device that was switched off at its usual hours, when it is due back. These times are also in `silences`.
+   * When each device that is routinely switched off, such as overnight, is due back. `silences` has these times too.
    */
   readonly usualReturns = new Timeline();
-  /** From when the intermittent devices that are offline count as silent. */
+  /** When each offline device that is marked as intermittent (only sometimes connected) becomes overdue. */
   readonly intermittentReturns = new Timeline();
-  /** How much later than its neighbours each device in `silences` may show the same outage, as on a metered link. */
+  /** For each offline device, how much later than usual its outage can be noticed, for example on a metered link. */
   readonly silenceLags = new Timeline();
   readonly #states = { up: 0, down: 0, silent: 0, excused: 0 };
 
-  /** Counts a device. With -1, it reverses an earlier call with the same device. */
+  /** Adds a device to the counts if `by` is 1, or takes it out again if `by` is -1. */
   add(device: Device, by: 1 | -1): void {
     const { status } = device;
     const { excuse, fromMs, state } = timedState(device);
@@ -44,8 +45,8 @@ export class StateCounts {
     if (excuse === "intermittent") return this.intermittentReturns.add(fromMs, by);
     this.silences.add(fromMs, by);
     if (excuse === "usualHours") this.usualReturns.add(fromMs, by);
-    // A site's devices are usually switched on at slightly different times. One overnight outage thus makes them
-    // overdue at different times, which `USUAL_HOURS_SLACK_MS` allows for.
+    // A device that is off overnight becomes overdue at its usual start time, which varies within a site. Allow for
+    // that spread, so that one site outage is still recognized as a single event.
     this.silenceLags.add(excuse === "usualHours" ? USUAL_HOURS_SLACK_MS : extraSilenceMs(status), by);
   }
 
@@ -55,7 +56,7 @@ export class StateCounts {
     return { up, down, silent: silent - expected, excused: excused + expected };
   }
 
-  /** How many devices are off at their usual hours. */
+  /** How many devices are routinely switched off at this time, such as overnight, and are not yet due back. */
   offAsUsual(nowMs: number): number {
     return this.usualReturns.countFrom(nowMs + 1);
   }

@@ -12,13 +12,13 @@ import type { Report } from "../deployments/reports.ts";
 /** How long a canary's deployments get to become healthy, unless a container has a longer start period, in ms. */
 const RECOVERY_MS = 15 * 60_000;
 /**
- * How long a canary must stay online after a task without reporting a failure, if its report on a deployment does not
- * show whether the containers run again, in ms.
+ * How long to wait for a canary to report a failure after a task, in ms. This wait applies only if the canary's report
+ * leaves it unclear whether its containers are running.
  */
 const REPORT_WAIT_MS = 2 * 60_000;
 /**
- * How long a report of `ready` must stand, in ms. A container without a health check is ready as soon as it has started,
- * and its agent notices only some seconds later if the container has crashed at once.
+ * How long to wait before trusting a `ready` report, in ms. A container without a health check is reported ready as
+ * soon as it starts. If it then crashes at once, the agent needs a few seconds to notice.
  */
 const READY_FOR_MS = 10_000;
 
@@ -61,8 +61,8 @@ export function hasRecovered(deployment: CanaryDeployment, canary: FinishedCanar
     if (!isAfterTask) return false;
     if (report.phase === "ready") return nowMs - report.receivedAtMs >= READY_FOR_MS;
   }
-  // The report does not prove that the containers run: it is from an older agent version, or is about an unfinished
-  // change and mentions the old containers only if they fail. So give the canary some time online to report a failure.
+  // Some reports do not prove that the containers run: those from older agents, and those sent during an update. Assume
+  // that the canary has recovered once it has been online for `REPORT_WAIT_MS` without reporting a failure.
   const onlineUntilMs = canary.silentSinceMs ?? nowMs;
   return onlineUntilMs - canary.resultAtMs >= REPORT_WAIT_MS;
 }

@@ -21,7 +21,10 @@ import { forecastRollouts, type RolloutForecast, type RolloutStart } from "./rol
 import type { RolloutSources } from "./rollout_targets.ts";
 import { findVolumeExchanges, type VolumeExchange } from "./volume_exchanges.ts";
 
-/** Where predictions read groups from. The JSON output names it, because the operator may use another source. */
+/**
+ * The field from which a dry run reads each device's groups. The JSON output states this, because the operator can be
+ * configured to read groups elsewhere and would then act differently.
+ */
 export const GROUPS_FROM = "Device.spec.groups";
 
 export interface FleetImpact {
@@ -34,19 +37,19 @@ export interface FleetImpact {
   /** Devices in the whole fleet that would start an upgrade because of the change. */
   readonly newAttempts: number;
   /**
-   * How many of `newAttempts` would install an earlier version. Both counts include a device on hold that would be
-   * downgraded later. Absent if there are none.
+   * How many devices would get an older agent version. Absent if none would. A device that a person has put on hold is
+   * downgraded later, but already counts here and in `newAttempts`.
    */
   readonly downgrades?: number;
   /** Devices in the whole fleet that would create, replace or remove containers. */
   readonly workloadsChanged: number;
   /** How many of `workloadsChanged` would remove the containers of a deployment. Absent if there are none. */
   readonly removals?: number;
-  /** The named volumes that other volumes would replace. Absent if there are none. */
+  /** The named volumes that the change would swap for different volumes. Absent if there are none. */
   readonly volumeExchanges?: readonly VolumeExchange[];
 }
 
-/** Numbers of devices. `gained` become targets, and `lost` stop being targets. */
+/** How many devices a resource would target, and how many it would gain and lose through the change. */
 interface TargetChanges {
   targets: number;
   gained: number;
@@ -56,13 +59,13 @@ interface TargetChanges {
 export interface ReleaseImpact extends TargetChanges {
   readonly release: string;
   wouldUpgrade: number;
-  /** Targets that would not upgrade, by reason. */
+  /** How many targeted devices would not upgrade, for each reason. */
   others: Partial<Record<DesiredReason, number>>;
   /** Devices on which another release has the same priority. */
   tied: number;
   /** The releases of higher priority that take matching devices away from this release. Absent if there are none. */
   outrankedBy?: string[];
-  /** Targets that are labeled as canaries, and those among them that can start now. */
+  /** How many targeted devices are labeled as canaries. `canariesOnline` counts the canaries that can start now. */
   canaries: number;
   canariesOnline: number;
   /**
@@ -174,7 +177,7 @@ function changesContainers(change: OutlookChange, courses: ReadonlyMap<string, R
   const { device, will, deployments: { changed, gained } } = change;
   const affected = [...will.deployments].filter(([name, { status }]) => {
     const course = courses.get(qualifiedName("FleetDeployment", name));
-    // A new target runs the last stable workload until its wave starts.
+    // A newly targeted device first gets the last good version, so it changes even if the rollout is stopped.
     if (gained.includes(name)) return !course?.isStopped || status?.lastGoodGeneration !== undefined;
     if (course === undefined || change.relabeled.includes(name)) return changed.includes(name);
     return !course.isStopped && course.isAltered(device.metadata.name) && (changed.includes(name) || course.isRenewed);

@@ -28,7 +28,7 @@ export function willAsk({ dryRun, yes }: ChangeOptions, terminal: Terminal): boo
 }
 
 /**
- * Stops a command that would otherwise go ahead unasked.
+ * Refuses a risky command if there is no way to confirm it. By default, commands run unconfirmed without a terminal.
  *
  * @param action Completes "Cannot …"
  * @param why What makes the command look like a mistake
@@ -74,7 +74,7 @@ export interface Consequence {
 }
 
 /**
- * Prints a consequence for a dry run, and otherwise asks about it, so that the preview and the question say the same.
+ * Asks the user to confirm what a command would do. In a dry run, it prints the same description without asking.
  *
  * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
  */

@@ -1,8 +1,8 @@
 /**
- * A value of a Compose project, which merges and interpolates itself as it is read.
+ * Wraps a value in a Compose project. Reading the value merges override files and substitutes variables.
  *
- * A field remembers which of its keys were asked for. The others are reported at the end, so no key can be dropped
- * silently, not even one that Compose gains later.
+ * Each field tracks which of its keys the converter has read. Unread keys are reported to the user, so an unsupported
+ * setting is never dropped silently, even if a future Compose version adds it.
  *
  * @module
  */
@@ -20,25 +20,25 @@ export interface ComposeFile {
   readonly lineOf: (path: string) => number;
 }
 
-/** A value as one file has it. `merge.ts` gives a field several layers, and later layers override earlier ones. */
+/** One Compose file's definition of a value. If several files define the value, later layers override earlier ones. */
 export interface Layer {
   readonly value: unknown;
   readonly file: ComposeFile;
   readonly path: Finding["path"];
 }
 
-/** Maximum number of findings that get a line number. Finding the line walks the file, and nobody reads more. */
+/** Only this many errors and warnings get a line number. Each lookup scans the file, and few users read further. */
 const LOCATED_MAX = 500;
 /**
- * Maximum number of items in a list, which is more than any list of a container may have. Mounts are compared with each
- * other, so their number must be small.
+ * The maximum length of a list in a Compose file. No valid container needs more. The limit keeps the conversion fast,
+ * because it compares every mount with every other mount.
  */
 const ITEMS_MAX = 256;
 /** The keys of a service whose value is replaced as a whole, even by null. Other lists and mappings are merged. */
 const REPLACED_REGEXP = /^(?:command|entrypoint|healthcheck\.test|ulimits\.\w+)$/;
 
 export class Field {
-  /** The keys that were asked for. */
+  /** The child fields that have been read so far, by key. */
   readonly #members = new Map<string, Field>();
   #items: Field[] | undefined;
   #isSettled = false;
@@ -87,7 +87,7 @@ export class Field {
     return this.keys().map((key) => this.get(key));
   }
 
-  /** The items of all layers' lists. A single value counts as a list of one. */
+  /** Returns a list's items, combined from every file that defines it. A single value counts as a list of one. */
   items(): Field[] {
     if (this.#items !== undefined) return this.#items;
     const layers = this.layers.flatMap(itemsOf);
@@ -134,7 +134,7 @@ export class Field {
     return [...this.#members.values()];
   }
 
-  /** Replaces a member's layers, for example to include those of the services that it extends. */
+  /** Redefines `key` as the merge of `layers`, for example to add what a service inherits through `extends`. */
   replace(key: string, layers: readonly Layer[]): Field {
     const member = this.#child(key, layers);
     this.#members.set(key, member);
@@ -166,7 +166,8 @@ export class Field {
   }
 
   get variables() {
-    // In `volumes`, an unset variable fails the conversion unless waived: `${DATA}/db` would silently become `/db`.
+    // An unset variable is normally just a note. In `volumes` it fails the conversion by default, because `${DATA}/db`
+    // would silently become `/db`.
     const kind = this.path[2] === "volumes" ? "loss" : "note";
     return {
       budget: this.file.budget,
@@ -203,7 +204,8 @@ export class Field {
   }
 
   /**
-   * Returns the unread keys at all depths, each with its siblings that were read. Extension keys (`x-`) are skipped.
+   * Finds the keys that the converter never read, at any depth, except `x-` extensions. For each one, `known` lists the
+   * keys that it did read in the same mapping.
    */
   unread(): { field: Field; known: string[] }[] {
     if (this.#isSettled) return [];

@@ -1,8 +1,11 @@
 /**
- * The tags `!reset` and `!override`. Both remove what weaker layers say about a key, and `!reset` has no value of its own.
+ * Implements the Compose tags `!reset` and `!override`. Both discard a key's earlier or inherited value. `!override`
+ * also supplies a new value.
  *
- * Here they always take effect. Compose overlooks them in three places: on a variable that an earlier file has in a list,
- * on a whole service that the same file includes, and on a key that `<<` supplies too.
+ * This module always applies the tags. Compose itself ignores them in three cases:
+ * - on a variable that an earlier file defines in list form
+ * - on a whole service that the same file imports with `include`
+ * - on a key that a YAML merge (`<<`) also sets
  *
  * @module
  */
@@ -11,7 +14,7 @@ import { isMapping, type Layer } from "./field.ts";
 const RESET = "!reset";
 export const TAGS = [RESET, "!override"];
 
-/** What a document removes: all of a value, or something below some of its keys. */
+/** What a Compose file's `!reset` and `!override` tags discard: a whole value (`all`), or parts of it, by key. */
 export type Resets = "all" | ReadonlyMap<string, Resets>;
 
 /** Separates a parsed value from its tags. A value tagged `!reset` is left out of its list or mapping. */
@@ -39,7 +42,10 @@ export function resetsOfService(resets: Resets | undefined, name: string): Reset
   return below(below(resets, "services"), name);
 }
 
-/** Returns copies of the layers without the reset keys. The originals stay, since other services may inherit them. */
+/**
+ * Removes the keys tagged `!reset` or `!override` from earlier definitions of a value. It returns copies, because other
+ * services may extend the originals.
+ */
 export function applyResets(layers: readonly Layer[], resets: Resets | undefined): Layer[] {
   if (resets === "all") return [];
   return layers.map((layer) => {
@@ -53,8 +59,8 @@ function removeResetKeys(value: unknown, resets: ReadonlyMap<string, Resets>, la
   const { budget } = layer.file;
   budget.spend({ uses: Object.keys(value).length });
   if (Array.isArray(value)) {
-    // A list of `NAME=VALUE` stands for a mapping. A reset item becomes null, so that the other items keep the indexes
-    // by which their lines are found.
+    // Compose allows a mapping to be written as a list of `NAME=VALUE`. Replace reset items with null instead of
+    // removing them, because error messages look up an item's line number by its index.
     const isReset = (item: string) => resets.get(budget.spendOnText(item).split("=", 1).join()) === "all";
     return value.map((item) => typeof item === "string" && isReset(item) ? null : item);
   }

@@ -43,8 +43,8 @@ export function parseFileMode(text: string): string {
 }
 
 /**
- * Parses a mode that is written as a number into four octal digits. Compose reads a number without a leading zero as
- * decimal, but whoever writes 1777 means the usual mode of /tmp.
+ * Converts a numeric file mode to four octal digits. As in Compose, a number without a leading zero is decimal. The
+ * exception is 1777, which is read as octal because it is the well-known mode of /tmp.
  */
 export function parseNumericMode(text: string): string {
   return parseFileMode(/^[1-9]\d*$/.test(text) && text !== "1777" ? Number(text).toString(8).padStart(4, "0") : text);
@@ -59,7 +59,7 @@ export function splitCommand(text: string): string[] {
   let word: string | undefined;
   for (const [, space, single, double, plain = "", stray] of `${text} `.matchAll(WORD_PART_REGEXP)) {
     if (stray !== undefined && "'\"`".includes(stray)) throw new SyntaxError("has an unclosed quote");
-    // Compose fails here too, or silently drops the rest.
+    // Reject unquoted shell syntax. Compose either rejects it too, or silently ignores the rest of the command.
     if (stray !== undefined) throw new SyntaxError(`has a ${stray}, but no shell runs it; quote it, or use sh -c '…'`);
     if (space === undefined) word = (word ?? "") + (single ?? expandEscapes(double ?? plain));
     else if (word !== undefined) {

@@ -1,6 +1,6 @@
 /**
- * The server's accounts and what their users may do, all derived from the bucket table. Members are named as in the
- * server's configuration.
+ * Defines the NATS accounts and their users' permissions, based on `BUCKET_SPECS`. Property names match those in the
+ * nats-server configuration file.
  *
  * @module
  */
@@ -46,8 +46,9 @@ export const REGISTRY_USER = "registry@fleet";
 export const EVICTOR_USER = "evictor@fleet";
 
 /**
- * A dummy user with an nkey, without which a server would not send the nonce that devices sign. Nobody can log in as
- * this user: its seed was thrown away, and the callout would be asked anyway.
+ * A dummy NATS user. Devices log in by signing a nonce, but NATS sends one only if some configured user has a public
+ * key (nkey). Nobody can log in as this user: its private key was discarded, and the login service would still have to
+ * approve.
  */
 export const NONCE_USER = {
   nkey: "UCXVMKMVIHPFJESXETXEXLQXMH5IOWKNBZIYKSWSXRFLNBJEHP2YN2XJ",
@@ -62,7 +63,7 @@ export interface ServerUser {
 }
 
 export interface FleetUsers {
-  /** Operators and administrators. */
+  /** The NATS users for the operator process and for administrators. */
   readonly programs: readonly ServerUser[];
   /** Devices that log in with their id and a password. */
   readonly devices: readonly { readonly deviceId: string; readonly password: string }[];
@@ -102,7 +103,8 @@ function readSubjects(api: string, bucket: BucketName): string[] {
 }
 
 /**
- * Returns the operator's NATS permissions. An operator cannot delete a bucket, or end the hold that follows a restore.
+ * Returns the NATS permissions of the operator process. It is not allowed to delete buckets, or to resume a fleet that
+ * is paused after a restore from backup.
  */
 export function operatorPermissions(): SubjectPermissions {
   const buckets = BUCKET_SPECS.flatMap(({ name }) => [
@@ -130,8 +132,8 @@ export const EVICTOR_PERMISSIONS: SubjectPermissions = {
 };
 
 /**
- * Builds the account that owns the buckets, and the devices' and viewers' accounts that import from it. Devices and
- * viewers need accounts of their own: within one account, whoever may read can write through a reply subject.
+ * Builds the NATS accounts: one that owns the buckets, one for devices, and one for read-only viewers. They must be
+ * separate. Within a single account, a reader could write to a bucket by naming it as a request's reply subject.
  */
 export function fleetAccounts({ programs, devices, viewers = [] }: FleetUsers): Record<string, ServerAccount> {
   const forDevices = deviceAccount();
@@ -142,7 +144,7 @@ export function fleetAccounts({ programs, devices, viewers = [] }: FleetUsers): 
     streams: [`${READ_ONLY_DELIVERY_PREFIX}.>`],
   };
   const permissions = {
-    // The server checks permissions after it has applied the mapping.
+    // NATS rewrites a viewer's subjects before it checks permissions, so this list has the rewritten subjects.
     publish: { allow: [USER_INFO_SUBJECT, ...forViewers.services] },
     subscribe: { allow: [`${PROGRAM_INBOX_PREFIX}.>`, ...forViewers.streams] },
   };

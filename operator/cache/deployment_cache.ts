@@ -1,6 +1,6 @@
 /**
- * The cache of deployments, each device's desired state, and its reports. Only the members that plans and counts need
- * are kept. The cost of an event does not depend on the fleet's size, except for a changed deployment.
+ * Caches the deployments, and each device's desired state and reports. It keeps only the fields that the operator uses.
+ * Handling an update takes the same time in a fleet of any size, unless a deployment itself has changed.
  *
  * @module
  */
@@ -54,22 +54,24 @@ interface DeviceRecord extends StoredDesiredState {
 }
 
 /**
- * Caches the deployments, and each device's desired state and reports. Filled by the informers, and by the operator's
- * own writes. Putting null removes a document.
+ * Caches the deployments, and each device's desired state and reports. The operator updates it when it observes or
+ * writes a change. Passing null to a `put` method removes the item.
  */
 export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   readonly deletions: Deletions;
-  /** The counts and problems of each deployment's devices when its rollout last advanced, by the deployment's name. */
+  /** A summary of how each deployment's devices are doing, by deployment name. Each rollout step refreshes it. */
   readonly surveys = new Map<string, DeploymentSurvey>();
   /**
-   * The verdict on removing each deployment from devices, by name. Unreadable deployments have a verdict too. `seen` is
-   * the resource that the verdict is about.
+   * For each deployment name, the decision on whether it can be removed from devices. This includes deployments that
+   * cannot be read. `seen` identifies the version of the resource on which the decision was based.
    */
   readonly removals = new Map<string, RemovalVerdict & { readonly seen?: StoredMetadata }>();
   readonly #byName = new Map<string, KnownDeployment>();
   readonly #names = new Map<string, string>();
   readonly #devices = new Map<string, DeviceRecord>();
-  /** How many entries name each version of a secret, by the deployment's UID and the version. */
+  /**
+   * Counts the references to each secret version in the devices' desired state. Keys are `<deployment UID> <version>`.
+   */
   readonly #secretUses = new Map<string, number>();
 
   constructor(clock?: Clock) {
@@ -93,7 +95,9 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return verdict && retains(verdict, subject);
   }
 
-  /** The present workloads of the deployments that are placed on a device. A deleted device has none. */
+  /**
+   * The container specs of all deployments that target a device. Empty if the device was deleted (`subject` is null).
+   */
   workloadsFor(subject: PlacementSubject | null): PodmanV0[] {
     if (subject === null) return [];
     const specs = this.#byName.values().map(({ resource }) => resource.spec);
@@ -104,12 +108,12 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return this.#names.get(uid);
   }
 
-  /** Ids of all devices that have any document. */
+  /** The IDs of all devices that have desired state or a deployment report in the cache. */
   get deviceIds(): Iterable<string> {
     return this.#devices.keys();
   }
 
-  /** A device's keys in `desired-state`. */
+  /** What a device should run, as cached from the `desired-state` bucket. */
   desiredState(id: string): CachedDesiredState {
     return this.#devices.get(id) ?? NOTHING;
   }
@@ -119,7 +123,10 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return this.#devices.get(id)?.reports ?? NO_REPORTS;
   }
 
-  /** Devices that have an entry or a report with this deployment name or UID. After a restore they may have only the report. */
+  /**
+   * Lists the devices that are assigned a deployment or report on it. Both are checked, because a restore from backup
+   * can lose the assignment.
+   */
   *devicesWithDeployment(name: string, uid: string | undefined): Generator<string, void, undefined> {
     const has = (documents: ReadonlyMap<string, CachedEntry | CachedReport>) =>
       documents.has(uid ?? "") || documents.values().some((document) => document.name === name);
@@ -137,8 +144,8 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   /** The health of all of a device's deployments. Undefined if the device has none. */
   healthOf(id: string): WorkloadHealth | undefined {
     const [{ entries }, reports] = [this.desiredState(id), this.reports(id)];
-    // After a restore, a device may report a deployment that its desired state lacks, and that deployment counts too. A
-    // report without a generation is skipped, because it is about a deployment's removal.
+    // Include deployments that the device reports but is not assigned, which can happen after a restore from backup.
+    // Skip reports with no `generation`: they describe a deployment's removal.
     const unlisted = reports.keys().filter((uid) => !entries.has(uid) && reports.get(uid)?.generation !== undefined);
     return workloadHealth([...entries.keys(), ...unlisted].map((uid) => [entries.get(uid)?.content, reports.get(uid)]));
   }
@@ -152,7 +159,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return record.health !== before;
   }
 
-  /** When a device was last sent an entry that it has not answered; 0 if there is none. */
+  /** When the device was sent the newest deployment change that it has not yet reported on. 0 if there is none. */
   unansweredAtMs(id: string): number {
     let atMs = 0;
     for (const [uid, cached] of this.desiredState(id).entries) {
@@ -162,19 +169,21 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return atMs;
   }
 
-  /** Whether any device's entry for the deployment names this version of a secret. */
+  /** Whether the desired state of any device still uses this secret version for the deployment `uid`. */
   isSecretInUse(uid: string, version: string): boolean {
     return this.#secretUses.has(`${uid} ${version}`);
   }
 
-  /** Finds any device's entry for this generation of a deployment. May scan the whole fleet. */
+  /**
+   * Finds this generation of a deployment in any device's desired state. In the worst case, it scans the whole fleet.
+   */
   entryOfGeneration(uid: string, generation: number | undefined): DesiredDeployment | undefined {
     if (generation === undefined) return undefined;
     const contents = this.#devices.values().map(({ entries }) => entries.get(uid)?.content);
     return contents.find((content) => content?.generation === generation)?.document;
   }
 
-  /** The deployment names in all entries and reports. Scans the whole fleet. */
+  /** The names of all deployments that any device is assigned or reports on. Scans the whole fleet. */
   referencedNames(): Set<string> {
     const names = new Set<string>();
     for (const { entries, reports } of this.#devices.values()) {
@@ -183,7 +192,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return names;
   }
 
-  /** Whether a device has any document other than a generation of no entries. */
+  /** Whether the device is assigned any deployment, or still reports on one. */
   hasWorkloads(id: string): boolean {
     const { entries, generation } = this.desiredState(id);
     return entries.size > 0 || this.reports(id).size > 0 || (generation !== null && generation.value?.entries !== 0);
@@ -208,7 +217,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   /**
    * Removes a deployment from the cache.
    *
-   * @param isDeleted False if the deployment has only vanished or become unreadable
+   * @param isDeleted True if the deployment was explicitly deleted; false if it is unreadable or unexpectedly missing
    */
   dropDeployment(name: string, isDeleted: boolean): void {
     const before = this.#byName.get(name);
@@ -249,7 +258,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return true;
   }
 
-  /** The cached revision of a device's entry or generation. */
+  /** The cached NATS revision of the desired-state key `<id>.<token>`. */
   desiredRevision(id: string, token: string): number | undefined {
     const { entries, generation } = this.desiredState(id);
     return (token === GENERATION_TOKEN ? generation : entries.get(token))?.revision;
@@ -302,7 +311,10 @@ export function splitKey(key: string): [id: string, token: string] {
   return dot < 0 ? [key, ""] : [key.slice(0, dot), key.slice(dot + 1)];
 }
 
-/** A set of `<device>.<token>` keys that reuses the cache's strings. There can be millions, with few distinct tokens. */
+/**
+ * A set of `<device>.<token>` keys, where the token is usually a deployment's UID. There can be millions of keys, so it
+ * saves memory by grouping device IDs by token instead of storing each joined string.
+ */
 class DeviceKeys implements KeySet {
   readonly #idsByToken = new Map<string, Set<string>>();
 

@@ -1,6 +1,7 @@
 /**
- * The issuer's public keys. The last good set is kept for as long as the issuer is unreachable. The remote key set of
- * `jose` would lock devices out after ten minutes of that, and for 30 s after a rotation.
+ * Caches the public keys that verify devices' login tokens. The keys stay in use for as long as the token issuer is
+ * unreachable. The `jose` library's own cache is unsuitable: it would lock devices out ten minutes into an issuer
+ * outage, and for 30 s after a key rotation.
  *
  * @module
  */
@@ -44,7 +45,7 @@ interface IssuerKeysOptions {
   readonly fetch: (signal: AbortSignal) => Promise<KeySet>;
   /** The keys to use until the first fetch succeeds. */
   readonly initial: KeySet | null;
-  /** Keeps a changed set for the next start. */
+  /** Saves the public keys when they change, so that they are available after a restart. */
   readonly save: (keys: KeySet) => Promise<void>;
   readonly bounds: { readonly keysGapMs: number; readonly keysRefreshMs: number };
   readonly clock: Clock;
@@ -110,10 +111,10 @@ export class IssuerKeys {
 }
 
 /**
- * Reads `tokens.jwksFile`, a copy of the keys with which a callout can start while the issuer is down.
- * Null if there is no file yet, or it was saved for another issuer.
+ * Reads the token issuer's public keys from `tokens.jwksFile`. This saved copy lets the login service start while the
+ * issuer is down. Returns null if the file is missing or belongs to another issuer.
  *
- * @throws {Error} if the file is not a key set, so that a wrong path never gets overwritten
+ * @throws {Error} if the file is not a key set, so that a mistyped path cannot cause another file to be overwritten
  */
 export async function readSavedKeys({ issuer, jwksFile }: TokenSettings): Promise<KeySet | null> {
   if (jwksFile === undefined) return null;

@@ -1,17 +1,17 @@
 /**
- * Who may log in with a key, as two tables. In each, the first row that applies decides. Pure.
+ * Pure rules that decide whether a device can log in with its key. They form two tables, in which the first matching
+ * row wins.
  *
- * A client signs each login with its key, and sends a credential for one of three purposes. To `join`, it sends a join
- * token. To `ask` whether it is approved, or to log in as a `device`, it sends the receipt that it got when it was
- * admitted. The registry has a record of each key that has joined, unless a restore or a lost bucket has made it forget
- * the key.
+ * A device signs each login and sends a credential. A new device sends a join token. Once admitted, it gets a "receipt"
+ * as proof, and sends that to log in or to ask about its approval. The fleet also stores a record of each key, but can
+ * lose it, for example in a restore from backup.
  *
- * {@link stepFor} decides whether the client is heard at all, and which record stands for its key. {@link keyStandingOf}
- * then decides what that record is worth. `key_logins.ts` reads and writes the registry for both.
+ * {@link stepFor} decides whether to refuse the client, use its key's record, or create a record. {@link keyStandingOf}
+ * then decides whether that record allows the login.
  *
- * An audit also needs `key_logins.ts`, which checks the signature and the limits of a join, and writes the records. The
- * record of `relist` always needs approval, and that of `join` only if `mustWait()` says so. A login with an issuer's
- * token does not come here, but goes to `verify_token.ts`.
+ * `key_logins.ts` checks signatures and join limits, and reads and writes the records. A recreated record (`relist`)
+ * always needs approval, and a new one (`join`) only if `mustWait()` says so. Logins with a token from an external
+ * issuer go to `verify_token.ts` instead.
  *
  * @module
  */
@@ -19,19 +19,21 @@ import type { Credential } from "../../contracts/membership/joining.ts";
 import { type KeyRecord, needsApproval, tokenDigest, type TokenRecord } from "../../fleet/logins/records.ts";
 import type { Membership } from "./receipts.ts";
 
-/** A join token whose secret the client has shown. */
+/** A join token for which the client has sent the correct secret. */
 export type ProvenToken = Omit<Membership, "deviceId">;
 
-/** What a client has proven, and what the registry knows about its key. */
+/** The verified credentials of a client that is logging in, and the fleet's stored record of its key. */
 export interface LoginEvidence {
   readonly purpose: Credential["purpose"];
   /** Null unless the client sent a join token with the right secret. */
   readonly token: ProvenToken | null;
-  /** Null unless the client sent a receipt that a callout issued for this key. */
+  /** The proof of admission that the login service gave this key earlier. Null if the client sent no valid one. */
   readonly receipt: Membership | null;
-  /** The registry's record of the key. */
+  /** The fleet's stored record of the client's public key, if there is one. */
   readonly known: KeyRecord | undefined;
-  /** Whether the key has signed the purpose, the server's nonce and the id from {@link fleetIdOf}. */
+  /**
+   * Whether the client's signature is valid. It must cover the login's purpose, the server's nonce and the fleet ID.
+   */
   readonly isSigned: boolean;
   isRevoked(deviceId: string): boolean;
 }
@@ -47,47 +49,51 @@ interface DecisionRow<Facts, Result> {
 }
 
 export const STEP_ROWS: readonly DecisionRow<LoginEvidence, LoginStep>[] = [
-  // A stranger has no valid token, no valid receipt and no record.
+  // Refuse strangers: clients whose key is not registered and who have no valid credential.
   { when: (it) => isStranger(it) && it.purpose === "join", result: { action: "refuse", reason: "UnknownJoinToken" } },
   { when: (it) => isStranger(it), result: { action: "refuse", reason: "UnknownDevice" } },
-  // Every later row relies on this one: the client has the key that it names.
+  // The signature proves that the client owns the key. All rules below depend on this check.
   { when: (it) => !it.isSigned, result: { action: "refuse", reason: "BadSignature" } },
-  // The client has a receipt for an earlier admission that the registry has lost. The registry may have lost a
-  // revocation too, so even a device that is not known to be revoked needs approval again.
+  // The device can prove that it was admitted, but the fleet has lost that record. A later revocation could have been
+  // lost too, so the device needs approval again. If it is known to be revoked, tell it so instead.
   { when: (it) => hasForgottenReceipt(it) && hasRevokedReceipt(it), result: { action: "tellRevoked" } },
   { when: (it) => hasForgottenReceipt(it), result: { action: "relist" } },
-  // A known key needs no valid token or receipt, and no token changes its record once it is approved or revoked.
+  // A key that is already registered needs no other credential. A new join token matters only while the key still
+  // awaits approval.
   { when: (it) => it.known !== undefined && !triesAnotherToken(it), result: { action: "useKnownRecord" } },
   // The join still fails if the token is revoked, expired or used up.
   { when: (it) => it.token !== null, result: { action: "join" } },
 ];
 
 export function stepFor(evidence: LoginEvidence): LoginStep {
-  // No row applies to a waiting key that has come with an unknown token, or with a wrong secret.
+  // No rule matches if a device that awaits approval tries to join again with an invalid token. Refuse that login.
   return STEP_ROWS.find(({ when }) => when(evidence))?.result ?? { action: "refuse", reason: "UnknownJoinToken" };
 }
 
 export interface StandingFacts {
-  /** The key's record after the {@link LoginStep}. */
+  /** The stored record of the client's key, including any change made by this login. */
   readonly record: KeyRecord;
   readonly isIdRevoked: boolean;
-  /** Whether the receipt, valid or not, names the id that the key had before a handover. */
+  /** Whether the device has been given a new ID, but its credential (valid or not) still names the old one. */
   readonly claimsFormerId: boolean;
 }
 
-/** Only `Admitted` lets a client log in as a device. Each other standing is the reason for refusing that login. */
+/**
+ * The result of checking a device's key. `Admitted` allows the login, and the other values are reasons to refuse it.
+ */
 export type KeyStanding = "Admitted" | "NotApproved" | "Renamed" | "Revoked";
 
 export const STANDING_ROWS: readonly DecisionRow<StandingFacts, KeyStanding>[] = [
   { when: ({ isIdRevoked, record }) => record.state === "revoked" || isIdRevoked, result: "Revoked" },
   { when: ({ record }) => needsApproval(record), result: "NotApproved" },
-  // The device would use the subjects of its former id. After a refusal it asks why, and so learns its new id.
+  // Refuse a renamed device that still uses its old ID, since it would publish to the wrong NATS subjects. The device
+  // then asks why it was refused, and the answer tells it the new ID.
   { when: ({ claimsFormerId }) => claimsFormerId, result: "Renamed" },
   { when: ({ record }) => record.state === "joined" || record.state === "admitted", result: "Admitted" },
 ];
 
 export function keyStandingOf(facts: StandingFacts): KeyStanding {
-  // A state that no row knows admits nobody.
+  // If no rule matches the key's state, refuse the login to be safe.
   return STANDING_ROWS.find(({ when }) => when(facts))?.result ?? "NotApproved";
 }
 
@@ -102,8 +108,9 @@ export function provenToken(token: string, record: TokenRecord | undefined): Pro
 }
 
 /**
- * The fleet id that the client must have signed; undefined for a stranger. After the loss of the bucket, a new token has
- * another fleet id than the key's record.
+ * The fleet ID that the client's signature must cover. Undefined if the client is unknown and has no valid credential.
+ * The client's credential takes precedence over the stored record, because tokens created after data loss have a new
+ * fleet ID.
  */
 export function fleetIdOf(
   { known, receipt, token }: Pick<LoginEvidence, "known" | "receipt" | "token">,
@@ -111,7 +118,10 @@ export function fleetIdOf(
   return (receipt ?? token ?? known)?.fleetId;
 }
 
-/** Whether the registry lacks an admission that the receipt proves. A backup may have the key from before its approval. */
+/**
+ * Whether the fleet has lost its record of admitting a device. `receipt` is the device's proof of admission. A record
+ * that still says `waiting` counts as lost, because it was restored from a backup made before the approval.
+ */
 export function isForgotten(receipt: Membership, record: KeyRecord | undefined): boolean {
   if (record === undefined) return true;
   const isKnownId = receipt.deviceId === record.deviceId || receipt.deviceId === record.formerId;
@@ -119,9 +129,11 @@ export function isForgotten(receipt: Membership, record: KeyRecord | undefined):
 }
 
 /**
- * Whether a key that waits for approval with one token may start over with another token. A revoked key may not. The
- * old token does not get its use back. A callout that stops between its two writes can cost the new token a second use,
- * because other callouts only write records that are missing.
+ * Whether a device is allowed to join again with a different token. It must still await approval and not be revoked.
+ *
+ * The first join still counts toward the old token's usage limit. The new token can be charged twice if the login
+ * service crashes between charging it and updating the key's record. Other instances of the service do not finish that
+ * update, because they only create missing records.
  */
 export function mayStartOver(record: KeyRecord, tokenId: string | undefined, isIdRevoked: boolean): boolean {
   return record.state === "waiting" && record.tokenId !== tokenId && !isIdRevoked;

@@ -25,11 +25,14 @@ const BUCKET = BUCKETS.deviceHeartbeat;
 
 /** Interval between checks, in ms. Each costs two requests. */
 const CHECK_INTERVAL_MS = 60_000;
-/** The pause after a refusal, in ms. A login that may not purge would otherwise read the whole bucket at every check. */
+/**
+ * How long to wait after NATS denies permission, in ms. Without this long pause, an operator that lacks the purge
+ * permission would read the whole bucket in vain every minute.
+ */
 const REFUSED_PAUSE_MS = 3_600_000;
 /**
- * How many revisions may lie between the bucket's oldest and newest entry, per stored entry, before the bucket is
- * compacted. A device sends this many heartbeats in about two hours.
+ * The bucket is compacted once its range of revisions exceeds this number times its entry count. One device sends this
+ * many heartbeats in about two hours.
  */
 const SPAN_PER_ENTRY = 250;
 /**
@@ -38,13 +41,13 @@ const SPAN_PER_ENTRY = 250;
  */
 const SPAN_MIN = 250_000;
 /**
- * The bucket is rebuilt if it exceeds its span limit by more revisions than this. A compaction would then block the
- * bucket for seconds or minutes.
+ * If the bucket's range of revisions exceeds {@link spanLimit} by more than this, the bucket is emptied and refilled.
+ * Purging old heartbeats one by one would block it for seconds or minutes.
  */
 export const REBUILD_EXCESS = 50_000_000;
 /** The maximum number of concurrent requests: enough to hide network latency, but too few to delay other work. */
 const CONCURRENCY = 16;
-/** The failures that end by themselves. */
+/** The error codes of temporary NATS outages. */
 const OUTAGES: ReadonlySet<string> = new Set([
   "E_BUS_UNREACHABLE",
   "E_BUS_TIMEOUT",
@@ -69,8 +72,8 @@ interface Move {
 }
 
 /**
- * Plans the removal of every entry up to a revision. Only the newest value of a device or of the mark of a clock step
- * is copied.
+ * Plans the removal of all entries up to `untilRevision`. Each device's latest heartbeat is kept as a copy, and so is
+ * the latest record of a jump in the server's clock.
  *
  * @param entries Values and delete markers
  */
@@ -94,13 +97,13 @@ function planMoves(entries: Iterable<BusEntry>, untilRevision: number): Move[] {
 }
 
 /**
- * Compacts the heartbeat bucket. Any number of operators can compact at once: they write the same copies, and a purge
- * spares later writes.
+ * Compacts the heartbeat bucket by copying old heartbeats and purging the originals. Several operator processes can do
+ * this at once: their copies are identical, and a purge never removes a newer heartbeat.
  */
 export class HeartbeatCompactor {
   readonly #context: Pick<OperatorContext, "bucket" | "clock" | "log">;
   readonly #space: BucketSpace;
-  /** The originals that a rebuild has removed and not yet copied. */
+  /** Heartbeats that were removed when the bucket was emptied for a rebuild, and still have to be written back. */
   #unwritten = new Set<BusEntry>();
 
   constructor(context: Pick<OperatorContext, "bucket" | "clock" | "log">, space: BucketSpace) {
@@ -108,7 +111,10 @@ export class HeartbeatCompactor {
     this.#space = space;
   }
 
-  /** Rebuilds a bucket that has grown too old to list, and waits out an outage. Call it before the first listing. */
+  /**
+   * Rebuilds the heartbeat bucket if listing it would be too slow. Retries while NATS is unavailable. Call this before
+   * listing the bucket for the first time.
+   */
   async recover(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       try {
@@ -130,7 +136,7 @@ export class HeartbeatCompactor {
         await this.check(signal);
       } catch (error) {
         if (!isFleetError(error)) throw error;
-        // The connection keeper logs outages, and creates the bucket after a restart of the server.
+        // Do not log outages or a missing bucket here. `ConnectionKeeper` logs outages and recreates the bucket.
         if (!OUTAGES.has(error.code) && error.code !== "E_BUS_NO_BUCKET") {
           log.state("compaction", "cannot compact the heartbeats", { error: errorText(error) }, "warn");
         }
@@ -141,8 +147,8 @@ export class HeartbeatCompactor {
   }
 
   /**
-   * Rebuilds or compacts the bucket if it spans too many revisions. The signal ends a compaction early, but not a
-   * rebuild, which would then lose heartbeats.
+   * Cleans up the bucket if its oldest and newest revisions are too far apart. `signal` can abort a compaction. It
+   * cannot abort a full rebuild, because stopping after the bucket is emptied would lose heartbeats.
    */
   async check(signal?: AbortSignal): Promise<void> {
     await this.#rebuildIfNeeded();
@@ -179,15 +185,15 @@ export class HeartbeatCompactor {
   }
 
   /**
-   * Reads the entries that must be kept into memory, and empties the bucket. Listing the bucket, or purging its oldest
-   * entry, would make the server look up every revision. Reading a key and emptying the whole bucket do not.
+   * Saves the latest heartbeats in memory, then empties the bucket. It reads key by key, because a listing makes NATS
+   * scan every revision, which is slow. Purging only the oldest heartbeat would cause the same scan.
    */
   async #empty(lastRevision: number): Promise<void> {
     const bucket = await this.#context.bucket(BUCKET);
     const entries = new Map<string, BusEntry>();
     const keys = await this.#space.keys(BUCKET);
     await forEachConcurrently(keys.filter(mustOutlastCompaction), CONCURRENCY, async (key) => {
-      // Unlike `get`, `last` returns a delete marker too, which outdates the key's copy.
+      // Prefer `last`, which also returns deletions. Otherwise an old copy of a deleted heartbeat would be restored.
       const entry = await (bucket.last?.(key) ?? bucket.get(key));
       if (entry !== null) entries.set(key, entry);
     });

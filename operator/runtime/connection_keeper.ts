@@ -15,23 +15,23 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { BrokerTime } from "./broker_time.ts";
 
-/** Interval between checks of the connection, which ensure the buckets and measure the broker's clock, in ms. */
+/** How often the operator creates any missing NATS buckets and reads the NATS server's clock, in ms. */
 export const CONNECTION_CHECK_INTERVAL_MS = 60_000;
 
 interface ConnectionKeeperOptions {
   readonly bus: Pick<Bus, "bucket" | "connected" | "loginInClear" | "onStatus">;
   readonly time: BrokerTime;
   readonly ensureBuckets: () => Promise<void>;
-  /** Reconciliation can resume. */
+  /** Called when NATS is available, so that the operator starts or resumes its work. */
   readonly onReady: () => void;
-  /** Reconciliation must pause. */
+  /** Called when NATS becomes unavailable, so that the operator pauses its work. */
   readonly onAway: () => void;
   readonly retry: { readonly minMs: number; readonly maxMs: number };
   readonly clock: Clock;
   readonly log: Logger;
 }
 
-/** Ensures the buckets, measures the clock, and reports outages. */
+/** Creates missing NATS buckets, tracks the NATS server's clock, and reports when NATS is unavailable. */
 export class ConnectionKeeper {
   readonly #options: ConnectionKeeperOptions;
   readonly #wakeUp: WakeUp;
@@ -98,14 +98,15 @@ export class ConnectionKeeper {
     } catch (error) {
       const code = isFleetError(error) ? error.code : undefined;
       log.state("buckets", "cannot create or update the buckets", { code, error: errorText(error) }, "warn");
-      // A cluster without a quorum keeps its connections, but devices cannot report: their silence must not count.
+      // A NATS cluster without a leader stays connected but cannot store heartbeats. Treat that as a NATS outage, so
+      // that devices are not marked offline.
       if (code === "E_BUS_NO_LEADER" && time.watchedSinceMs !== null) {
         time.interrupt();
         onAway();
       }
       return false;
     }
-    // Disconnected meanwhile: the next connect starts over.
+    // The connection dropped during this check. The check runs again after reconnecting.
     if (!bus.connected) return false;
     log.state("buckets", "the buckets are up to date", {}, "debug");
     if (time.watchedSinceMs === null) {

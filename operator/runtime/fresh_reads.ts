@@ -1,6 +1,6 @@
 /**
- * Shares reads among callers without ever answering from the past: each caller gets a read that starts after its call.
- * Callers that arrive while a key is being read share the next read, so each key has at most one request under way.
+ * Combines concurrent reads of a key without returning stale data. A caller never joins a read that has already
+ * started. Callers that arrive during a read wait for it to end, and then share one new read.
  */
 export class FreshReads<T> {
   readonly #read: (key: string) => Promise<T>;

@@ -2,7 +2,7 @@ import type { BucketName } from "../../contracts/buckets.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 
-/** How long one read of a resource, a record or a secret is reused for the writes to all devices, in ms. */
+/** How long the operator reuses data that it has read, such as a secret, while it updates many devices, in ms. */
 export const REREAD_MS = 1_000;
 
 interface Read<T> {
@@ -50,7 +50,10 @@ export class RecentReads<T, K = string> {
   }
 }
 
-/** Binds each bucket once, on first use: binding costs a round trip, and the bucket may not exist yet. */
+/**
+ * Returns a function that opens each NATS bucket on first use and caches it. Opening a bucket takes a round trip, and
+ * cannot be done up front because the bucket might not exist yet.
+ */
 export function bindOnce(bus: Pick<Bus, "bucket">): Bus["bucket"] {
   const bound = new RecentReads((name: BucketName) => bus.bucket(name), Infinity);
   return (name) => bound.get(name);

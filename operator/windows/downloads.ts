@@ -1,5 +1,6 @@
 /**
- * Keeps the downloads before a window within `maxInFlight`, which is there to protect the network.
+ * Devices download images ahead of their change window (the hours in which changes are allowed). To protect the
+ * network, this module lets at most `maxInFlight` devices download at once.
  *
  * @module
  */
@@ -22,9 +23,9 @@ export class Downloads {
   }
 
   /**
-   * Lets the next devices begin to download. Call it after each step of the deployment's rollout.
+   * Allows more devices to download images in advance. Call it after each step of the deployment's rollout.
    *
-   * @returns what the deployment's status says about the devices that wait for their window
+   * @returns a summary of the devices that are waiting for the hours in which changes are allowed
    */
   review(
     { metadata: { name }, spec }: FleetDeployment,

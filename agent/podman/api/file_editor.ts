@@ -12,7 +12,7 @@ import { anyString } from "./podman_answers.ts";
 import { decodeAnswer, type PodmanApi } from "./podman_api.ts";
 import { ScratchContainer } from "./scratch_container.ts";
 
-/** The name of the container, and of the empty volume that is its root. */
+/** The name of the temporary container that edits files. The empty volume used as its root has the same name. */
 const EDITOR = "fleet-volume-editor";
 const PROGRAM_FOLDERS = ["/usr", "/bin", "/lib", "/lib64"];
 

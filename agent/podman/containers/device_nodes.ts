@@ -17,9 +17,10 @@ const PERMISSION_BITS = 0o777;
 const pathStat = object({ size: integer(0), mode: integer(0), mtime: anyString, isDir: flag });
 
 /**
- * Whether a path's metadata, as a container sees it, shows a removed device node. The kernel clears a node's
- * permissions before removing the node. The kernel also removes a folder such as `/dev/usb` with its last node, so the
- * container sees a folder that has become empty since the container started.
+ * Whether `stat`, taken inside a container, shows that a mounted device node was removed from the host.
+ *
+ * A removed node has no permission bits, because the kernel clears them first. A folder such as `/dev/usb` counts as
+ * removed if it became empty after the container started, because the kernel deletes such folders once they are empty.
  */
 export function wasRemoved(stat: Decoded<typeof pathStat>, startedAtS: number, nowMs: number): boolean {
   if (!stat.isDir) return (stat.mode & PERMISSION_BITS) === 0;

@@ -1,12 +1,12 @@
 /**
- * The desired-state entries that the agent has downloaded, so that it downloads each write only once.
+ * Caches the deployments in the device's desired state, so that the agent downloads each version only once.
  *
- * The entries are also kept on disk for the next agent. The files are not synced: each starts with the digest of its
- * content, and one that is torn or missing only costs another download.
+ * The cache is saved to disk to survive agent restarts. It does not use fsync: each file starts with a checksum, and a
+ * damaged or missing file is simply downloaded again.
  *
- * Each listing ends with a direct get of the newest write, which is normally the small document with the device's
- * generation. In two cases the newest write is an entry, which is then downloaded again: in the moment between the
- * operator's two writes, and while the operator withholds the generation after a loss of data.
+ * One download bypasses the cache: listing the desired state always fetches the most recently written key. Normally
+ * that is the small `generation` document, which the operator writes last. It is a whole deployment only if the
+ * operator has not written that document yet, or is withholding it after data loss.
  *
  * @module
  */
@@ -45,8 +45,8 @@ export class EntryCache {
   readonly #options: EntryCacheOptions;
   readonly #entries = new Map<string, Cached>();
   /**
-   * Runs one job at a time, so that two readers of the same write share one download. And with one download at a time,
-   * the answers to heartbeats and statuses wait behind a single entry at most.
+   * Runs cache operations one at a time. Two callers that want the same value therefore cause only one download. It
+   * also keeps parallel downloads from filling a slow link and delaying the replies to heartbeats and status reports.
    */
   readonly #jobs = new Mutex();
 
@@ -55,11 +55,11 @@ export class EntryCache {
   }
 
   /**
-   * Returns the wanted write of a key if it has been downloaded before. Otherwise it downloads what the key holds now,
-   * which may be another write.
+   * Returns the `wanted` revision of a key from the cache. On a miss, it downloads the key's current value, which can
+   * be a different revision.
    *
-   * @param downloadsBefore The value of {@link downloads} when the caller learned of the write. If the key was
-   * downloaded after that, the download found a newer write, which is returned without asking again.
+   * @param downloadsBefore The {@link downloads} counter when the caller learned of `wanted`. A value downloaded since
+   * then is recent enough, so it counts as a cache hit.
    * @throws {FleetError} `E_BUS_*`
    */
   read(key: string, wanted: Position, downloadsBefore = Infinity): Promise<BusEntry | null> {
@@ -75,7 +75,10 @@ export class EntryCache {
     });
   }
 
-  /** Forgets what a complete listing no longer has. A write that came after the listing stays. */
+  /**
+   * Evicts the cached keys that are not in `listed`. Keys written after `lastRevision` are too new to be listed, and
+   * stay.
+   */
   keepOnly(listed: ReadonlySet<string>, lastRevision: number): Promise<void> {
     const { directory, fileSystem } = this.#options;
     return this.#jobs.runExclusive(async () => {
@@ -106,7 +109,7 @@ export class EntryCache {
     const entry = await this.#options.download(key);
     if (entry === null) return null;
     this.#entries.set(key, { entry, download });
-    // A lagging replica returns the write that is already stored. It is not written again, to avoid wearing the disk.
+    // A lagging NATS replica can return a value that is already on disk. Skip saving it again, to limit disk wear.
     if (!entry.deleted && !isSameWrite(entry, known)) await this.#tryOnDisk(() => this.#store(entry));
     return entry;
   }
@@ -140,7 +143,7 @@ export class EntryCache {
   }
 }
 
-/** A name for one write of one key. */
+/** The name of the file that caches one revision of a key. */
 function fileName(key: string, { receivedAtMs, revision }: Position): string {
   return sha256Hex(`${key} ${revision} ${receivedAtMs}`);
 }

@@ -1,6 +1,6 @@
 /**
- * Downloads the images of workloads that wait for a change window. It changes no container, and gives way to every
- * other pull.
+ * Downloads images in advance for deployment changes that are scheduled for later. It changes no containers, and all
+ * other image downloads take priority.
  *
  * @module
  */
@@ -14,7 +14,7 @@ import type { ImagePuller } from "./image_puller.ts";
 
 /** The first pause after a failed download, in ms. It doubles each time. */
 const RETRY_MIN_MS = 60_000;
-/** The longest pause, in ms. */
+/** The longest pause before a failed image download is retried, in ms. */
 const RETRY_MAX_MS = 60 * 60_000;
 
 interface Download {
@@ -32,7 +32,7 @@ export class Prefetch {
   readonly #engine: Pick<ContainerEngine, "imageId">;
   readonly #puller: ImagePuller;
   readonly #clock: Clock;
-  /** The downloads, keyed as in the puller. */
+  /** The image downloads, under the same keys that are passed to `#puller`. */
   #downloads = new Map<string, Download>();
 
   constructor(engine: Pick<ContainerEngine, "imageId">, puller: ImagePuller, clock: Clock) {
@@ -50,7 +50,7 @@ export class Prefetch {
     return Array.from(this.#downloads.values(), ({ generation, image }) => [image, generation]);
   }
 
-  /** Tracks the images of each entry's next workload, and forgets all other images. */
+  /** Updates the list of images to download, so that it has exactly those needed by upcoming deployment changes. */
   follow({ entries }: DesiredState): void {
     const before = this.#downloads;
     this.#downloads = new Map();
@@ -64,7 +64,9 @@ export class Prefetch {
     }
   }
 
-  /** Notes the pulls that have ended, and asks for those that are due. */
+  /**
+   * Records the results of finished image downloads, and requests the downloads that are due to start or be retried.
+   */
   async advance(): Promise<void> {
     for (const [key, download] of this.#downloads) {
       if (download.isDone || this.#clock.monotonicMs() < download.notBeforeMs) continue;
@@ -90,8 +92,8 @@ export class Prefetch {
   }
 
   /**
-   * The state of an entry's prefetch, for its status. A failure stays in the report during the retries, so that each
-   * retry does not publish a new status.
+   * Returns the state of a deployment's advance image download. It keeps reporting a failure while the download is
+   * retried, so that the agent does not publish a new status for every retry.
    */
   reportOn(entry: DesiredStateEntry | undefined): DeploymentStatus["download"] {
     if (entry?.next === undefined) return undefined;

@@ -18,7 +18,8 @@ interface ListingParts extends ListingOptions {
 }
 
 /**
- * Lists the agent's containers, marks interrupted runs, and inspects new containers.
+ * Lists the agent's containers and inspects any new ones. Containers that were interrupted, such as by a shutdown, are
+ * marked so that they do not look finished.
  *
  * @returns null if Podman does not answer, or the signal has aborted
  */
@@ -26,7 +27,7 @@ export async function listContainers(parts: ListingParts, signal: AbortSignal): 
   const { interrupted, onProgress, outage, survey } = parts;
   try {
     const listed = await listOwn(parts, signal);
-    // Interrupted runs are marked before the survey, which would otherwise remember such a run as a finished job.
+    // Mark interrupted containers first. Otherwise `survey.update` would record them as jobs that ran to completion.
     const containers = interrupted.markInterrupted(listed);
     await survey.update(containers, onProgress, signal);
     outage.end();

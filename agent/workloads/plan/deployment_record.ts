@@ -19,8 +19,8 @@ import { type DeploymentRecord, STOPPED_MAX, type Workload } from "../kept_workl
 import { withMemoryNote } from "../out_of_memory.ts";
 
 /**
- * How long after a change the device rolls back a workload that keeps crashing, in ms. It counts the time for which the
- * agent has run, since the clock may be unset after a boot.
+ * For this long after a change, repeated crashes cause a rollback, in ms. It is measured in the agent's running time,
+ * because the wall clock can be wrong after a boot.
  */
 export const WATCH_MS = 10 * 60_000;
 /** The number of crashes of one container within {@link WATCH_MS} that causes a rollback. */
@@ -32,7 +32,7 @@ export interface Owned {
   readonly container: EngineContainer;
 }
 
-/** The workload of a desired entry. Undefined if the entry is unusable. */
+/** Extracts the containers and rollback settings from a desired deployment. Undefined if its spec is unusable. */
 export function workloadOf(
   { generation, revision = 1, rollBack, schema, workload }: DesiredStateEntry,
 ): Workload | undefined {
@@ -42,7 +42,7 @@ export function workloadOf(
   return { schema, generation, revision, rollBack: rollsBack(workload, rollBack), ...migration, containers };
 }
 
-/** Identifies a workload's content and revision. */
+/** Hashes a workload's container specs together with its revision number. */
 export function revisionOf({ containers, revision }: Workload): string {
   const contents = Object.fromEntries(containers.map((container) => [container.name, containerContent(container)]));
   return canonicalDigest({ contents, revision });
@@ -59,7 +59,10 @@ export function isNamed({ container, owner }: Owned): boolean {
   return container.name === podmanName(owner);
 }
 
-/** Whether a container is in service, judged by its name alone. An older agent may have been about to rename it. */
+/**
+ * Guesses from a container's name whether it is the active one. A container with a temporary name can count too if no
+ * other fills its role, because an older agent may have stopped just before renaming it.
+ */
 export function seemsInService(one: Owned, { switching }: DeploymentRecord, own: readonly Owned[]): boolean {
   if (isNamed(one)) return true;
   if (switching !== undefined || isRehearsal(one.owner)) return false;
@@ -74,7 +77,8 @@ function isGoingBack({ takenBack, watch }: DeploymentRecord): boolean {
 /**
  * The workload that a deployment should change to, if any.
  *
- * @param desired Undefined while the desired state is unknown; only what the device has begun by itself continues then
+ * @param desired Undefined while the desired state is unknown. The device then only finishes an update or rollback that
+ * it has already begun.
  */
 export function targetWorkloadOf(record: DeploymentRecord, desired: Workload | undefined): Workload | undefined {
   const { current, previous, switching, takenBack } = record;
@@ -88,7 +92,10 @@ export function targetWorkloadOf(record: DeploymentRecord, desired: Workload | u
   return next?.rollBack === false && !sameContainers(next, desired) ? next : desired;
 }
 
-/** Brings a record in line with the desired workload and with the containers, which an older agent may have changed. */
+/**
+ * Updates the agent's saved record of a deployment to match the desired spec and the containers that exist. The record
+ * can be stale, because an older agent version may have changed the containers without updating it.
+ */
 export function reconcileRecord(
   kept: DeploymentRecord,
   desired: Workload | undefined,
@@ -111,8 +118,8 @@ function isOutdated({ current, switching }: DeploymentRecord, desired: Workload 
   if (current === undefined) return false;
   const right = new Set(own.filter((one) => belongsTo(current, one)).map(({ owner }) => owner.container));
   const strangers = own.filter((one) => isNamed(one) && !right.has(one.owner.container));
-  // A container that does not match the recorded workload shows that the record is outdated. The exception is a
-  // container that the workload no longer lists, during a switch between workloads, which removes such containers last.
+  // `strangers` are containers that do not match the record, so they normally prove it outdated. There is one
+  // exception: while an update is in progress, containers that it drops from the deployment still exist.
   if (strangers.some(({ owner }) => switching === undefined || containerOf(current, owner) !== undefined)) return true;
   if (desired === undefined || switching?.next !== undefined || sameContainers(current, desired)) return false;
   return own.length === desired.containers.length && own.every((one) => isNamed(one) && belongsTo(desired, one));
@@ -130,16 +137,19 @@ function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Ow
   if (!isWithdrawn && known.includes(revisionOf(desired))) return kept;
   const record = defined({ ...kept, takenBack: undefined, watch: isWithdrawn ? undefined : kept.watch });
   if (isSame) return { ...record, current: { ...current, ...desired } };
-  // `desired` is recorded as the current workload straight away if the deployment has no containers yet, or if an older
-  // agent version created them from `desired` without keeping a record. If such containers differ from `desired`, their
-  // workload stays unknown, so the device cannot roll back to it after a later crash.
+  // Record `desired` as the current workload if there is nothing to replace: either no containers exist, or an older
+  // agent already created matching ones without keeping a record. Unrecorded containers that do not match have an
+  // unknown spec, so the device cannot roll back to them later.
   const isFirst = own.length === 0 ||
     current === undefined && own.every((one) => belongsTo(desired, one) || !seemsInService(one, kept, own));
   if (!isFirst || switching !== undefined) return record;
   return defined({ ...record, current: desired, watch: undefined });
 }
 
-/** Forgets a rollback target that needs the secrets of a former device ID. */
+/**
+ * Drops the saved previous workload if its secrets were delivered under an earlier ID of this device. The device then
+ * no longer tries to roll back to that workload.
+ */
 export function withoutFormerSecrets(record: DeploymentRecord, deviceId: string): DeploymentRecord {
   if (!record.previous?.containers.some((container) => hasFormerSecret(container, deviceId))) return record;
   return defined({ ...record, previous: undefined, watch: undefined, takenBack: undefined });
@@ -171,21 +181,21 @@ export function beginRestart(record: DeploymentRecord, stopped: readonly EngineC
   return { ...record, switching: { stopped: stoppedRuns(record, stopped) } };
 }
 
-/** The record of a switch that is to be undone. */
+/** Cancels the update in a deployment's record. It keeps the list of stopped containers, so that they are restarted. */
 export function abandonSwitch(record: DeploymentRecord): DeploymentRecord {
   return { ...record, switching: { stopped: record.switching?.stopped ?? [] } };
 }
 
 /**
- * The record after a failed rollback. The rollback is tried again, unless that would keep a newer change waiting.
- * Meanwhile the crashing workload returns, because it may still serve between crashes.
+ * Updates a deployment's record after a failed rollback. If a newer change is waiting, the rollback is abandoned.
+ * Otherwise it is retried, and until then the crashing containers run again, since they may work between crashes.
  */
 export function recordFailedRollback(record: DeploymentRecord, desired: string | undefined): DeploymentRecord {
   const isInTheWay = desired !== undefined && record.takenBack?.pending === desired;
   return isInTheWay ? defined({ ...record, takenBack: undefined, watch: undefined }) : record;
 }
 
-/** The record of a switch whose new workload has passed its trial. */
+/** Returns the deployment's record with `next` as the current workload. Call it once `next` has passed its trial. */
 export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: number): DeploymentRecord {
   const { current, deploymentId, name, takenBack } = record;
   const done = { deploymentId, name, current: next, switching: { stopped: [] } };
@@ -198,11 +208,9 @@ export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: nu
   return { ...done, previous, ...next.rollBack && { watch: { endsMs: nowMs + WATCH_MS, containers: {} } } };
 }
 
-/** What a pass has seen of the workload in service. */
+/** What the agent observed when it last checked a deployment's current containers. */
 export interface SeenInService {
-  /**
-   * The workload's containers. `failedRunS` is the start time of a run that failed, though Podman did not restart it.
-   */
+  /** The workload's containers. If one failed and Podman did not restart it, `failedRunS` is when that run started. */
   readonly containers: readonly (Owned & { readonly failedRunS: number | undefined })[];
   /** Whether the workload is healthy. Undefined while that is not clear yet, such as just after a boot. */
   readonly isHealthy: boolean | undefined;
@@ -211,9 +219,9 @@ export interface SeenInService {
 }
 
 /**
- * Notes the health of the workload in service, and decides whether to roll it back.
+ * Records the health and crashes of a deployment's containers, and decides whether to roll them back.
  *
- * @param desired Identifies the desired content and revision, if they are known
+ * @param desired The hash of the desired workload from {@link revisionOf}, if it is known
  */
 export function afterListing(
   kept: DeploymentRecord,
@@ -235,9 +243,9 @@ export function afterListing(
     const { id, startedAtS } = container;
     if (startedAtS === 0) continue;
     const last = Object.hasOwn(containers, name) ? containers[name] : undefined;
-    // A new start time alone is no crash: a boot or a person also starts a container again, but that resets Podman's
-    // count. A boot does not count, because people and vehicles cut the power far more often than a rootless
-    // container can bring a device down.
+    // A new start time means a crash only if Podman restarted the container or the previous run failed. Reboots and
+    // manual starts reset Podman's restart count, so they are ignored. That is deliberate: a reboot is far more likely
+    // to come from a power cut than from a rootless container.
     const hasCrashed = last?.id === id && last.startedAtS !== startedAtS &&
       ((container.restarts ?? 0) > 0 || last.startedAtS === failedRunS);
     const restarts = (last?.restarts ?? 0) + Number(hasCrashed);
@@ -258,7 +266,7 @@ export function afterListing(
   };
 }
 
-/** The IDs of the images that workloads need, whether or not a container has them. */
+/** The IDs of the images of current and previous workloads, including images that no container uses now. */
 export interface KeptImages {
   /** Images that must stay: the images in service, and the rollback target of a recent change. */
   readonly needed: ReadonlySet<string>;

@@ -1,6 +1,6 @@
 /**
- * Keeps a change from starting after its window has closed. The operator writes the window's end into the entry, so the
- * agent needs no calendar. Pure.
+ * Keeps a deployment change from starting after the hours allowed for it. The operator sends a deadline with the
+ * change, so the agent does not need to know the schedule. This module does no I/O.
  *
  * @module
  */
@@ -10,9 +10,11 @@ import type { DeploymentRecord } from "../kept_workloads.ts";
 import type { ChangePlan } from "./plan_change.ts";
 
 /**
- * Whether a change may no longer start, because its change window has closed. A rollback by the device, or a change
- * that has begun, is never too late. The deadline holds even if the current containers are failing, or a brief failure
- * could start a night-time change at noon. The operator sends a fix for a failing workload without a deadline.
+ * Whether it is too late to start a change, because the hours allowed for it are over. Rollbacks and changes already in
+ * progress are exempt.
+ *
+ * Failing containers do not lift the deadline: otherwise a brief failure could start a night-time change at noon. To
+ * fix failing containers, the operator sends the change without a deadline.
  */
 export function hasMissedWindow(
   change: ChangePlan,

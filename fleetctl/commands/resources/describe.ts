@@ -1,5 +1,5 @@
 /**
- * `fleetctl describe`
+ * Implements `fleetctl describe`, which prints the details of resources.
  *
  * @module
  */
