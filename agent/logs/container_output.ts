@@ -32,8 +32,8 @@ export interface OwnContainer {
   readonly hasRun: boolean;
   readonly exitCode: number;
   /**
-   * Reads the container's last `tail` lines within the bounds. Returns null unless the container logs to a file,
-   * because a system user may not read the journal.
+   * Reads the container's last `tail` log lines within `bounds`. Returns null if the container does not log to a file,
+   * because the agent's account lacks access to the systemd journal.
    */
   read(tail: number, bounds?: LogBounds): Promise<LogEnd | null>;
 }

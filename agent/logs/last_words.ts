@@ -26,9 +26,9 @@ import { NewestLines } from "./newest_lines.ts";
 
 const SAVED_LINES_MAX = 200;
 const SAVED_MAX_BYTES = 32 * 1_024;
-/** Maximum number of containers whose lines are kept, which makes 2 MiB in all. */
+/** The maximum number of removed containers whose last log lines are kept. Together they take up to 2 MiB. */
 const SAVED_CONTAINERS_MAX = 64;
-/** How long saving may delay a removal, in ms. A rollback waits for it. */
+/** Timeout for saving a container's log, in ms. It is short because removals and rollbacks wait for the save. */
 const SAVE_TIMEOUT_MS = 2_000;
 
 const savedLines = object({ origin: detail, lines: list(logLine, SAVED_LINES_MAX) });

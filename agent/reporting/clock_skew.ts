@@ -9,7 +9,7 @@ import type { Bus } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { Rereads } from "./rereads.ts";
 
-/** Step of a device's clock after which it asks for the server's time again, in ms: well above any drift. */
+/** If the device's clock jumps by this many ms, the agent rereads the server's time. Normal drift is far smaller. */
 export const CLOCK_JUMP_MS = 1_000;
 /**
  * A clock that is off by at least this much, in ms, is compared with the server's more often, because someone may be

@@ -1,5 +1,5 @@
 /**
- * Keeps a device's upgrade intents in step with their bucket.
+ * Keeps a local copy of the upgrade requests ("intents") that NATS holds for this device.
  *
  * @module
  */
@@ -12,7 +12,7 @@ import type { Logger } from "../../lib/log.ts";
 import { NATS_RETRY } from "../config.ts";
 
 export interface IntentHeader {
-  /** Identifies the attempt. Two intents for the same attempt have the same identity. */
+  /** Identifies the upgrade attempt. It stays the same if the same attempt is requested twice. */
   readonly identity: string;
   readonly attemptId: string | undefined;
   readonly revision: number;
@@ -21,13 +21,13 @@ export interface IntentHeader {
 export interface IntentCacheOptions {
   readonly clock: Clock;
   readonly log: Logger;
-  /** Wakes the loop. */
+  /** Makes the upgrade loop run its next iteration now. */
   readonly wake: () => void;
-  /** Called for each intent that is new, was written again, or has vanished from the server. */
+  /** Called whenever an upgrade request is added, rewritten or removed on the server. */
   readonly onIntent?: () => void;
 }
 
-/** Where one kind of intent is stored. */
+/** Where in NATS to find the requests for one kind of upgrade (agent or system), and how to decode them. */
 export interface IntentSource<I> {
   readonly bucket: BucketName;
   readonly bind: () => Promise<KvBucket>;
@@ -44,7 +44,7 @@ export interface IntentSource<I> {
   readonly divert?: (entry: BusEntry) => boolean;
 }
 
-/** This device's intents of one kind. */
+/** Caches this device's upgrade requests ("intents"), for either agent upgrades or system upgrades. */
 export class IntentCache<I extends IntentHeader> {
   readonly bucket: BucketName;
   readonly informer: Informer<BusEntry>;
@@ -84,7 +84,7 @@ export class IntentCache<I extends IntentHeader> {
     return [...this.#intents.values()].sort((one, other) => one.revision - other.revision);
   }
 
-  /** Reads a key directly, without waiting for the informer. @throws {FleetError} `E_BUS_*` */
+  /** Rereads one key from NATS now, without waiting for the watch to deliver it. @throws {FleetError} `E_BUS_*` */
   async refresh(key: string): Promise<void> {
     const before = this.#events;
     const entry = await (await this.#source.bind()).get(key);
@@ -98,9 +98,9 @@ export class IntentCache<I extends IntentHeader> {
   }
 
   /**
-   * Checks with a direct read that an intent is still current, before it is sent. After an outage, the informer is the
-   * last to learn that an intent was withdrawn. The cache is left alone, so that a lagging replica cannot undo what the
-   * informer delivered.
+   * Rereads an upgrade request from NATS, to check that it still stands before it goes to the updater. After an outage,
+   * the cache can still hold a withdrawn request. The result is not cached, because it could come from a lagging
+   * replica.
    *
    * @throws {FleetError} `E_BUS_*`
    */

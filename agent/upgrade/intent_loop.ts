@@ -43,7 +43,7 @@ interface InvalidIntent<Reason> extends IntentHeader {
 
 export type Intent<Attempt, Reason> = ValidIntent<Attempt> | InvalidIntent<Reason>;
 
-/** Why an intent is answered with `failed` without having run. */
+/** Why the agent refuses an upgrade request. The upgrade is reported as `failed` and never starts. */
 export interface Rejection<Reason> {
   readonly reason: Reason;
   readonly failureClass: FailureClass;
@@ -61,12 +61,18 @@ export type Decision<Attempt, Reason> =
   | { readonly kind: "forward"; readonly intent: ValidIntent<Attempt> };
 
 interface IntentLoopOptions {
-  /** The reconcilers, in order of priority: a heartbeat has room for only one deferred intent. */
+  /**
+   * One handler per kind of upgrade, highest priority first. The order decides which waiting upgrade the heartbeat
+   * reports, because it can report only one.
+   */
   readonly reconcilers: readonly IntentReconciler<unknown, string>[];
   readonly updater: UpdaterMonitor;
   readonly bounds: AgentBounds;
   readonly clock: Clock;
-  /** Called when the deferred intent, or the updater's summary or hold, has changed. */
+  /**
+   * Called when one of these changes: the waiting upgrade, the updater's version or capabilities, or whether the device
+   * is paused for maintenance.
+   */
   readonly onChange: () => void;
   readonly onProgress: () => void;
 }
@@ -88,7 +94,7 @@ export class IntentLoop {
     return this.#options.reconcilers.find(({ deferred }) => deferred !== undefined)?.deferred;
   }
 
-  /** Whether an upgrade of either kind is under way. */
+  /** Whether an agent upgrade or a system upgrade is under way. */
   get isActive(): boolean {
     return this.#isBusy || this.#options.reconcilers.some(({ isActive }) => isActive);
   }
@@ -97,7 +103,7 @@ export class IntentLoop {
     this.#wakeUp.wake();
   }
 
-  /** Makes the loop reread the statuses and list the intents again, after the server has lost data. */
+  /** Makes the loop reread all upgrade requests and statuses from NATS. Called after the server has lost data. */
   invalidate(): void {
     for (const reconciler of this.#options.reconcilers) {
       reconciler.invalidate();
@@ -171,13 +177,18 @@ export interface ReconcilerOptions extends IntentCacheOptions {
   readonly isReady?: () => boolean;
 }
 
-/** What both kinds of upgrade do with their intents. A subclass supplies the rules and the statuses. */
+/**
+ * The handling of upgrade requests that agent upgrades and system upgrades share. Each subclass decides when its
+ * upgrades can run, and publishes their statuses.
+ */
 export abstract class IntentReconciler<Attempt, Reason> {
   readonly intents: IntentCache<Intent<Attempt, Reason>>;
   readonly #options: ReconcilerOptions;
-  /** Why each intent was last deferred, keyed by the intent's identity. */
+  /** The latest reason why each requested upgrade had to wait, keyed by the request's `identity`. */
   readonly #deferrals = new Map<string, Deferral>();
-  /** The attempts that the updater has refused for now, keyed by identity, with the time of their next try. */
+  /**
+   * The upgrades that the updater has temporarily refused, and when to retry each. Keyed by the request's `identity`.
+   */
   readonly #postponements = new Map<string, Deferral & { readonly untilMs: number }>();
   #deferred: DeferredIntent | undefined;
   #pausedUntilMs = -Infinity;
@@ -191,7 +202,11 @@ export abstract class IntentReconciler<Attempt, Reason> {
   abstract get isActive(): boolean;
   /** Drops the statuses cached from NATS. */
   abstract invalidate(): void;
-  /** Publishes what the updater has reported. @returns false if nothing may be decided in this pass */
+  /**
+   * Publishes the updater's state to NATS.
+   *
+   * @returns false to skip the pending upgrade requests until the loop's next iteration
+   */
   protected abstract publish(state: UpdaterState | null, signal: AbortSignal): Promise<boolean>;
   protected abstract decide(
     intent: Intent<Attempt, Reason>,
@@ -199,10 +214,10 @@ export abstract class IntentReconciler<Attempt, Reason> {
     lastDeferral: Deferral | undefined,
   ): Promise<Decision<Attempt, Reason>>;
   protected abstract reject(intent: Intent<Attempt, Reason>, rejection: Rejection<Reason>): Promise<unknown>;
-  /** Sends the attempt, and calls {@link postpone} if the updater turns it down for now. */
+  /** Sends an upgrade request to the updater. Calls {@link postpone} if the updater refuses it temporarily. */
   protected abstract send(intent: ValidIntent<Attempt>, signal: AbortSignal): Promise<void>;
 
-  /** The oldest deferred intent, which is the next to run. */
+  /** The oldest upgrade request that has had to wait. It will run next. */
   get deferred(): DeferredIntent | undefined {
     return this.#deferred;
   }
@@ -217,10 +232,10 @@ export abstract class IntentReconciler<Attempt, Reason> {
   }
 
   /**
-   * Publishes the updater's state, and handles each intent once. A NATS error pauses this kind of upgrade only. `state`
-   * is null while the updater is unreachable.
+   * Publishes the updater's state, then handles each pending upgrade request. A NATS error pauses only this reconciler.
    *
-   * @returns whether nothing is left to do until an intent or the updater's state changes
+   * @param state Null while the updater is unreachable
+   * @returns true if there is no more work until a request or the updater's state changes
    */
   async reconcile(state: UpdaterState | null, signal: AbortSignal): Promise<boolean> {
     const { bounds, bus, clock, log } = this.#options;
@@ -252,9 +267,9 @@ export abstract class IntentReconciler<Attempt, Reason> {
   }
 
   /**
-   * Rejects, defers or sends each intent.
+   * Rejects or postpones each upgrade request, or sends it to the updater.
    *
-   * @returns whether every intent was already known to the updater or answered
+   * @returns true if no request needed any action
    */
   async #handleIntents(state: UpdaterState | null, signal: AbortSignal): Promise<boolean> {
     const intents = this.intents.all;
@@ -271,7 +286,7 @@ export abstract class IntentReconciler<Attempt, Reason> {
       let deferral = decision.kind === "defer" ? decision : undefined;
       if (decision.kind === "reject") await this.reject(intent, decision.rejection);
       if (decision.kind === "forward") {
-        // One request per pass: `state` is stale after it.
+        // Send the updater at most one request per iteration, because a request makes `state` outdated.
         deferral = this.#postponementOf(intent) ?? (hasSent ? DEFERRALS.busy : undefined);
         if (deferral === undefined && await this.intents.confirm(intent)) {
           hasSent = true;

@@ -37,8 +37,8 @@ export interface UpdaterClient {
    */
   status(timeoutMs: number, signal: AbortSignal): Promise<UpdaterState>;
   /**
-   * Resolves when the state may differ from the last {@link status}, or the updater has gone. An older updater does not
-   * wait. Never rejects.
+   * Waits until the updater's state changes from the last {@link status}, or the updater disconnects. It can resolve
+   * early: older updaters, for example, answer at once. Never rejects.
    */
   untilChange(signal: AbortSignal): Promise<void>;
   /**
@@ -75,7 +75,7 @@ function refusalError({ code, message }: UpdaterRefusal): FleetError {
 /**
  * Creates a client for the updater's socket.
  *
- * @param agentVersion Sent with each attempt, to tell the updater which version is READY
+ * @param agentVersion Sent with each upgrade request, so the updater knows which agent version is up and running
  */
 export function updaterClient(exchange: Exchange, agentVersion?: string): UpdaterClient {
   /**
@@ -101,7 +101,7 @@ export function updaterClient(exchange: Exchange, agentVersion?: string): Update
         const request = { protocol: UPDATER_PROTOCOL, request: "status", knownDigest: canonicalDigest(known) };
         await exchange(request, SOCKET_WATCH_MS + SOCKET_STATUS_TIMEOUT_MS, signal);
       } catch {
-        // The next status request reports what is wrong.
+        // Ignore the error. If the updater is broken, the next status request fails too and reports it.
       }
     },
     async upgrade(document, timeoutMs, signal) {
@@ -148,7 +148,7 @@ interface UpdaterMonitorOptions {
 
 type UpdaterSummary = NonNullable<DeviceInfo["updater"]>;
 
-/** Reads the updater's state and reports its problems as blockers. */
+/** Reads the updater's state, and reports any problem that would block an upgrade. */
 export class UpdaterMonitor {
   readonly #options: UpdaterMonitorOptions;
   #summary: UpdaterSummary | undefined;
@@ -190,7 +190,7 @@ export class UpdaterMonitor {
   }
 
   /**
-   * Reads the updater's state, and updates the summary and the blockers from it.
+   * Reads the updater's state. Also refreshes {@link summary} and the reported problems that block upgrades.
    *
    * @throws {FleetError} like {@link UpdaterClient.status}
    */
@@ -223,7 +223,7 @@ export class UpdaterMonitor {
     }
   }
 
-  /** See {@link UpdaterClient.untilChange}. The time spent waiting does not count as the updater being unreachable. */
+  /** Waits for the updater's state to change. A long wait does not make the updater count as unreachable. */
   async untilChange(signal: AbortSignal): Promise<void> {
     await this.#options.client.untilChange(signal);
     this.#answeredMs = this.#options.clock.monotonicMs();
@@ -260,8 +260,8 @@ export const DEFERRALS = {
 };
 
 /**
- * The deferral for a request that failed. The updater may still have accepted the attempt, which the next poll will
- * show.
+ * Turns a failed request to the updater into a reason to retry the upgrade later. If the updater accepted the upgrade
+ * despite the error, the next poll reveals that.
  */
 export function errorDeferral(error: unknown): Deferral {
   return defer(isFleetError(error, "E_DECODE") ? "UpdaterRefused" : "UpdaterUnavailable", errorText(error));

@@ -1,5 +1,5 @@
 /**
- * What a deployment's status says about its devices and its rollouts.
+ * Computes the device counts and rollout details that appear in a deployment's status.
  *
  * @module
  */
@@ -19,25 +19,25 @@ import type { DeploymentStanding } from "./standing.ts";
 /** Counts of one deployment. */
 export type DeploymentFigures = Readonly<Record<DeploymentTargetState, number>> & {
   readonly targets: number;
-  /** Pending targets that have not been given the workload. */
+  /** How many of the `pending` devices have not been sent the workload yet. */
   readonly waiting: number;
-  /** Pending targets that are online and not on hold. */
+  /** How many of the `pending` devices are online and not paused for maintenance. */
   readonly due: number;
 };
 
 export interface DeploymentSurvey {
   readonly counts: DeploymentFigures;
-  /** The outcomes, as the history counts them. */
+  /** The number of devices with each outcome, for the rollout history. */
   readonly tally: RolloutCount["tally"];
-  /** Online targets that are not healthy. Nobody knows the health of an offline device. */
+  /** The number of online target devices that are unhealthy. Offline devices are left out: their health is unknown. */
   readonly unhealthy: number;
   readonly secretProblems?: SecretProblem[];
   readonly window?: WindowStatus | undefined;
-  /** Whether an online target has started and not finished. */
+  /** Whether any online target device is in the middle of installing a change. */
   readonly isUnderWay: boolean;
-  /** Whether a device that is no target any more is about to lose its entry. */
+  /** Whether the deployment is about to be removed from a device that it no longer targets. */
   readonly isRemoving: boolean;
-  /** The rollout that the status shows. Default `version`. */
+  /** Which rollout the status shows: that of the workload (`version`, the default), or that of secrets and labels. */
   readonly shown?: Part;
 }
 
@@ -69,15 +69,16 @@ export function surveyOf(standings: ReadonlyMap<string, DeploymentStanding>): De
 }
 
 /**
- * Whether the status shows the rollout of values instead of the workload's. It does if the rollout of values is in
- * worse trouble, or is the only one in progress.
+ * Chooses which of a deployment's two rollouts its status shows: secrets and labels (true) or the workload version
+ * (false). Secrets and labels are shown if their rollout is in worse trouble, or is the only one in progress.
  */
 export function showsValues({ records }: StagedDeployment, standings: readonly DeploymentStanding[]): boolean {
   const { values, version } = records;
   if (values === undefined || standings.every((standing) => standing.values === undefined)) return false;
   if (severityOf(values) !== severityOf(version)) return severityOf(values) > severityOf(version);
   if (severityOf(values) > 0) {
-    // One failure can hold both rollouts. The part that is blamed for more failures is shown, or else the later change.
+    // One failure can stop both the rollout of a version and that of secrets and labels. Show the rollout that broke
+    // more devices. On a tie, show the newer one.
     const countFailed = (part: Part) =>
       standings.filter(({ [part]: target }) => target && hasFailedByChange(target)).length;
     const lead = countFailed("values") - countFailed("version");

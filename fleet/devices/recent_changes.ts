@@ -19,7 +19,10 @@ import { workloadTitle } from "../display/images.ts";
 
 /** The `subject` of a {@link RecentChange} that is a system upgrade, which belongs to no release or deployment. */
 export const SYSTEM_SUBJECT = "system";
-/** How long before its result a system upgrade may cause trouble, while it installs and reboots, in ms. */
+/**
+ * The assumed duration of a system upgrade and its reboot, in ms. Trouble that began up to this long before the upgrade
+ * finished can be blamed on it.
+ */
 const SYSTEM_UPGRADE_SPAN_MS = 15 * 60_000;
 
 export interface RecentChange {
@@ -125,8 +128,9 @@ function switchedAtMs({ entry, status }: DeploymentOnDevice, { absences = [] }: 
   if (status.value.reason === "Pulling") return sentAtMs;
   // If the device was offline when the change was sent, it cannot have installed the change until it came back.
   const absence = absences.find(({ from, until }) => Date.parse(from) <= sentAtMs && sentAtMs < Date.parse(until));
-  // The desired state or the device's report may have been rewritten since the change, so their timestamps can be too
-  // late. But each change resets the report's `since`, and `updatedAt - since` is right even on a wrong device clock.
+  // Estimate when the change happened from the report's `since`, which every change resets. The times at which
+  // documents were stored can be too late, because documents get rewritten. `updatedAt - since` is a duration, so it is
+  // right even if the device's clock is wrong.
   const phaseAgeMs = Math.max(0, Date.parse(status.value.updatedAt) - Date.parse(status.value.since));
   return Math.min(absence ? Date.parse(absence.until) : sentAtMs, status.receivedAtMs - phaseAgeMs);
 }
@@ -178,7 +182,11 @@ function deploymentChanges(
   return latest === undefined ? [] : [{ ...latest, atMs: period.atMs }, ...earlier];
 }
 
-/** Compares what a device runs with what it has run well before, which is listed newest first. */
+/**
+ * Works out whether a device's last change was to its workload (`version`) or to its secrets and labels (`values`).
+ *
+ * @param ranWell The `version.values` pairs that the device has run successfully, newest first
+ */
 function whatIsNew(ranWell: readonly string[], version: string | undefined, values: string | undefined) {
   const contents = ranWell.map((name) => name.split(".")).map(([version, values]) => ({ version, values }));
   const earlier = contents.filter((content) => content.version !== version || content.values !== values);

@@ -1,5 +1,5 @@
 /**
- * Keeps a description from showing one error in its fields, its tables and its advice.
+ * Removes repeated error messages from the output of `fleetctl describe`.
  *
  * @module
  */
@@ -12,7 +12,7 @@ import type { Advice, Block, CellValue } from "./blocks.ts";
 const REPEAT_MIN_CHARS = 24;
 const POINTER = 'see "What to do next"';
 
-/** Removes from the blocks the texts that the advice already quotes. Tables in piped output keep those texts. */
+/** Removes texts from the output that the "What to do next" advice repeats. Tables keep them when output is piped. */
 export function withoutQuoted(blocks: readonly Block[], advice: readonly Advice[]): Block[] {
   const quotedTextOf = (value: CellValue) => {
     const text = typeof value === "string" ? value : value?.text ?? "";

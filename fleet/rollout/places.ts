@@ -14,8 +14,8 @@ import { isTurnOf, placesOf } from "./gate.ts";
 import { fellSilent, isPresent, type Target, UNNOTICED_MS } from "./target.ts";
 
 /**
- * The maximum size to which a cohort's device lists may grow by adding devices that already have the change. The
- * remaining room is reserved for the devices that the first wave still has to choose.
+ * A rollout also records devices that turn out to have the change already, but only until it lists this many devices.
+ * That leaves room for the devices that the first wave has yet to select.
  */
 const ADOPTED_MAX = WAVE_SIZE_MAX - 2 * FIRST_WAVE_SIZE;
 
@@ -26,14 +26,14 @@ export function newCohort(name: string): Cohort {
 }
 
 /**
- * Whether each device of the cohort's wave must soak, which applies only to the first wave. If the first wave is the
- * whole fleet, it protects no other device, and the canaries' soak is enough.
+ * Whether each device in this wave needs its own trial period ("soak"). Only the first wave does. Even that wave skips
+ * the trial if canaries have had one and the wave covers all targets, because no devices remain to be protected.
  */
 export function mustSoak({ hasSoaked, wave }: Cohort, { targets }: RolloutFacts): boolean {
   return wave === 1 && !(hasSoaked && targets.size <= FIRST_WAVE_SIZE);
 }
 
-/** Judges a device that has started. */
+/** Decides whether a device that has started to install the change has passed, has failed or is still trying. */
 export function attemptIn(cohort: Cohort, id: string, facts: WaveFacts): Attempt {
   const { nowMs, isOutage } = facts;
   const soakMs = mustSoak(cohort, facts) ? facts.soakMs : 0;
@@ -78,7 +78,7 @@ function isUnsoaked(target: Target, { nowMs, soakMs }: WaveFacts): boolean {
   return hasInstalled && isOnline && heartbeatAtMs < (process?.sinceMs ?? 0) + soakMs;
 }
 
-/** Whether a device has begun its attempt. A device that defers may have announced one, but has changed nothing. */
+/** Whether a device has begun to install the change. A device that postpones it has not, even if it is `underWay`. */
 function hasBegun(target: Target | undefined, sinceMs: number): boolean {
   if (target !== undefined && fellSilent(target, sinceMs)) return true;
   const { deferral, stage } = target ?? {};
@@ -86,9 +86,10 @@ function hasBegun(target: Target | undefined, sinceMs: number): boolean {
 }
 
 /**
- * Moves the devices that have begun to install into `started`, and removes from the wave those that no longer qualify.
- * A removed device that was already sent the change could still start, so it is listed as `leaving`, and counts towards
- * the wave's size, until the change has been withdrawn from it.
+ * Moves the devices that have begun to install the change into `started`, and drops ineligible devices from the wave.
+ *
+ * A dropped device could still start if it was already sent the change. It therefore stays in `leaving`, and takes up
+ * room in the wave, until the change is withdrawn.
  */
 function withStarts(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: WaveFacts): Cohort {
   const sinceMs = judgedSinceMs(record, nowMs);
@@ -125,31 +126,31 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
     ...cohort,
     started: open.map(({ id }) => id),
     succeeded: [...cohort.succeeded, ...passed.map(({ id }) => id)],
-    // The rollout's record can store the soak (trial period) of only ten devices per cohort. The last ten to start are
-    // kept, because earlier devices are more likely to have been replaced in the wave by others.
+    // `soaks` tracks each device's trial period, and has room for only ten devices. Keep the newest ten, because older
+    // ones are more likely to have been replaced in the wave.
     soaks: soaks.slice(-FIRST_WAVE_SIZE),
   };
 }
 
 /**
- * Whether a device cannot take part now. A deferring device counts as present for a while, which spaces out its
- * attempts.
+ * Whether a device is unavailable to the rollout. A device that postpones the change becomes unavailable only after
+ * `overdueMs`, so that its attempts do not follow each other too quickly.
  */
 export function isAway(target: Target, { nowMs, overdueMs }: RolloutFacts): boolean {
   const { deferral } = target;
   return !isPresent(target) || (deferral !== undefined && nowMs - deferral.sinceMs >= overdueMs);
 }
 
-/** Whether a device could not start now, even with a place in the wave. */
+/** Whether the device would be unable to install the change now, even if the rollout let it start. */
 export function isIdle(target: Target | undefined, facts: RolloutFacts): boolean {
   return target === undefined || target.stage === "waiting" || isAway(target, facts);
 }
 
 /**
- * How many devices of the first waves may yet pass the soak. The counts of a status may show them as done already.
+ * Counts the first-wave devices that have yet to finish their trial period, even if the status shows them as done.
  *
- * Nobody waits for a device that has gone offline or on hold during its soak, unless no other device has passed and
- * nobody has accepted that with `proceed`.
+ * Devices that went offline or into maintenance during the trial count only if no other device is trying or has passed.
+ * A user can stop waiting for them with `proceed`.
  */
 export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): number {
   const first = cohorts.filter((cohort) => mustSoak(cohort, facts));
@@ -169,9 +170,10 @@ export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): numb
 }
 
 /**
- * Summarizes a cohort's wave for the resource's status.
+ * Summarizes the current wave for the status of a release or deployment.
  *
- * @param soaking The result of {@link stillSoaking}. `cohort.soaks` alone would also count devices that have failed
+ * @param soaking How many devices are still in their trial period, from {@link stillSoaking}. The length of
+ * `cohort.soaks` would be wrong, because it includes failed devices
  */
 export function waveStatus(cohort: Cohort, soaking = 0): WaveStatus {
   const { name, size, soaks, started, succeeded, wave } = cohort;

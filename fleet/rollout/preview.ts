@@ -19,7 +19,7 @@ const STEPS_MAX = 10;
 
 export interface RolloutPreview {
   readonly record: RolloutRecord;
-  /** The gate of each target that needs the change, by device id. Devices whose gate is `open` start at once. */
+  /** For each device id that needs the change: `open` if the device would start at once, or else why it would wait. */
   readonly gates: ReadonlyMap<string, Gate>;
   readonly waitingFor: Awaited[] | undefined;
 }
@@ -36,10 +36,10 @@ export function previewRollout(
   const changesOn = assumedChanges(stored, given);
   const facts = { ...given, overdueMs: defaultSoakMs(HEARTBEAT_INTERVAL_MS), retirement: () => undefined, changesOn };
   let record = currentRollout(stored, facts);
-  // One step can lead to another, as when it fills a wave that has enough passes to widen.
+  // Repeat until nothing changes, because one step can enable another: filling a wave can let the next wave start.
   for (let steps = 0; steps < STEPS_MAX; steps++) {
     const before = record;
-    // The operator waits a moment before it holds a change over silent devices. A preview skips that wait.
+    // When devices go silent, a real rollout waits briefly before it stops. Backdating `doubtedAt` skips that wait.
     record = nextRollout({ ...before, doubtedAt: new Date(0).toISOString() }, facts);
     if (sameJson(record, before)) break;
   }
@@ -49,8 +49,9 @@ export function previewRollout(
 }
 
 /**
- * A substitute for `changesOn`, because a preview does not read the devices' other changes. If the operator has not
- * blamed this version for the devices in trouble, the preview assumes that another change explains them.
+ * Guesses what else has recently changed on each device, because a preview does not read that history. If the stored
+ * rollout does not blame its own version for failures, each unhealthy device is assumed to have had an unrelated
+ * change.
  */
 function assumedChanges(
   stored: RolloutRecord | undefined,

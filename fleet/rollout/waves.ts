@@ -34,14 +34,15 @@ import {
   wavesOf,
 } from "./wave_state.ts";
 
-/** How many times as large as the wave before it a wave is. */
+/** Each wave is this many times the size of the previous one. */
 export const WAVE_GROWTH = 10;
 /**
- * How many devices of one kind the first wave tries. If the change fails on that many, the analysis holds the rollout.
+ * How many devices with the same label value, such as `model=pi4`, the first wave tries. That many failures are enough
+ * to stop the rollout.
  */
 const TRIES_PER_KIND = BRAKE_FAILURES_MIN;
 
-/** Widens each full wave that has passed, and gives the free places to the devices that wait. */
+/** Starts the next wave wherever the current one has succeeded, and fills the waves with waiting devices. */
 export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] {
   let cohorts = record.cohorts ?? [];
   let waves = wavesOf(record, facts);
@@ -50,7 +51,7 @@ export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] 
       const changed = step(waves[index] as Wave, facts, record);
       if (changed.length === 0) continue;
       cohorts = cohorts.map((cohort) => changed.find(({ name }) => name === cohort.name) ?? cohort);
-      // Waves can share cohorts, so updating one wave may affect the others. Recompute them all.
+      // The same devices can belong to several waves, so a change to one wave can affect others. Recompute them all.
       waves = wavesOf({ ...record, cohorts }, facts);
     }
   }
@@ -58,8 +59,8 @@ export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] 
 }
 
 /**
- * Whether at most a fifth of the first ten devices that passed have an overdue heartbeat. A wave waits for this,
- * because a device is declared offline only after minutes.
+ * Whether the first ten devices that passed still send heartbeats. Up to a fifth are allowed to be late. Their online
+ * status is not enough, because a dead device is marked offline only after minutes.
  */
 function areFirstAlive(wave: Wave, { nowMs, overdueMs }: WaveFacts): boolean {
   const first = placesWithRole(wave, "passed").slice(0, FIRST_WAVE_SIZE).flatMap(({ target }) => target ?? []);
@@ -99,8 +100,8 @@ function isOver(wave: Wave, facts: WaveFacts): boolean {
 }
 
 /**
- * Records when a wave after the first has passed. Its devices pass as soon as they run the change, so the wave soaks as
- * a whole from then on.
+ * Records when a wave succeeded, from the second wave on. Devices in those waves have no individual trial period. The
+ * whole wave is watched instead, starting at the recorded time.
  */
 function notePass(wave: Wave, facts: WaveFacts): Cohort[] {
   if (wave.number === 1 || wave.cohorts[0]?.passedAt !== undefined || !isOver(wave, facts)) return [];
@@ -109,15 +110,15 @@ function notePass(wave: Wave, facts: WaveFacts): Cohort[] {
 
 function mayWiden(wave: Wave, facts: WaveFacts): boolean {
   if (wave.number === 1) return isOver(wave, facts) && gapsIn(wave, facts).length === 0;
-  // After a later wave has passed, it is enough to wait for `soakMs`. If its devices fail during that time,
-  // `analysis.ts` stops the whole rollout.
+  // From the second wave on, the next wave starts `soakMs` after this one has succeeded. Failures during that delay
+  // need no check here, because `analysis.ts` stops the rollout for them.
   const passedAt = wave.cohorts[0]?.passedAt;
   return passedAt !== undefined && facts.nowMs - Date.parse(passedAt) >= facts.soakMs;
 }
 
 /**
- * Moves the cohorts of a finished wave on to the next wave. A cohort in which no device has passed or been excused
- * stays behind, and gets a first wave of its own.
+ * Starts the next, larger wave for each cohort (devices of one architecture and build type) of a finished wave. A
+ * cohort needs one success or one user-accepted failure to advance. Otherwise it gets a first wave of its own.
  */
 function widen(wave: Wave, facts: WaveFacts): Cohort[] {
   if (!mayWiden(wave, facts)) return [];
@@ -132,11 +133,11 @@ function widen(wave: Wave, facts: WaveFacts): Cohort[] {
 }
 
 /**
- * Devices that cannot start give their places to those that can. A device that has been sent the change is *leaving*:
- * its place is free only once the operator has withdrawn the change.
+ * Removes devices that cannot start from the wave, to make room for devices that can. A removed device that was already
+ * sent the change takes up room until the change is withdrawn.
  *
- * A canary that defers its upgrade keeps its place. Such canaries would otherwise take each other's places, so that
- * none ever became late and the rollout stood still without a hold.
+ * A canary that postpones its upgrade is never removed. Otherwise such canaries would keep replacing each other, none
+ * would time out, and the rollout would stall without reporting a problem.
  */
 function displace(wave: Wave, facts: WaveFacts, { phase }: RolloutRecord): Cohort[] {
   const leaving = wave.cohorts.flatMap(({ leaving = [] }) => leaving);
@@ -179,19 +180,20 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
       seed: [facts.change.identity, ...wave.cohorts.map(({ displaced }) => displaced)].join(),
     });
   if (room > 0) return draw(wave.waiting, room);
-  // A first wave that has passed admits more devices of the kinds that it has not covered. At most ten of its devices
-  // may lack a pass at any time.
+  // The first wave can succeed without covering every label value, such as `model=pi4`. In that case, add devices with
+  // the missing values, but never put more than ten devices at risk at once.
   const open = isOver(wave, facts) ? gapsIn(wave, facts) : [];
   const more = open.filter(({ tried }) => !tried.some(({ role }) => role === "busy"))
     .flatMap(({ tried, waiting }) => draw(waiting, TRIES_PER_KIND - tried.length));
-  // The devices that have tried and not passed may have been harmed, so they count against the limit of ten.
+  // The first wave is allowed to harm at most ten devices. Count each device that has not passed as harmed, unless a
+  // user has accepted its failure.
   const unpassed = wave.places.length - placesWithRole(wave, "passed").length - wave.excused;
   const extraRoom = FIRST_WAVE_SIZE - Math.max(0, unpassed);
-  // The map removes duplicates, because one device may be drawn for two of its labels.
+  // Devices are picked per label value, so one device can be picked twice. The map removes such duplicates.
   return extraRoom > 0 ? [...new Map(more)].slice(0, extraRoom) : [];
 }
 
-/** Lets every wave widen without the devices that have not passed and are no longer trying. */
+/** Accepts the loss of the devices that neither passed nor are still trying, so they do not block the next wave. */
 export function excuseLosses(cohorts: readonly Cohort[], facts: WaveFacts): Cohort[] {
   return cohorts.map((cohort) => ({
     ...cohort,

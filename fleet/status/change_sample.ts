@@ -53,7 +53,7 @@ export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): 
     }
     return changes;
   };
-  // One device can cause holds of several rollouts at different times, so each rollout gets its own list.
+  // Collect the changes separately for each rollout, because one device can stop several rollouts at different times.
   const bySubject = new Map<string, ReadonlyMap<string, readonly RecentChange[]>>();
   for (const resource of troubledResources(view)) {
     const noun = resource.kind === "FleetDeployment" ? "deployment" : "release";

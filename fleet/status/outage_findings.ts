@@ -22,7 +22,7 @@ const INTERMITTENT = `${INTERMITTENT_LABEL}=${INTERMITTENT_VALUE}`;
 
 export function outageFindings(view: FleetView, nowMs: number): Finding[] {
   const outages = view.counts.outages(nowMs);
-  // The finding about a central outage names the sites that are a part of it.
+  // A fleet-wide outage is reported once, with its sites named, so do not also report those sites one by one.
   const silentSites = outages.silentSites.filter(({ isUrgent }) => !isUrgent || !outages.isCentral);
   return [
     ...silentSites.map((site) => silentSiteFinding(site, view)),
@@ -108,8 +108,8 @@ function fleetSilenceFinding(outages: Outages, view: FleetView, nowMs: number): 
 }
 
 /**
- * Says how many devices have not come back when expected, and what the devices that are silent from `fromMs` or later
- * had installed.
+ * Returns lines that help explain an outage. They count the devices that are overdue after a routine absence, and list
+ * what was recently installed on the devices that went silent at or after `fromMs`.
  */
 function evidenceLines(view: FleetView, fromMs: number, nowMs: number): string[] {
   const { intermittentReturns, usualReturns } = view.counts.states;
@@ -151,8 +151,8 @@ function downSitesFinding(sites: readonly DownSite[], view: FleetView): Finding 
 }
 
 /**
- * Lists the devices that are down if their deployments do not count them all, as when a device on hold has lost its
- * group.
+ * Reports devices whose application is down, but only if the deployments' statuses miss some of them. For example, a
+ * device removed from its group during maintenance keeps its containers, yet no deployment counts it.
  */
 function otherDownFinding(view: FleetView, nowMs: number): Finding | undefined {
   const { counts, deployments, down } = view;

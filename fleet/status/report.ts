@@ -51,8 +51,8 @@ export interface Activity {
   /** What the rollout waits for, while no device is installing the change. */
   readonly waitingFor?: readonly Awaited[] | undefined;
   /**
-   * When the activity will end at its recent pace, including the soaks ahead. Undefined if it is stopped, if it waits
-   * for devices or a window, or if too few devices have finished lately.
+   * The estimated finish time, based on recent progress and the remaining trial periods. Undefined while the activity
+   * is stopped or waiting, or if too few devices have finished recently.
    */
   readonly estimatedEnd: string | undefined;
   readonly progress: readonly ProgressPoint[];
@@ -132,14 +132,14 @@ function allFindings(view: FleetView, nowMs: number): Finding[] {
 }
 
 /**
- * Sorts findings by urgency and code. Where several changes are held for the same devices, the latest comes first,
- * because its undo is the one to try first.
+ * Sorts the reported problems by urgency, then by code. If the same failing devices have stopped several rollouts, the
+ * newest rollout comes first, because the user should try undoing it first.
  */
 function sortFindings(findings: readonly Finding[], view: FleetView): Finding[] {
   const rank = ({ code, urgent }: Finding) => FINDING_CODES.indexOf(code) - (urgent ? FINDING_CODES.length : 0);
   const sorted = findings.toSorted((a, b) => rank(a) - rank(b) || bySubject(a, b));
   const isDying = ({ code }: Finding) => code === "ReleaseDying" || code === "DeploymentDying";
-  // The two codes are adjacent in `FINDING_CODES`, so reordering their findings moves no other finding.
+  // `isDying` matches two codes that sort next to each other, so this reordering leaves all other findings in order.
   const latestFirst = sorted.filter(isDying).sort((a, b) =>
     Number(b.urgent) - Number(a.urgent) || installedBeforeMs(view, a.subject) - installedBeforeMs(view, b.subject)
   );
@@ -239,10 +239,10 @@ function estimateProgress(tally: Tally, startedAt: string, remaining: number, no
 export const IF_IT_HAD_DEVICES = "If the fleet had devices, its data is lost or this is the wrong NATS server";
 
 /**
- * The first words of a report, the same on the terminal and on the page.
- * Gives the all-clear only if everything was checked, nothing was found, and every device is up or excused.
+ * Builds the status report's headline, for the terminal and the dashboard. It says that all is well only if a complete
+ * check found no problem, and no device is unexpectedly down or silent.
  *
- * @param hasGaps Whether something that may hide a finding could not be read
+ * @param hasGaps Whether some data was unreadable, so that a problem could have been missed
  */
 export function headline(
   { devices, findings, liveness, states }: Pick<StatusReport, "devices" | "findings" | "liveness" | "states">,

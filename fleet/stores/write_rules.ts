@@ -22,11 +22,11 @@ export interface Rewrite<K extends ResourceKind> {
   readonly document: unknown;
 }
 
-/** Validates a writer's input and adds the forced labels. */
+/** Validates a resource before it is stored, and adds its mandatory labels, such as a device's `device-id`. */
 export function checkInput<K extends ResourceKind>(kind: K, input: ResourceInput<K>): Rewrite<K> {
   const rules = KINDS[kind];
   const name = rules.name(input.name, "metadata.name");
-  // The forced labels are added before validation, so that they count towards the limit on labels.
+  // Add mandatory labels such as `device-id` first, so that they count towards the maximum number of labels.
   const labels = labelsFormat({ ...input.labels, ...rules.forcedLabels?.(name) }, "metadata.labels");
   const annotations = input.annotations && annotationEdits(input.annotations, "metadata.annotations");
   const spec = rules.spec(input.spec, "spec");

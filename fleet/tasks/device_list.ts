@@ -1,5 +1,6 @@
 /**
- * The devices behind each count of a run: its stored plan, joined with what they report.
+ * Lists the devices of a task run by state, such as those that failed. It combines the run's stored list of targets
+ * with the devices' reports.
  *
  * @module
  */
@@ -14,7 +15,7 @@ import { TASK_TARGET_STATES, type TaskTargetState, taskTargetState } from "./tar
 
 export const TASK_PHASE_NAMES = ["targets", "canaries", "released", ...TASK_TARGET_STATES, "left-out"];
 
-/** A target, or a device that was left out. */
+/** A device in the listing of a task run. The run either targets the device or has excluded it. */
 interface TaskDevice extends TaskTargetDocuments {
   readonly deviceId: string;
   readonly isCanary: boolean;
@@ -25,7 +26,7 @@ interface TaskDevice extends TaskTargetDocuments {
 
 const NO_DOCUMENTS: TaskTargetDocuments = { hasIntent: false, hadIntent: false, status: { kind: "absent" } };
 
-/** The targets in a phase, in the order of the plan. */
+/** Lists the devices of a task run that are in the given `phase`, such as `failed`, in the plan's order. */
 export function targetsOfRun(run: TaskRun, plan: TaskPlan, found: TaskOnDevices["found"], phase: string) {
   const { metadata: { uid: runId }, status: { completedAt, released = 0 } = {} } = run;
   const endMs = lateFromMs({ completedAt, expiresAt: plan.manifest.expiresAt });

@@ -1,9 +1,10 @@
 /**
- * Which changes wait for a device's window, and where a device that waits stands in the rollouts.
+ * Decides which changes must wait for a device's change window (the hours in which changes are allowed), and how the
+ * rollout counts a waiting device.
  *
- * The operator gives a device a change only while its window is open, and writes the window's end into the entry as
- * `startBy`. An agent that is too late for that keeps its containers and reports the time as `missed`. The change then
- * counts as never sent, and needs a new place in the next window.
+ * The operator process sends a change only while the window is open, with the window's end as the deadline `startBy`.
+ * An agent that misses the deadline keeps its containers and reports `missed`. The rollout then treats the change as
+ * never sent, and must select the device again in its next window.
  *
  * @module
  */
@@ -38,8 +39,8 @@ export interface Wait {
   readonly wasAbsent: boolean;
   readonly isTooOld: boolean;
   /**
-   * The state of the download ahead of the window. `due` means that the device has yet to be told of the images.
-   * Undefined if the device downloads nothing beforehand.
+   * The progress of downloading the images before the change window opens. `due` means that the device has not been
+   * asked yet. Undefined if the device does not download in advance.
    */
   readonly download: "due" | NonNullable<Report["download"]>["state"] | undefined;
   readonly downloadError: string | undefined;
@@ -49,7 +50,7 @@ export interface WindowStanding extends DeploymentStanding {
   readonly wait?: Wait | undefined;
 }
 
-/** The digests of a workload and its values. */
+/** The hashes of a deployment's workload (`version`), and of the secrets and labels that it uses (`values`). */
 export interface WorkloadDigests {
   readonly version: string;
   readonly values?: string | undefined;
@@ -64,8 +65,8 @@ export function windowOf({ window }: FleetDeploymentSpec, { status }: Device, no
 }
 
 /**
- * Like {@link recover}, but gives a rebuilt entry a deadline. A restore loses each entry's `startBy`, without which the
- * device could finish a change at any hour.
+ * Rebuilds a device's lost desired state with {@link recover}, and adds a `startBy` deadline. Restoring a backup loses
+ * the original deadline, and without one the device could install a change outside its change window.
  */
 export function recoverInWindow(deployment: StagedDeployment, stored: WorkloadView): WorkloadView {
   const view = recover(deployment, stored);
@@ -91,9 +92,9 @@ function isFirstInstall({ entry, unknown }: WorkloadView): boolean {
 }
 
 /**
- * Whether the device needs a fix at once: a change that is not stable has broken it, or it could not even try to run
- * its containers. Trouble with a stable version does not count, or one brief failure would let a change bypass the
- * window.
+ * Whether the device should get a fix without waiting for its change window. It should if an unproven change broke it,
+ * or if it could not even start its containers. Other failures of a proven version do not count: one brief failure
+ * would then let any change bypass the window.
  */
 function needsFix(deployment: StagedDeployment, view: WorkloadView): boolean {
   return couldNotTry(view) || isBrokenByChange(deployment, view);
@@ -105,14 +106,15 @@ function couldNotTry({ report }: WorkloadView): boolean {
 }
 
 /**
- * Whether the device may have working containers that the operator cannot see. After a data loss, what looks like a
- * first install may not be one. And a report of a failed download does not say whether the old containers still work.
+ * Whether the device might be running working containers that the control plane does not know about. There are two
+ * cases. An apparent first install could mean that the server has lost its data. And a device that reports a failed
+ * download does not say whether its old containers still work.
  */
 export function mayStillServe(view: WorkloadView): boolean {
   return isFirstInstall(view) || couldNotTry(view);
 }
 
-/** Whether the device may switch to this content only in its window. */
+/** Whether the device must wait for its change window before it installs the given version, secrets and labels. */
 export function needsWindow(
   deployment: StagedDeployment,
   view: WorkloadView,
@@ -133,8 +135,8 @@ export function needsWindow(
 }
 
 /**
- * Whether a stable version is a rollback for this device. Being stable is not enough: a version that has become stable
- * in another time zone is still new to the devices that run an earlier one.
+ * Whether installing `version` would take this device back to an earlier version that has proved itself. A proven
+ * version is not always a rollback: it might have proved itself in another time zone, and still be new to this device.
  */
 function isRollback(deployment: StagedDeployment, view: WorkloadView, version: string): boolean {
   const { resource, stable, workloadGeneration } = deployment;
@@ -148,8 +150,8 @@ function isRollback(deployment: StagedDeployment, view: WorkloadView, version: s
 }
 
 /**
- * Whether the device can now be sent a change that needs its window. A device that is still downloading cannot, because
- * it would only block a place in the wave.
+ * Whether the device is online, its change window is open, and it is not still downloading images. A downloading device
+ * would take up room in the wave without being able to start.
  */
 export function canStart(deployment: StagedDeployment, view: WorkloadView, nowMs: number): boolean {
   const window = windowOf(deployment.resource.spec, view.device, nowMs);
@@ -164,7 +166,7 @@ function downloadOf({ resource }: StagedDeployment, { device, entry, report }: W
   return report?.download?.version === content ? report.download.state : "pulling";
 }
 
-/** {@link standingOf}, for a deployment that may have a window. */
+/** Computes a device's state in the deployment's rollouts, like {@link standingOf}, but respects change windows. */
 export function standingInWindow(deployment: StagedDeployment, view: WorkloadView, nowMs: number): WindowStanding {
   const standing = standingOf(deployment, view);
   const { spec } = deployment.resource;
@@ -173,8 +175,8 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
   const needs = partsNeedingWindow(deployment, view, standing);
   const isInside = canStart(deployment, view, nowMs);
   const wait = needs.version || needs.values ? waitOf(deployment, view, nowMs) : undefined;
-  // If the window closes before an offline device has received a change with a deadline, the code below sets
-  // `isOutsideWindow`, which withdraws the change. An older agent would ignore the deadline and start at any hour.
+  // Older agents ignore the `startBy` deadline, so a device that was offline could install the change at any hour. To
+  // prevent that, the code below sets `isOutsideWindow` once the change window closes, which withdraws the change.
   const hasDeadline = (view.entry?.document.startBy ?? EXPIRED_START_BY) !== EXPIRED_START_BY;
 
   const targetInWindow = (part: Part): Target | undefined => {
@@ -185,7 +187,7 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
     if (target.toldAtMs !== undefined) {
       return target.stage === "due" && hasDeadline && !isInside ? { ...target, isOutsideWindow: true } : target;
     }
-    // The canaries may have to wait for their window, but the fix for a failed device must not wait with them.
+    // A broken device gets its fix without waiting for the canaries, whose change window could be hours away.
     if (needsFix(deployment, view)) return { ...target, skipsCanaries: true };
     if (!needs[part] || isInside) return target;
     const outside = { ...target, isOutsideWindow: true, slot: undefined };

@@ -53,7 +53,7 @@ export async function readLocalFiles(
   try {
     return await readFiles(path, target, field, hidden);
   } catch (error) {
-    // A stack that has run here leaves data that belongs to its containers' users.
+    // If the Compose project has run on this machine, its containers can have left files that this user cannot read.
     const cause = isFleetError(error) ? error.cause : error;
     if (!(cause instanceof Deno.errors.PermissionDenied)) throw error;
     return field.loss(`cannot be read (${errorText(cause)}); use a named volume if it is data`) ?? [];

@@ -22,7 +22,7 @@ interface DocumentPlace {
   readonly file: string;
   /** The document's position in the file, from 1. */
   readonly document: number;
-  /** Line of the document or of the field, from 1. */
+  /** The line number on which the YAML document or field starts, counting from 1. */
   readonly line: number;
 }
 
@@ -106,7 +106,7 @@ function readInto(file: string, document: YamlDocument, inputs: PlacedInput[], p
     const hint = "it probably came from pasted text: retype the line";
     problems.push({ file, document: number, line: invisible.line, path: "", message, hint });
   }
-  // Spreading this many arguments could overflow the stack.
+  // `problems.push(...found)` could overflow the stack, because `found` can be very long.
   for (const one of found) problems.push(one);
 }
 

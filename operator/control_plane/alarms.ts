@@ -1,6 +1,6 @@
 /**
- * What an operator tells `fleetctl status`: its alarms, and the operators' shared heartbeat, which shows even in an
- * idle fleet that all have stopped.
+ * Publishes the operator process's alarms and heartbeat for `fleetctl status`. All operator processes write the same
+ * heartbeat, so a stale one shows that none is running, even in an idle fleet.
  *
  * @module
  */
@@ -49,14 +49,14 @@ export async function maintainAlarm<T extends AlarmTopic>(
   await publish(undefined).catch(ignoreOutage);
 }
 
-/** Swallows a `FleetError`, because the connection keeper already logs outages. Rethrows any other error. */
+/** Ignores a `FleetError`, because NATS outages are already logged elsewhere. Rethrows any other error. */
 export function ignoreOutage(error: unknown): undefined {
   if (!isFleetError(error)) throw error;
 }
 
 /**
- * Writes the operators' heartbeat until the signal aborts. It pauses first, so that an operator that keeps crashing
- * does not look alive.
+ * Periodically writes the heartbeat that shows that an operator process is running. The first write is delayed, so that
+ * a process in a crash loop does not look alive.
  */
 export async function sendHeartbeats(
   { bucket, clock, log, time }: Pick<OperatorContext, "bucket" | "clock" | "log" | "time">,

@@ -19,9 +19,9 @@ export interface DeploymentStatusFacts extends Partial<DeploymentSurvey> {
   readonly generation: number;
   readonly spec: FleetDeploymentSpec;
   readonly counts: DeploymentFigures;
-  /** Whether some affected devices have yet to be placed or removed. */
+  /** Whether the operator process is still adding the deployment to devices, or removing it from them. */
   readonly placing: boolean;
-  /** The best state of any target. Default `up`. */
+  /** The state of the healthiest device that the deployment targets. Defaults to `up`. */
   readonly bestState?: DeviceState;
   /** Fields that are copied into the status unchanged. */
   readonly given?: Partial<FleetDeploymentStatus>;

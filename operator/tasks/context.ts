@@ -18,14 +18,16 @@ export interface TaskContext
   readonly deployments?: Pick<DeploymentCache, "desiredState" | "reports">;
   readonly upgradeTimes?: Pick<UpgradeTimes, "recordAttempt">;
   readonly intents: IntentCache;
-  /** The broker's clock. */
+  /** The NATS server's clock. */
   readonly time: Pick<WatchedTime, "nowMs">;
-  /** How long to wait for a missing run, plan or capability, which may merely be late. */
+  /**
+   * How long to wait for missing data that could still arrive, such as a task run's plan or a device's capabilities.
+   */
   readonly settleMs: number;
   readonly enqueue: (runId: string) => void;
 }
 
-/** Like {@link loadPlan}, but reuses the device cache's id strings, so that a plan does not keep a second copy of each. */
+/** Loads a task run's plan. To save memory, its device ids share their strings with the device cache. */
 export async function readPlan(
   { bucket, fleet }: Pick<TaskContext, "bucket" | "fleet">,
   runId: string,

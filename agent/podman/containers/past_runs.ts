@@ -19,9 +19,9 @@ interface Runs {
   readonly outOfMemory: EngineContainer["outOfMemory"];
 }
 
-/** What the agent knows about the end of a container, besides the exit code that Podman shows. */
+/** Facts about how a container exited that Podman's current exit code does not reveal. */
 export interface Ending {
-  /** The exit code of the last failed run that a listing has shown. Podman resets the code at each restart. */
+  /** The last nonzero exit code that the agent saw. It is remembered because Podman resets the code on restart. */
   readonly failedWith?: number | undefined;
   /** Whether the agent has stopped the container, and not started it since. */
   readonly wasStopped?: boolean;
@@ -80,10 +80,11 @@ export class PastRuns {
     const facts = {
       isMarked: inspected?.State.OOMKilled ?? false,
       hasLimit: Boolean(inspected?.HostConfig.Memory),
-      // The Podman versions that list no restart count are those that lose the `OOMKilled` flag.
+      // Some Podman versions lose the `OOMKilled` flag. They can be recognized because they also omit `Restarts`.
       canMark: found.Restarts !== undefined,
     };
-    // A restart has reset the exit code. Podman's events still have it, but are read only if memory may be the cause.
+    // A restart resets the exit code, but Podman's event log keeps the old code. Read that log only if the container
+    // might have run out of memory.
     const needsEvents = found.ExitCode <= 0 && (facts.isMarked || facts.hasLimit);
     const exitCode = needsEvents ? await exitCodeBeforeRestart(this.#api, container, signal) : found.ExitCode;
     return memoryVerdict(facts, exitCode);
@@ -96,7 +97,7 @@ export class PastRuns {
   /** Runs `start`, which starts the container, and updates what is remembered about the container's runs. */
   async duringStart(id: string, start: () => Promise<void>): Promise<void> {
     const wasStopped = this.#stopped.delete(id);
-    // A start resets Podman's count, so the next listing must inspect the container again.
+    // Starting a container resets Podman's restart count, so mark the cached count as outdated.
     const known = this.#known.get(id);
     if (known !== undefined) this.#known.set(id, { ...known, state: null });
     try {

@@ -77,9 +77,7 @@ import { engineReference, type LogSettings, specGenerator } from "../containers/
 import { signalAndWait } from "../containers/stop_signal.ts";
 import { deleteVolume, keepVolume } from "../volumes/volume_keepers.ts";
 
-/**
- * Timeout for a step of a pull that downloads no layer, in ms: a slow SD card takes long to unpack and write gigabytes.
- */
+/** Timeout for the parts of an image pull other than downloading, in ms. Unpacking onto an SD card can be very slow. */
 const PODMAN_PULL_TIMEOUT_MS = 120 * 60_000;
 
 /** How long the files of one image are checked, in ms. Other workloads wait meanwhile. */
@@ -417,7 +415,7 @@ export class PodmanEngine implements ContainerEngine {
     if (storage === undefined || !await hasStrayDamagedLayer(storage)) return;
     const query = { quick: "true", repair: "true", unreferenced_layer_max_age: "0s" };
     const request = { what: "remove damaged layers", method: "POST", path: "/libpod/system/check", query } as const;
-    // A failed repair is ignored, because the image being pulled may not need the damaged layers.
+    // Ignore Podman's answer. Even if the damaged layers remain, the image being pulled might not need them.
     await this.#api.ask({ ...request, timeoutMs: this.#pullTimeoutMs, signal });
   }
 
@@ -569,7 +567,7 @@ export class PodmanEngine implements ContainerEngine {
 
   async #remove(id: string): Promise<void> {
     await this.#lastWords?.save(id, this.#pastRuns.endingOf(id));
-    // A refusal must not prevent the removal, which may be what frees a full disk.
+    // Remove the container even if Podman refuses to protect its volumes: the removal might free up a full disk.
     await this.#keepVolumes(id).catch(ignoreRefusal);
     await this.#volumes.beforeRemoval(id);
     this.#unstarted.delete(id);

@@ -23,7 +23,7 @@ export const MOUNTS_ANNOTATION = `${OWN_LABEL_PREFIX}mounts`;
 const path = text({ what: "a path", maxChars: VOLUME_PATH_MAX_CHARS });
 const mountRecord = object({
   targets: list(path, Number.MAX_SAFE_INTEGER),
-  /** `UID:GID`, by the target of each volume that has an owner. */
+  /** Maps a volume's path in the container to its configured owner, as `UID:GID`. */
   owners: map(path, text({ what: "an owner", maxChars: 16, pattern: /^\d+:\d+$/ }), VOLUMES_MAX),
 });
 type MountRecord = Decoded<typeof mountRecord>;
@@ -78,7 +78,7 @@ export function readMountRecord(annotation: string | undefined): MountRecord | u
   }
 }
 
-/** Removes the mount points that only the container being removed uses. */
+/** Returns the edits that delete the mount points which `leaving` has left in volumes, unless `others` need them. */
 export function editsBeforeRemoval(leaving: MountingContainer, others: readonly MountingContainer[]): VolumeEdit[] {
   if (!leaving.hasRun || !leaving.isIdle) return [];
   const keepers = others.filter(({ hasRun, isIdle }) => hasRun || !isIdle);
@@ -97,7 +97,10 @@ export function editsBeforeFirstStart(starting: MountingContainer, others: reado
   return planRemovals(without(visible, mountPointsOf(starting)), others);
 }
 
-/** Gives each volume that has an owner, and the folders that lead to its mount points, to that owner. */
+/**
+ * Returns the `chown` edits for each volume with a configured owner. They cover the volume's root, and the parent
+ * folders of any mounts inside the volume.
+ */
 export function ownerEdits(container: MountingContainer): VolumeEdit[] {
   const roots = Object.entries(container.record?.owners ?? {}).flatMap(([target, owner]) => {
     const volume = container.volumes.get(target);
@@ -107,7 +110,7 @@ export function ownerEdits(container: MountingContainer): VolumeEdit[] {
   return distinct([...roots, ...folders]).map((place) => ({ action: "chown", ...place }));
 }
 
-/** The {@link ownerEdits} of `leaving` that none of the `staying` containers needs. */
+/** Lists the `chown` edits made for the `leaving` container that no `staying` container still needs. */
 export function ownerEditsToUndo(leaving: MountingContainer, staying: readonly MountingContainer[]): VolumeEdit[] {
   const identify = (edit: VolumeEdit) => `${edit.owner} ${keyOf(edit)}`;
   const needed = new Set(staying.flatMap(ownerEdits).map(identify));

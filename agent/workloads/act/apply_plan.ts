@@ -1,6 +1,6 @@
 /**
- * Executes what is due of a plan: the upkeep of the workloads in service, and then the changes. A slot or a change that
- * fails, or waits for an image or a backoff, holds up no other deployment.
+ * Executes a container plan. It first maintains the containers of the current versions, and then starts updates. A
+ * deployment that fails, or waits for an image or a retry, does not delay the others.
  *
  * @module
  */
@@ -30,13 +30,13 @@ interface PlanOptions extends ApplyOptions, Pick<ChangeOptions, "provenMs" | "re
   readonly changes: DeploymentChanges;
   readonly clock: Clock;
   readonly log: Logger;
-  /** Called with the result of each slot and change. */
+  /** Called with the result of each action on a single container, and of each update of a whole deployment. */
   readonly onApplied: (applied: Applied) => void;
 }
 
 /**
- * The result of applying a plan. `stale`: the rest of the plan was dropped, because it is out of date or nothing can be
- * changed now.
+ * The result of applying a plan. `stale` means that the plan was abandoned, because it became outdated or the agent
+ * cannot change containers right now.
  */
 type PlanOutcome = "changed" | "unchanged" | "stale";
 
@@ -51,8 +51,8 @@ export async function applyPlan(plan: PassPlan, options: PlanOptions): Promise<P
 }
 
 /**
- * Whether the rest of a plan must be dropped. Checked before each slot and change, since the previous one may have
- * taken minutes.
+ * Whether the rest of the plan must be abandoned, for example because the desired state has changed. It is checked
+ * before each action, because the previous action can take minutes.
  */
 function isStale({ desired }: PassPlan, { gate, desiredState, outage, signal }: PlanOptions): boolean {
   return !gate.isOpen || signal.aborted || desiredState() !== desired || outage.isOngoing;
@@ -60,7 +60,7 @@ function isStale({ desired }: PassPlan, { gate, desiredState, outage, signal }: 
 
 interface UpkeepOutcome {
   readonly hasChanged: boolean;
-  /** The IDs of the deployments whose containers may no longer be as listed. */
+  /** The IDs of the deployments whose containers might have changed since the agent last listed them. */
   readonly touched: ReadonlySet<string>;
 }
 

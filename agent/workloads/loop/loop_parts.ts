@@ -1,6 +1,6 @@
 /**
- * Creates the objects that remember something from one pass to the next, and connects them. `pass.ts` says in which
- * order they are used.
+ * Creates and connects the workload loop's components, which keep state between iterations. `pass.ts` runs one
+ * iteration with them.
  *
  * @module
  */
@@ -44,14 +44,14 @@ export interface WorkloadLoopOptions {
   readonly gate: MutationGate;
   readonly desiredState: () => DesiredState;
   readonly readDelivered?: ReadDelivered;
-  /** The server's time, by which change windows end. Defaults to the device's time. */
+  /** The server's time, used to check whether the deadline for starting a change is over. Defaults to device time. */
   readonly serverNowMs?: () => number;
   readonly statuses: Pick<StatusPublisher, "show">;
   readonly blockers: Blockers;
   readonly clock: Clock;
   readonly log: Logger;
   readonly backoff: SlotAttemptsOptions;
-  /** Time between passes when nothing changes. */
+  /** How often the loop rechecks the containers if no event wakes it. */
   readonly resyncMs: number;
   readonly kept: KeptWorkloadsStore;
   /** How many unused images to keep. */
@@ -61,11 +61,11 @@ export interface WorkloadLoopOptions {
   readonly onProgress: () => void;
 }
 
-/** What the parts may ask of the loop. */
+/** Callbacks through which the workload loop's components control the loop. */
 interface LoopHooks {
-  /** Runs the next pass immediately. */
+  /** Makes the workload loop run its next iteration immediately. */
   readonly wake: () => void;
-  /** Asks for a pass after a delay, in place of the one that an earlier call has asked for. */
+  /** Schedules the loop's next iteration after a delay. Each call replaces the previous schedule. */
   readonly lookAgainIn: (delayMs: number) => void;
   /**
    * Writes `workloads.json`.

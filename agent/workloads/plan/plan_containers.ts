@@ -1,11 +1,12 @@
 /**
- * Compares desired and existing containers and plans what to do. Pure. Foreign containers and those of unknown
- * deployments are never touched.
+ * Compares desired and existing containers and plans what to do, without side effects. It never touches containers that
+ * belong to someone else or to an unknown deployment.
  *
- * A deployment has one workload in service, and each of its slots, that is, each named container, gets the steps that
- * keep it so. Any other workload arrives as a change of the whole deployment. The same steps, called upkeep, also
- * finish or undo a change: they apply to the old workload until the new workload is recorded as in service, and to the
- * new workload afterwards. The upkeep needs only the deployment's record, so it goes on without a desired state.
+ * A plan has two parts. *Upkeep* keeps each named container (a *slot*) at the version that is recorded as current. A
+ * *change* moves a whole deployment to another version.
+ *
+ * Upkeep also cleans up after a change: it restores the old version, unless the new one is already recorded as current.
+ * It needs only the device's own records, so it works even while the desired state is unknown.
  *
  * @module
  */
@@ -38,9 +39,9 @@ import { inStartOrder } from "./start_order.ts";
 export interface Problem {
   readonly reason: DeploymentReason;
   readonly error: string;
-  /** Set if the disk is full: how much more space is needed at least, or 0 if that is unknown. */
+  /** Set if the disk is full: the minimum number of bytes to free, or 0 if that is unknown. */
   readonly missingBytes?: number;
-  /** Set if the failure has undone a switch: `restored`, or `none` if the previous container does not start either. */
+  /** Set if the failure caused a rollback: `restored` if the old container runs again, `none` if it failed too. */
   readonly serving?: "restored" | "none";
 }
 
@@ -57,11 +58,11 @@ interface DeploymentPlan {
 }
 
 export interface ContainerPlan {
-  /** The plan of each slot. Removals come first, because they free names and ports. */
+  /** What to do with each container. Removals come first, because they free names and ports. */
   readonly slots: readonly SlotPlan[];
   /** The plan of each deployment that is not being removed, keyed by deployment ID. */
   readonly deployments: ReadonlyMap<string, DeploymentPlan>;
-  /** Deployments whose entry is not applied, with the reason. */
+  /** The deployments whose desired state the agent does not apply, each with the reason. */
   readonly leftAlone: ReadonlyMap<string, Problem>;
 }
 
@@ -73,10 +74,10 @@ export const NO_DAMAGE: DamageFacts = {
 };
 
 /**
- * Plans the upkeep and the changes of all deployments.
+ * Plans how to keep each deployment's current containers running, and which deployments to update.
  *
- * @param containers Every container that may be the agent's
- * @param records The deployments' records, keyed by deployment ID
+ * @param containers Every container that might belong to the agent
+ * @param records What the agent remembers about each deployment, keyed by deployment ID
  */
 export function planContainers(
   deviceId: string,
@@ -141,7 +142,7 @@ export function isRemoved({ entries, unreadable, whole }: DesiredState, deployme
   return whole && !entries.has(deploymentId) && !unreadable.has(deploymentId);
 }
 
-/** Whether a container is a finished job with damaged layers, which the image of another container may share. */
+/** Whether this is a finished one-off container with damaged image layers. Other images can share those layers. */
 function isDamagedJob({ key, state, steps }: SlotPlan, facts: DamageFacts): boolean {
   if (state.kind !== "present" || steps.length > 0 || facts.endedJobOf(key) === undefined) return false;
   return Boolean(facts.inspectionOf(state.container.id)?.damage);

@@ -1,8 +1,8 @@
 /**
- * Decides what one pass of the loop may touch, download, cancel and prune. Pure.
+ * Decides what one iteration of the workload loop changes, downloads, cancels and prunes. It has no side effects.
  *
- * `plan_containers.ts` finds the steps that each container needs. This file adds the two things that limit a pass: a
- * trial in the background owns its containers, and nothing is pruned unless everything that could need it is known.
+ * `plan_containers.ts` finds the steps that each container needs, and this file adds two restrictions. Containers of an
+ * update on trial are left alone. And nothing is pruned while any desired deployment is unknown.
  *
  * @module
  */
@@ -18,40 +18,45 @@ import { type DamageFacts, type SlotPlan, withoutRepairs } from "./plan_slots.ts
 export interface Trial {
   readonly change: ChangePlan;
   /**
-   * Why each container failed in the previous try of this change, by slot key. The status keeps showing these failures
-   * until this try has ended with the new or the old workload running.
+   * Why each container failed the last time this update was tried. The status keeps showing these failures until the
+   * retry has succeeded or been rolled back.
    */
   readonly failures: ReadonlyMap<string, Problem | null>;
 }
 
-/** What a pass has observed. */
+/** The desired and actual state of the device, as read by one iteration of the workload loop. */
 export interface Observed {
   readonly desired: DesiredState;
   /** Every container that may be the agent's. */
   readonly containers: readonly EngineContainer[];
-  /** By deployment ID: the trials that ran when the listing began. The listing may be stale for their containers. */
+  /**
+   * The updates that were on trial when `containers` was read, by deployment ID. They run in the background, so their
+   * containers could have changed since.
+   */
   readonly trials: ReadonlyMap<string, Trial>;
   /** The deployments' records, keyed by deployment ID. */
   readonly records: ReadonlyMap<string, DeploymentRecord>;
   readonly damage: DamageFacts;
-  /** Whether `workloads.json` names the volumes of all these containers. */
+  /** Whether the volumes of all `containers` are recorded in the agent's state file, `workloads.json`. */
   readonly isSaved: boolean;
 }
 
 export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "desired" | "trials"> {
-  /** The container plans in `slots` that this pass may execute: those that no running trial affects. */
+  /** The part of `slots` that is safe to execute now. It omits containers that an update on trial is changing. */
   readonly upkeep: readonly SlotPlan[];
-  /** The changes that are on trial or still to come. */
+  /** The deployment updates that are either on trial or waiting to start. */
   readonly changes: readonly ChangePlan[];
-  /** The `changes` that are still to come. */
+  /** The items of `changes` whose trial has not started yet. */
   readonly pendingChanges: readonly ChangePlan[];
-  /** The IDs of the deployments whose trial is no longer desired. */
+  /** The IDs of the deployments that were removed or changed again, so that their update on trial must be cancelled. */
   readonly cancelledTrials: readonly string[];
-  /** The keys of the image pulls that the planned containers still need, and that must not be cancelled. */
+  /** Identifies the image pulls that must keep running, because planned containers need their images. */
   readonly pullKeys: readonly string[];
-  /** The images of the upkeep and of the changes, each with its deployment's generation. */
+  /** Maps each image that a current or planned container needs to the generation of its deployment. */
   readonly wantedImages: ReadonlyMap<string, number>;
-  /** Whether every desired workload is known. An entry that is missing or unusable may want any image or volume. */
+  /**
+   * Whether the agent could read every desired deployment. If not, it cannot tell which images or volumes are unused.
+   */
   readonly isAllKnown: boolean;
   /**
    * Whether unused images, networks and volumes may be removed. False during a trial, which may need them for a
@@ -91,12 +96,12 @@ export function planPass(deviceId: string, observed: Observed): PassPlan {
   };
 }
 
-/** The changes that are on trial or still to come. */
+/** Lists each deployment's update: the one already on trial, or else the planned one. */
 export function changesOf(plan: ContainerPlan, trials: ReadonlyMap<string, Trial>): ChangePlan[] {
   return [...plan.deployments].flatMap(([id, { change }]) => trials.get(id)?.change ?? change ?? []);
 }
 
-/** The names of the new containers of a change that are running with this result of their health check. */
+/** Lists the names of an update's new containers that are running and have the given `health`. */
 export function successorsWith(
   health: ContainerHealth,
   { incoming }: ChangePlan,
@@ -110,8 +115,8 @@ export function successorsWith(
 }
 
 /**
- * Whether a change that may be migrating data has new containers without a health check result yet. A failed check does
- * not end such a trial or wake the loop, so the loop must poll to report the result.
+ * Whether an update that can migrate data is waiting for its new containers' first health check results. The loop must
+ * poll for those results: a failed check does not abort a migration, so nothing would wake the loop.
  */
 function awaitsFirstChecks(change: ChangePlan, listed: readonly EngineContainer[]): boolean {
   return change.workload.awaitsMigration === true && successorsWith("starting", change, listed).length > 0;
@@ -130,8 +135,8 @@ function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPl
 }
 
 /**
- * Whether a trial must be cancelled, because its deployment was removed or a newer workload has arrived. A trial that
- * may be migrating data keeps `switching.next` in its record, and is not cancelled for a newer workload.
+ * Whether an update on trial must be cancelled, because its deployment was removed or a newer version has arrived. A
+ * newer version does not cancel an update that might be migrating data, which `switching.next` indicates.
  */
 function isUnwanted(onTrial: ChangePlan, desired: DesiredState, plan: ContainerPlan): boolean {
   if (isRemoved(desired, onTrial.deploymentId)) return true;
@@ -144,7 +149,7 @@ function imagesOf(slots: readonly SlotPlan[]): Map<string, number> {
   return new Map(slots.flatMap(({ owner, wanted }) => wanted ? [[wanted.image, owner.generation] as const] : []));
 }
 
-/** Whether a slot is only waiting for its container's first health check result. */
+/** Whether the container is running but has no health check result yet. */
 function awaitsHealth({ state, wanted }: SlotPlan): boolean {
   if (wanted?.healthCheck === undefined || state.kind !== "present") return false;
   const { health, phase } = state.container;

@@ -10,7 +10,10 @@ import { createClientThrough, isLoopbackUrl, proxyFor } from "../../../lib/http/
 import { readTrustedAuthorities } from "../../../lib/http/trusted_authorities.ts";
 import { type ClusterAccess, type ExecPlugin, OR_KUBECTL_PROXY, readMaterial } from "./kubeconfig.ts";
 
-/** How long a token or certificate from a file is reused, in ms. The kubelet renews a token 2 minutes or more early. */
+/**
+ * How long to cache a token or certificate file, in ms. This is safe because Kubernetes replaces a token at least two
+ * minutes before it expires.
+ */
 const KUBE_LOGIN_REREAD_MS = 60_000;
 /** How long an exec plugin may take, in ms: a person may have to log in with a browser. */
 const KUBE_EXEC_TIMEOUT_MS = 300_000;

@@ -13,8 +13,9 @@ import { malformedChange, malformedError } from "../unreadable.ts";
 import type { KubeObject } from "./client.ts";
 
 /**
- * The spec of an object that has none. A device without groups is created without a spec, because whoever writes
- * `spec.groups` owns it, and the first server-side apply of real groups would fail with a conflict.
+ * The default spec for a Kubernetes object that has none. A Device without groups is deliberately created without a
+ * spec. Writing an empty `spec.groups` would make us that field's owner, and a user's later server-side apply would
+ * conflict.
  */
 export const IMPLIED_SPECS: Readonly<Partial<Record<ResourceKind, object>>> = { Device: { groups: [] } };
 
@@ -69,10 +70,11 @@ export function storeChangeOf<K extends ResourceKind>(
 const UNSEEN = { observedGeneration: 0 };
 
 /**
- * The status that a CRD gives a resource until an operator writes one. Helm and Flux would take a resource without a
- * status for healthy; generation 0 makes them wait. Each is a valid status, because earlier releases of the programs
- * decode it. The usual default is `observedGeneration: -1`, but an operator of 0.1.0 would never process a resource
- * with that.
+ * The default status of each kind of resource in Kubernetes, until the fleet's operator process writes a real one.
+ *
+ * Helm and Flux treat a resource without a status as healthy, whereas `observedGeneration: 0` makes them wait. The
+ * customary -1 is avoided, because operator 0.1.0 would never process such a resource. Each default must be a valid
+ * status, because older releases decode it.
  */
 export const INITIAL_STATUSES: { readonly [K in ResourceKind]: NonNullable<ResourceOf[K]["status"]> } = {
   Device: {

@@ -1,8 +1,8 @@
 /**
- * `fleetctl device replace --keep-name`
+ * `fleetctl device replace --keep-name`, which gives a replacement device the name of the old device.
  *
- * The old keys are refused first, and the new key gets the name only once their connections are closed. If the command
- * is interrupted, the same command finishes the job.
+ * The command first blocks the old device's login keys, and waits until that device is disconnected. Only then does it
+ * transfer the name. An interrupted command can be run again to finish.
  *
  * @module
  */
@@ -57,9 +57,9 @@ interface Options extends ChangeOptions {
 interface Context extends CommandContext {
   readonly bus: Bus;
   readonly logins: KvBucket;
-  /** The control plane's folder, if it is on this machine and has a password for the old name. */
+  /** The control plane's configuration folder. Set only if it is local and holds the old device's NATS password. */
   readonly passwordFolder: Folder | undefined;
-  /** How long to wait for a callout. */
+  /** How long to wait for the login service, fleet-callout, to disconnect a device. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
 }
@@ -104,8 +104,9 @@ async function handOver(options: Options, context: Context): Promise<ExitCode> {
   const token = (await TOKENS.get(logins, successor.record.tokenId))?.record;
   const plan = planHandover(old, fresh, successor, token?.groups ?? []);
   const mayBeConnected = !needsApproval(successor.record);
-  // The renamed device may reconnect with a proof of enrollment (a receipt) that names its former id. Older versions of
-  // fleet-callout, which write no heartbeat, would mistake it for a device whose record the server has lost.
+  // Renaming needs a current version of the login service, fleet-callout, which is recognized by its heartbeat. The
+  // renamed device can present proof of enrollment under its former id, and an older service would wrongly conclude
+  // that the server had lost the device's record.
   if (mayBeConnected && await logins.get(CALLOUT_HEARTBEAT_KEY) === null) {
     throw conflictError("replace", "Device", old.id, "no callout of this release runs; start or upgrade fleet-callout");
   }
@@ -185,8 +186,8 @@ async function isHeard({ metadata: { name }, status }: Device, { fleet }: Contex
 }
 
 /**
- * Whether the replacement must stop because the device may not have been disconnected. An unresponsive NATS server does
- * not stop it, or no device could be replaced while one server of a cluster is down.
+ * Whether the replacement must stop because the device might still be connected. One unresponsive NATS server is
+ * tolerated, so that devices can be replaced while part of a cluster is down.
  */
 function isStuck(eviction: Eviction | undefined): boolean {
   return eviction === undefined || eviction === "password";
@@ -214,7 +215,10 @@ async function takeName(name: string, plan: Handover, context: Context): Promise
   return eviction;
 }
 
-/** Disconnects the new device and deletes its former id. The device learns its new name when it logs in again. */
+/**
+ * Disconnects the replacement device and deletes the id under which it enrolled. At its next login, it learns that it
+ * now has the name of the device that it replaces.
+ */
 async function removeFormerId(id: string, context: Context): Promise<Eviction | undefined> {
   const { bus, fleet, logins, terminal } = context;
   const eviction = await disconnect(id, context);
@@ -229,8 +233,8 @@ async function removeFormerId(id: string, context: Context): Promise<Eviction | 
 }
 
 /**
- * Closes a device's connections by revoking its id: only a callout may close connections, and it does so for revoked
- * ids. The caller must lift the revocation.
+ * Disconnects a device by revoking its id. Only the login service, fleet-callout, is allowed to close connections, and
+ * it closes those of revoked ids. The caller must undo the revocation.
  */
 async function disconnect(id: string, context: Context): Promise<Eviction | undefined> {
   const { fleet, logins, signal, terminal, timeoutMs } = context;

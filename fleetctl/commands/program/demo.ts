@@ -1,5 +1,5 @@
 /**
- * `fleetctl demo`. The demo is a separate program in the npm package, because it needs every permission.
+ * `fleetctl demo`. It launches a separate program from the npm package, because the demo needs all Deno permissions.
  *
  * @module
  */

@@ -84,7 +84,7 @@ export function addSecret(root: Command, runner: CommandRunner): void {
     .addHelpText("after", HELP);
   const addChangeCommand = (name: string, description: string, help: string) =>
     addChangeOptions(
-      // Commander would quote an excess argument, which is probably the value.
+      // An extra argument is probably the secret's value. Allow it here, or the parser would print it in an error.
       secret.command(name).description(description).argument("[name]", "the secret's name").allowExcessArguments()
         .option("--registry <host>", "the login to this registry, instead of a named secret")
         .addOption(new Option("--group <group>", "for the devices in this group").conflicts("device"))
@@ -208,7 +208,10 @@ async function reportNotSet(ref: SecretRef, { terminal }: CommandContext): Promi
 
 const DONE = { set: "set", undo: "undone", delete: "deleted" };
 
-/** Previews a change, and writes it. Scripts are not asked, but must pass `--yes` to delete what is in use. */
+/**
+ * Shows the effect of changing a secret, and then stores the change. A script gets no confirmation prompt, but needs
+ * `--yes` to delete a secret that is in use.
+ */
 async function review(
   verb: keyof typeof DONE,
   next: StoredSecret,
@@ -262,8 +265,8 @@ function statusFingerprint(status: FleetDeploymentStatus | undefined, { device }
 }
 
 /**
- * Whether a rollout is held for failures, but its devices are now trying again. Such a hold lasts until the devices
- * recover, so it does not mean that the new value has failed.
+ * Whether devices are retrying after failures that stopped the rollout. The rollout stays stopped until they recover,
+ * so its state does not yet show whether the secret's new value works.
  */
 function isTryingAgain({ failed, rollout }: FleetDeploymentStatus): boolean {
   return failed === 0 && (rollout?.hold?.reason === "CanaryFailed" || holdRule(rollout?.hold)?.ends === "results");
@@ -272,7 +275,8 @@ function isTryingAgain({ failed, rollout }: FleetDeploymentStatus): boolean {
 /**
  * Waits until the named deployments are ready with a secret's new value.
  *
- * @param marks The {@link statusFingerprint} of each deployment before the change. An entry is removed once its mark differs
+ * @param marks Each deployment's {@link statusFingerprint} from before the secret changed. A deployment is deleted from
+ * this map once its fingerprint changes
  */
 async function waitUntilReady(
   names: ReadonlySet<string>,
