@@ -15,7 +15,7 @@ import { type Cursor, firstAfter } from "./cursor.ts";
 
 /** How much of the file's end is read at first, in bytes. That is normally enough for a client that follows the log. */
 const NEAR_BYTES = 32 * 1_024;
-/** How much is read if `NEAR_BYTES` is not enough, in bytes: more than fits in an answer. */
+/** How many bytes of the log file to read if `NEAR_BYTES` held too few lines. This is more than one reply can carry. */
 const FAR_BYTES = 1_024 * 1_024;
 /**
  * The length above which a line is shown even if its start was not read, in bytes. Only the end of such a line is
@@ -80,17 +80,17 @@ async function readLines(path: string, maxBytes: number, tail: number, { after, 
   // A line whose beginning was not read may start in the middle of a secret, which could then not be recognized and
   // hidden. Omit such a line, unless it is so long that only its end will be shown.
   const isShown = (line: JoinedLine) => !lacksStart(line) || (isFar && line.bytes.length > LONG_LINE_BYTES);
-  // When a line is left out, so are the lines before it, so that the next read returns them all in order.
+  // If a line must be omitted, omit all older lines too. The next page can then return them all in order.
   const shown = wanted.slice(wanted.findLastIndex((line) => line.endsLine && !isShown(line)) + 1).filter(isShown);
   const lines = shown.slice(-tail).map((line) => (
     { ...toPrintedLine(line, lacksStart(line)), position: positionAt(line.endsLine ? line.offset : bytes.length) }
   ));
-  // Did this read reach back to the last record that the client has seen? A short read must find that exact record,
-  // because the order of timestamps misleads if the clock was set back.
+  // Check that the bytes read reach back to the last record that the client has seen. Unless this is the large second
+  // read (`isFar`), require that exact record. An older timestamp is no proof, since the clock may have been set back.
   const hasCursor = from > 0 && (isFar || records[from - 1]?.atUs === after?.afterUs);
   const hasAll = isWhole || (hasCursor && wanted.every(isShown)) || lines.length === tail;
-  // The next, older page ends where these lines begin. If there are no lines, it ends in the middle of the bytes just
-  // read, so that it fully contains the lines that were omitted here.
+  // Choose where the next, older page of the log ends. Normally that is just before this page's first line. If this
+  // page is empty, use the middle of the bytes just read, so that the next page covers the lines that were cut off.
   const beforeLines = lines[0]?.position ?? positionAt(Math.floor(bytes.length / 2));
   const earlier = isWhole && shown.length <= tail ? undefined : beforeLines;
   return { lines, isCut: !hasAll, cursorUs: records.at(-1)?.atUs ?? 0, earlier };
@@ -104,9 +104,9 @@ interface LogWindow {
 }
 
 /**
- * Reads a window of the log file: up to `maxBytes` that end at `before`.
+ * Reads up to `maxBytes` from the log file.
  *
- * @param before A position, `OFFSET/MARK`. Without it, the window ends with the file
+ * @param before Where to stop, as a position that an earlier read returned. Defaults to the end of the file
  */
 async function readWindow(path: string, maxBytes: number, before: string | undefined): Promise<LogWindow> {
   try {
@@ -156,7 +156,10 @@ function recordsOf(window: Buffer): LogRecord[] {
   return records;
 }
 
-/** A line's last record, with the bytes of all its records, and the indexes of the first and the last. */
+/**
+ * A log line, reassembled from the records into which Podman split it. `first` and `last` are the indexes of its first
+ * and last record. `bytes` is the whole line, and the other fields come from the last record.
+ */
 interface JoinedLine extends LogRecord {
   readonly first: number;
   readonly last: number;

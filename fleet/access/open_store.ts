@@ -28,8 +28,8 @@ export interface StoreConfig extends EmbeddedStoreOptions {
   readonly cluster?: ClusterAccess | undefined;
   readonly clusterOptions?: Partial<KubernetesStoreOptions>;
   /**
-   * Who opens the store. On Kubernetes, an `operator` writes the ledger of deletions, and an `observer` only reads it.
-   * Default `client`.
+   * The kind of program that opens the store, by default `client`. On Kubernetes, an `operator` records which resources
+   * were deleted, and an `observer` only reads those records.
    */
   readonly role?: "client" | "observer" | "operator";
 }
@@ -54,7 +54,7 @@ export async function openStore(config: StoreConfig): Promise<ResourceStore> {
 
 type Buckets = Pick<Bus, "bucket">;
 
-/** A Kubernetes namespace, or else the embedded store. */
+/** Identifies a resource store. With `namespace` it is in Kubernetes; without, it is the built-in store in NATS. */
 export interface StoreId {
   readonly namespace?: string | undefined;
 }
@@ -81,7 +81,7 @@ export async function readActiveStore(bus: Buckets): Promise<StoreId | undefined
   }
 }
 
-/** The store that contains the fleet, or `own` if none does yet. */
+/** Finds out which store holds the fleet's resources. For a new fleet, returns `own`, the caller's configured store. */
 export async function readStoreOfFleet(bus: Buckets, own: StoreId): Promise<StoreId> {
   return await readActiveStore(bus) ?? (own.namespace === undefined || await hasEmbeddedFleet(bus) ? {} : own);
 }
@@ -92,7 +92,11 @@ async function hasEmbeddedFleet(bus: Buckets): Promise<boolean> {
   return false;
 }
 
-/** Claims a fleet that has no resources yet for an operator's store. @returns the active store */
+/**
+ * Makes `own` the fleet's resource store, unless the fleet already uses another one.
+ *
+ * @returns the store that the fleet uses from now on
+ */
 export async function claimStore(bus: Buckets, own: StoreId): Promise<StoreId> {
   const active = await readActiveStore(bus);
   if (active !== undefined || own.namespace === undefined) return active ?? {};
@@ -104,8 +108,8 @@ export async function claimStore(bus: Buckets, own: StoreId): Promise<StoreId> {
 /** Hands the fleet over to another store's operators. */
 export async function activateStore(bus: Buckets, store: StoreId): Promise<void> {
   const bucket = await bus.bucket(BUCKETS.resources);
-  // Reset the keys by which operators detect deletions in Kubernetes. A resource that was removed from a cluster while
-  // the fleet used another store must not be treated as deleted from the fleet.
+  // Forget what the control plane last saw in Kubernetes. Otherwise, a resource that was removed from the cluster while
+  // the cluster was unused would now count as deleted from the fleet.
   for (const key of [...LEDGER_KINDS.map(positionKey), WITNESS_KEY]) await bucket.delete(key);
   await bucket.put(KEY, encode(store));
 }

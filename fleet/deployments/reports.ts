@@ -1,6 +1,6 @@
 /**
- * What a device's report says about its entry. Older agents name only the entry's generation, and this is the one place
- * that works out which version they mean.
+ * Compares a device's report on a deployment with the desired state that the device was sent, called its *entry*. Older
+ * agents report no workload version, and only this module infers it for them.
  *
  * @module
  */
@@ -16,19 +16,19 @@ import { SOON_AFTER_MS } from "../rollout/target.ts";
 export const DEPLOYMENT_TARGET_STATES = ["ready", "failed", "pending"] as const;
 export type DeploymentTargetState = (typeof DEPLOYMENT_TARGET_STATES)[number];
 
-/** A device's report on a deployment. */
+/** What a device has reported about the state of one deployment. */
 export interface Report extends Pick<DeploymentStatus, "download" | "healthy" | "missed" | "serving"> {
-  /** The generation of the entry that the report is about. Absent if the device cannot read its entry. */
+  /** The generation of the desired state that this report describes. Absent if the device cannot read that state. */
   readonly generation?: number;
-  /** The workload's digest. Absent, like `specRevision`, if the agent or its entry is older than these fields. */
+  /** The digest of the container spec. This and `specRevision` are absent with an older agent or control plane. */
   readonly version?: string;
   readonly specRevision?: number;
-  /** The digest of the entry's values. */
+  /** The digest of the secrets and labels that the device has received for this deployment. */
   readonly values?: string;
   readonly phase: DeploymentPhase;
   readonly reason?: string;
   readonly error?: string;
-  /** Set while the device is at work on its entry, and one of the containers does not serve yet. */
+  /** Set while the device is applying the deployment and at least one container is not up yet. */
   readonly isStarting?: true;
   /** When the device entered this phase, by its own clock. */
   readonly spell?: number;
@@ -63,7 +63,10 @@ export function foundReport({ status }: Pick<DeploymentOnDevice, "status">): Rep
   return status.kind === "value" ? reportOf(status.value, status.receivedAtMs) : undefined;
 }
 
-/** The version that a report is about: the one that it names, or that of the `known` entry with its generation. */
+/**
+ * Returns the workload version that a report describes. Older agents report only a generation number, so their version
+ * is looked up by that number in `known`.
+ */
 export function reportedVersion(
   { generation, version }: Report,
   known: readonly (Pick<EntryContent, "generation" | "retried" | "version"> | undefined)[],
@@ -75,8 +78,8 @@ export function reportedVersion(
 type Sent = Pick<EntryContent, "generation" | "values"> & { readonly version?: string };
 
 /**
- * Whether a report is about an entry's workload. A failure that names no generation counts too, because it comes from a
- * device that cannot read its entry.
+ * Whether a report describes the workload that was sent to the device. A device that cannot read what it was sent
+ * reports a failure without a generation, and that counts as a match.
  */
 export function hasWorkload({ generation, version }: Sent, report: Report | undefined): report is Report {
   if (report?.generation === undefined) return report?.phase === "failed";
@@ -84,21 +87,21 @@ export function hasWorkload({ generation, version }: Sent, report: Report | unde
 }
 
 /**
- * Whether a report is about both an entry's workload and its values. A refusal by an agent that is too old for values
- * counts too, although it names none.
+ * Whether a report describes everything that `entry` sent to the device: the workload, secrets and labels. An agent
+ * that is too old for secrets and labels reports `UnknownWorkload` instead, which also counts as an answer.
  */
 export function hasAnswered(entry: Sent, report: Report | undefined): report is Report {
   if (!hasWorkload(entry, report)) return false;
   return report.values === entry.values || report.generation === undefined || report.reason === "UnknownWorkload";
 }
 
-/** Whether a device has reported its current entry as ready or failed, or is still pending. */
+/** Returns how far a device has got with its desired state (`entry`): ready, failed or still pending. */
 export function entryState(entry: Sent | undefined, report: Report | undefined): DeploymentTargetState {
   if (entry === undefined || !hasAnswered(entry, report)) return "pending";
   return report.phase === "ready" || report.phase === "failed" ? report.phase : "pending";
 }
 
-/** The result of a device's entry, for a tally. Undefined while the entry is pending. */
+/** Returns the success or failure of a deployment on one device. Undefined if the device has reported neither yet. */
 export function deploymentOutcome(entry: Sent | undefined, report: Report | undefined): Outcome | undefined {
   const state = entryState(entry, report);
   if (report === undefined || state === "pending") return undefined;
@@ -132,15 +135,17 @@ export function valuesMayFix(report: Report | undefined): boolean {
   return isBroken(report) || ["SecretMissing", "LabelMissing"].includes(report?.reason ?? "");
 }
 
-/** Whether the containers have started, and are down or unhealthy now. A device that has rolled back serves again. */
+/** Whether the deployment's containers have crashed or become unhealthy. False once the device has rolled back. */
 export function hasCrashed(report: Report | undefined): boolean {
   return report?.phase === "failed" && !isRolledBack(report) &&
     ["ContainerRestarts", "ContainerUnhealthy", "ContainerFailed"].includes(report.reason ?? "");
 }
 
 /**
- * When a device's failure began. Returns zero, meaning "long ago", if the device was already failing when it was sent
- * its latest change or retry, and failed again soon after. Its report then shows only the most recent failure.
+ * Returns the time at which the deployment began to fail on a device.
+ *
+ * A device may fail, receive a change or retry, and soon fail again. Its report dates only the second failure, so in
+ * that case the result is 0, meaning "long ago".
  */
 export function failingSinceMs(entry: DeviceEntry | undefined, { failedForMs = 0, receivedAtMs }: Report): number {
   const sinceMs = receivedAtMs - failedForMs;
@@ -148,11 +153,11 @@ export function failingSinceMs(entry: DeviceEntry | undefined, { failedForMs = 0
 }
 
 /**
- * When the device's containers changed to what it reports. Undefined if they have not.
+ * Returns when the device switched to the containers in its report, or undefined if it has not switched.
  *
- * A device reports only on its latest entry, so a failed download hides the change before it. If the device then goes
- * offline, an agent release of the past hour may get the blame. An undo counts as a change even on a device that had
- * already rolled back by itself, so it can get the blame there too.
+ * This time helps to decide which change made a device go offline. It can mislead in two cases:
+ * - A failed download hides the previous switch, so an agent release from the past hour may be blamed instead.
+ * - An undo counts as a switch, and can be blamed, even if the device had already rolled back by itself.
  */
 export function changedAtMs(entry: DeviceEntry | undefined, report: Report): number | undefined {
   const { missed, phase, reason, receivedAtMs } = report;
@@ -160,7 +165,7 @@ export function changedAtMs(entry: DeviceEntry | undefined, report: Report): num
   // A device that last reported `Pulling` is assumed to have switched already: a new container can take the network
   // down before the device reports that its download has finished.
   if (reason === "Pulling") return receivedAtMs;
-  // A retry makes the device publish its report again without touching its containers. The report's time is then too
-  // late, so the time stored in the device's entry is used if it is earlier.
+  // The report can be much newer than the switch of containers, because a retry makes the device report again. So use
+  // the time stored with the desired state (`entry`) if that is earlier.
   return Math.min(receivedAtMs, entry?.changedAtMs ?? entry?.receivedAtMs ?? Infinity);
 }

@@ -55,32 +55,36 @@ import {
 import { isInRound, unstagedEdit, valuesFor, valuesWith } from "./values.ts";
 
 export interface DeploymentStanding {
-  /** Whether the device has yet to be sent the present workload, or its latest values. */
+  /** Whether the device is still waiting to be sent the latest workload, secrets or labels. */
   readonly isWaiting: boolean;
   /** The result of the present workload on the device. Undefined while it is pending. */
   readonly outcome: Outcome | undefined;
   /** Whether the deployment is down on the device, whichever workload the device has. */
   readonly isUnhealthy?: boolean;
-  /** The device's state in the workload's rollout. Undefined if the device is no target, but still has its entry. */
+  /** The device's progress in the rollout of the workload. Undefined if the deployment no longer targets the device. */
   readonly version?: Target | undefined;
-  /** Set if the device is no longer a target, and is about to lose its entry. */
+  /** Set if the deployment no longer targets the device, and is about to be removed from it. */
   readonly isLeaving?: boolean;
-  /** The device's state in the rollout of values. Undefined if that rollout does not change the device's values. */
+  /**
+   * The device's progress in the rollout of changed secrets and labels. Undefined if that rollout does not affect it.
+   */
   readonly values?: Target | undefined;
-  /** An edit of the device's values that needs a new rollout. See `unstagedEdit`. */
+  /** A change to the device's secrets or labels for which no rollout has started yet. See `unstagedEdit`. */
   readonly edit?: ValueChange | undefined;
   /** What is wrong with the device's secrets. See `secretProblemsOf`. */
   readonly problems?: readonly string[] | undefined;
 }
 
-/** How far a device is with one part of its entry. */
+/** A device's progress in one rollout. `part` says what is rolled out: the workload, or the secrets and labels. */
 interface Progress {
   readonly part: Part;
-  /** Whether the device's entry has the change that is being rolled out, in the present revision. */
+  /** Whether the change has been sent to the device. After a retry, the change must be sent again. */
   readonly isSent: boolean;
-  /** Whether the change has been sent, and the device's report is about the entry that carries it. */
+  /** Whether the device has reported on the change since it was last sent. */
   readonly isAnswered: boolean;
-  /** Whether the device's report is about the change, perhaps from before a retry. */
+  /**
+   * Whether the device has reported on the change. Unlike for `isAnswered`, a report from before a retry counts too.
+   */
   readonly isRunning: boolean;
   /** Whether the change cannot be sent now, as during a pause. */
   readonly mustWait: boolean;
@@ -90,8 +94,8 @@ interface Progress {
 }
 
 /**
- * An install time that precedes every rollout. When the analysis compares devices with and without a change, a device
- * with this time is in neither group.
+ * A placeholder install time that is earlier than any rollout. Failure analysis compares updated devices with those not
+ * yet updated, and leaves a device with this time out of both groups.
  */
 const LONG_AGO_MS = 1;
 const OTHER_PART = { version: "values", values: "version" } as const;
@@ -108,7 +112,7 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
 
   const { latest, stable } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   const hasLatest = !unknown && sameJson(latest, entry.document.values);
-  // The device must wait for a wave to get its latest secrets and labels, unless they have already proved stable.
+  // New secrets and labels are rolled out in waves, so the device must wait its turn unless they are known to work.
   const needsTurn = !hasLatest && (unknown !== undefined || !sameJson(latest, stable));
   const edit = version.isOnline && !isOnHold ? unstagedEdit(deployment, source, entry, latest, needsTurn) : undefined;
   const isSent = hasLatest && isInRound(deployment, entry);
@@ -116,7 +120,8 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
   const values = needsTurn || isSent
     ? targetOf(deployment, view, valuesProgress(deployment, view, entry, { isSent, digest, edit }))
     : undefined;
-  // A device that has failed counts as waiting only if the new values could be the fix.
+  // A device that lacks the latest secrets or labels counts as waiting. But if it has a failure that they cannot fix,
+  // it still counts as failed.
   const waitsForValues = !hasLatest && (standing.outcome?.kind !== "failed" || valuesMayFix(report));
   return { ...standing, values, edit, ...waitsForValues && { isWaiting: true, outcome: undefined } };
 }
@@ -150,14 +155,14 @@ function valuesProgress(
   entry: DeviceEntry,
   { digest, edit, isSent }: LatestValues,
 ): Progress {
-  // A device gets new values only after it has finished a new workload. Otherwise nobody could tell which change has
-  // failed.
+  // Do not send new secrets or labels while the device is switching to a new workload. If it then failed, nobody could
+  // tell which of the two changes was the cause.
   const isChangingWorkload = status?.liveness === "Online" && entryState(entry, report) === "pending" &&
     suspectOf(deployment, entry) === "version";
   const isPaused = deployment.resource.spec.paused === true;
-  // A secret or label may be edited again while the previous edit is still rolling out. Devices that got the previous
-  // edit count towards the first wave's limit of ten, but their success says nothing about the new edit. So they are
-  // tracked in a separate cohort, marked `earlier`.
+  // A secret or label can be edited again during its rollout. Devices that got the first edit prove nothing about the
+  // second, so they form a separate group named `earlier`. They still count towards the first wave's limit of ten
+  // devices.
   const isOfEarlierRound = isSent && entry.round !== deployment.records.values?.round?.id;
   return {
     part: "values",
@@ -171,8 +176,8 @@ function valuesProgress(
 }
 
 /**
- * The fields of a device's standing that the deployment's counts need. A former target that still has its entry has
- * only these.
+ * Works out whether a device is waiting, has succeeded or failed, and is unhealthy. That is enough to count it in the
+ * deployment's status. For a device that is no longer targeted, nothing more is computed.
  */
 export function workloadStanding(
   deployment: FleetDeployment,
@@ -192,8 +197,8 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   const silence = silenceOf(metadata, status);
   const tookAtMs = isRunning ? installTimeOf(deployment, view, part, silence.silentSinceMs) : undefined;
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
-  // A crash that cannot be blamed on an unproven change may point to a general outage. It is passed on as
-  // `failingSinceMs`, from which `rollout/analysis.ts` detects such outages.
+  // If containers crash although no new change is to blame, the cause may be a wider outage. Such crashes set
+  // `failingSinceMs` below, which `rollout/analysis.ts` uses to detect outages.
   const crashesOnStable = hasCrashed(report) && !isSuspectUnstable(deployment, view);
   // A new report counts as progress, because a device may have to start the same containers again much later, as after
   // a reboot. Reports from a failed device do not count, because they only repeat the failure.
@@ -205,8 +210,8 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
     hasRestarted: report?.reason === "ContainerRestarts",
     prior: priorStateOf(deployment, view, progress),
     cohort,
-    // A secret can have a different value for each device group. The first wave tries to cover every label value, so
-    // adding the groups as a label makes it test each group's secret.
+    // Each device group can have its own value for a secret, and the first wave should test them all. That wave prefers
+    // devices with differing labels, so present the device's groups as one more label.
     labels: part === "values" ? { ...labels, groups: view.source?.groups.join("+") ?? "" } : labels,
     isOnline,
     isOnHold,
@@ -225,16 +230,17 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   };
 }
 
-/** The containers that have to survive the soak. */
+/** Identifies the current run of the device's containers, so that the rollout can notice if they restart. */
 function processOf({ device: { status }, entry, info, report }: WorkloadView): Process | undefined {
   return report && {
     // `spell` is the time at which the device entered its current phase. A container restart is reported as a failure
     // and so changes that time, which therefore identifies one uninterrupted run of the containers.
     id: report.spell ?? 0,
-    // A boot starts the containers anew too, but may leave the report as it is.
+    // Track reboots separately. A reboot restarts the containers, but does not always change the device's report.
     boot: info?.boot,
     sinceMs: Math.max(report.receivedAtMs, info?.receivedAtMs ?? 0),
-    // A retry, new values and a reboot task restart the containers on purpose, so each of them changes `order`.
+    // `order` changes whenever the containers are restarted on purpose: by a retry, a new secret or label, or a reboot
+    // task. The rollout then does not count the restart as a failure.
     order: joined([`${entry?.generation}`, entry?.values, entry?.round?.toString(36), status?.rebootOrderedAt], "."),
   };
 }
@@ -252,9 +258,10 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
 }
 
 /**
- * When the device installed this part. A change of the other part restarts the containers too, and so resets the time,
- * but only until this part has succeeded. Otherwise a bad secret would count against a workload that has run for
- * months.
+ * Returns when the device installed `part`, which is either the workload or its secrets and labels.
+ *
+ * Changing either part restarts the containers, and normally resets the time for both. The exception is a part whose
+ * rollout has already succeeded. Otherwise a bad secret would be blamed on a workload that has run for months.
  */
 function installTimeOf(
   deployment: StagedDeployment,
@@ -263,32 +270,32 @@ function installTimeOf(
   silentSinceMs = Infinity,
 ) {
   if (entry === undefined || report === undefined) return undefined;
-  // A `Pulling` report that is newer than the device's silence means that the device is back and still downloading,
-  // although its status does not show it online yet. So it has not installed the change.
+  // The device is listed as offline, but has since reported that it is downloading images. So it is back, and has not
+  // installed the change yet.
   if (report.reason === "Pulling" && report.receivedAtMs > silentSinceMs) return undefined;
   const isLongAgo = hasSucceeded(deployment.records[part]) && suspectOf(deployment, entry) === OTHER_PART[part];
   return isLongAgo ? LONG_AGO_MS : changedAtMs(entry, report);
 }
 
-/** How the device was before this rollout reached it. */
+/** Classifies the device's condition before it received this change, for example as `healthy` or `failing`. */
 function priorStateOf(
   deployment: StagedDeployment,
   view: WorkloadView,
   { content, isSent, part }: Progress,
 ): PriorState {
   const { device: { status }, entry, unknown } = view;
-  // If this rollout wrote the entry, only the entry records the device's earlier state. A device may also have the
-  // workload from an earlier rollout, if the spec was changed and changed back. Its entry then has an older generation.
+  // Find out whether this rollout has updated the device. If so, the device's earlier condition must be read from
+  // `entry`. `isSent` alone does not tell: after a spec is reverted, a device can still have it from an older rollout.
   const isReached = isSent && (part === "values" || (entry?.generation ?? 0) >= deployment.workloadGeneration);
   const past = (isReached ? entry?.ranWell : ranWell(deployment, view)) ?? [];
-  // If the device's secrets or labels are still being rolled out, it is enough that it has run this workload well with
-  // any values. They are tested in their own waves, and must not delay a rollback of the workload.
+  // Check whether the device has run this workload successfully before. Ignore secrets and labels that are still on
+  // trial: they have their own rollout, which must not delay a rollback of the workload.
   const takesAnyValues = part === "version" && isUnstable(deployment, view, "values");
   const { content: version } = deploymentChange(deployment.resource);
   if (past.some((name) => takesAnyValues ? name.startsWith(version) : name === content)) return "ranWell";
   if (part === "version" && whyUnfit(status?.workloads, deployment.resource.spec.podmanV0)) return "unfit";
-  // If a restore has lost track of what the device runs, the device may already have this change. Choosing it then adds
-  // no risk, so it is ranked as `broken`, which waves choose first.
+  // After a restore from backup, it can be unknown what the device runs. It might have this change already, so updating
+  // it adds no risk. Return `broken`, because waves pick such devices first.
   if (entry === undefined) return unknown && !reportsKnownVersion(deployment, view) ? "broken" : "healthy";
   const suspect = suspectOf(deployment, entry);
   if (isReached) return suspect === "device" ? "failing" : "healthy";
@@ -297,18 +304,26 @@ function priorStateOf(
   return runsUnstable ? "unstable" : "healthy";
 }
 
-/** Whether a device has been heard since a restore, and its report names the present version or a stable one. */
+/**
+ * Whether the device reports the current workload version or a known good one. Also requires a heartbeat, because the
+ * report alone could come from a restored backup.
+ */
 function reportsKnownVersion(deployment: StagedDeployment, view: WorkloadView): boolean {
   const { heartbeatAtMs, report } = view;
   return heartbeatAtMs !== undefined && report !== undefined && reportedEntry(deployment, view, report) !== undefined;
 }
 
-/** Names a workload together with its values, as an entry's `ranWell` lists them. */
+/**
+ * Joins the digest of a workload and the digest of its secrets and labels into one ID, as stored in `ranWell` lists.
+ */
 export function contentName(version: string, values: string | undefined): string {
   return values === undefined ? version : `${version}.${values}`;
 }
 
-/** The workloads and values that the device has run successfully, including its present entry, newest first. */
+/**
+ * Lists the combinations of workload, secrets and labels that the device has run successfully, newest first. The list
+ * can include the current combination.
+ */
 export function ranWell(deployment: StagedDeployment, view: WorkloadView): readonly string[] {
   const { entry, report } = view;
   if (entry === undefined) return [];
@@ -321,24 +336,27 @@ export function ranWell(deployment: StagedDeployment, view: WorkloadView): reado
   return state === "ready" && isProven ? [name, ...others] : entry.ranWell;
 }
 
-/** Whether a device has been offline since before its entry was written, so that the entry can be safely withdrawn. */
+/**
+ * Whether the device has been offline since before its desired state (`entry`) was written. It then cannot have seen
+ * that state, so the change can safely be cancelled.
+ */
 export function isEntryUndelivered({ device: { status }, entry, heartbeatAtMs, report }: WorkloadView): boolean {
   if (entry === undefined || hasAnswered(entry, report) || status?.liveness === "Online") return false;
   const goneSinceMs = status === undefined ? 0 : Date.parse(status.livenessSince);
-  // A heartbeat that the status does not show yet means that the device is back.
+  // Check the last heartbeat too. The device may have come back so recently that its status still says offline.
   return (heartbeatAtMs ?? 0) <= Math.min(goneSinceMs, entry.receivedAtMs);
 }
 
 /**
- * Whether a change that was sent to the device can be cancelled without affecting its containers. That requires the
- * device to run nothing, or something stable whose entry can be rebuilt and written back.
+ * Whether a change that was sent to the device can be cancelled without affecting its containers. This is possible if
+ * the device runs nothing, or runs a known good version that can be made its desired state again.
  */
 export function canWithdraw(deployment: StagedDeployment, view: WorkloadView): boolean {
   const { entry, report } = view;
   if (report === undefined) return entry === undefined || (isEntryUndelivered(view) && entry.ranWell.length === 0);
   const running = reportedEntry(deployment, view, report);
-  // `running.suspect` is set if the device's secrets or labels are unproven or no longer stored. In that case there is
-  // no known good state to write back.
+  // Cancelling a change needs a known good state to return to. There is none if `running.suspect` is set, which means
+  // that the device's secrets or labels are untested or no longer stored.
   const isKnown = running !== undefined && running.suspect === undefined;
   return isKnown && (isStableVersion(deployment, running.version) || running.generation === entry?.generation);
 }

@@ -21,12 +21,15 @@ export type DeviceState = (typeof DEVICE_STATES)[number];
 /** How long an intermittent device may stay offline before it counts as silent, in ms. */
 export const INTERMITTENT_EXCUSED_MS = 7 * 86_400_000;
 
-/** A device's state over time. It does not depend on the clock, so it can be counted whenever the device changes. */
+/**
+ * A device's state, with the time at which it takes effect. Neither depends on the current time, so they need to be
+ * recomputed only when the device changes.
+ */
 export interface TimedState {
   readonly state: DeviceState;
   /** From when the device counts as down or silent. Absent if it has never reported. */
   readonly fromMs?: number;
-  /** Why a silent device is excused until `fromMs`. */
+  /** Why it is normal for the device to be offline until `fromMs`. */
   readonly excuse?: "usualHours" | "intermittent";
 }
 
@@ -54,7 +57,10 @@ export function deviceStateAt(device: Device, nowMs: number): DeviceState {
   return excuse !== undefined && nowMs < fromMs ? "excused" : state;
 }
 
-/** From when a device counts as silent, if it does. The time is in the future while the device is excused. */
+/**
+ * Returns the time from which an offline device counts as unexpectedly absent ("silent"). The time is in the future if
+ * the absence is still normal, as for a device that is switched off every night.
+ */
 export function silentFromMs(device: Device): number | undefined {
   const { fromMs, state } = timedState(device);
   return state === "silent" ? fromMs : undefined;

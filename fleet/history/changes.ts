@@ -146,8 +146,8 @@ export interface ExplainedChange extends AnyChange {
  * times come from several clocks.
  */
 export function explainChanges(records: readonly AnyChange[]): ExplainedChange[] {
-  // A name may have been deleted and created again. A secret may be older than the deployment, so only changes of the
-  // spec show which resource of that name came first.
+  // A resource can be deleted and recreated under the same name. Order those lifetimes by their spec changes only.
+  // Changes to secrets would mislead, because a secret can be older than its deployment.
   const isValue = (record: AnyChange) => Number(record.valueChange !== undefined);
   const byTime = records.toSorted((a, b) => isValue(a) - isValue(b) || Date.parse(a.at) - Date.parse(b.at));
   return [...Map.groupBy(byTime, ({ uid }) => uid).values()].map(sortChanges).flatMap((life) =>
@@ -162,8 +162,8 @@ export function explainChanges(records: readonly AnyChange[]): ExplainedChange[]
 }
 
 /**
- * Sorts the changes of one resource, oldest first. A secret that was set before a workload named it is sorted by the
- * time at which it was set, not by the start of its rollout.
+ * Sorts the changes of one resource, oldest first. A change to a secret is placed at the time when the secret was set,
+ * even if the deployment began to use it only later.
  */
 function sortChanges(life: readonly AnyChange[]): AnyChange[] {
   const edits = life.filter((record) => record.valueChange === undefined && !isDeletion(record));

@@ -1,5 +1,5 @@
 /**
- * What differs between the two kinds that are rolled out, for the commands and pages that serve both.
+ * Hides the differences between agent releases and deployments, so that commands and dashboard pages can handle both.
  *
  * @module
  */
@@ -57,8 +57,8 @@ export function changeOf(resource: StagedResource): Change {
 }
 
 /**
- * The rollout in a resource's status. Undefined if its rule is still `Undecided`, or if the spec has changed so that a
- * new rollout will replace it.
+ * Returns the status of the rollout of the resource's current spec. Undefined if the status still describes an older
+ * spec, or if the rollout has not yet decided whether to use canaries.
  */
 export function continuedRollout(resource: StagedResource | undefined): RolloutStatus | undefined {
   const rollout = resource?.status?.rollout;
@@ -79,7 +79,9 @@ export async function progressOf(
   return { progress: deploymentProgress(resource), description };
 }
 
-/** If a deployment's advice mentions failed devices, prepends the remedy for the reason that one of them reports. */
+/**
+ * If a deployment has failed on some devices, adds advice on how to fix the error that one of those devices reports.
+ */
 export async function withFailureAdvice(
   description: Description,
   deployment: FleetDeployment,

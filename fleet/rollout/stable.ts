@@ -1,6 +1,6 @@
 /**
- * Maintains each resource's list of stable versions. The list follows from the rollout's phase, so nothing is lost if
- * an operator crashes between writing the record and writing the list.
+ * Maintains each resource's list of stable (known good) versions. The list is derived from the stored state of the
+ * rollout, so an update that is lost in a crash is simply computed again.
  *
  * @module
  */
@@ -24,9 +24,9 @@ export function verdictOn(record: RolloutRecord): Verdict {
 }
 
 /**
- * Updates the list of stable versions, newest first, with the verdict of the current rollout.
+ * Updates the list of known good versions (newest first), according to how the current rollout has gone.
  *
- * @param present The version in the spec, which `record` rolls out
+ * @param present The version that is being rolled out
  */
 export function nextStableVersions(
   versions: readonly StableVersion[],
@@ -35,12 +35,13 @@ export function nextStableVersions(
 ): StableVersion[] {
   const at = versions.findIndex(({ digest }) => digest === present.digest);
   const known = versions[at];
-  // A rollback drops the newer versions. Otherwise devices that wait for the next change would get the undone one.
+  // If the spec has gone back to a version in this list, drop the versions newer than it. Devices that wait for their
+  // wave get the newest listed version, which must not be one that the user has undone.
   const older = versions.slice(at + 1);
   const isFinal = record.phase === "Succeeded" || (known !== undefined && !known.isObserved);
   const verdict = verdictOn(record);
-  // Devices compare only an agent's version number, so earlier artifacts of the same number cannot be a rollback
-  // target.
+  // Drop older agent builds that have the same version number as this one. Devices compare only that number, so they
+  // could not roll back to such a build.
   const others = older.filter(({ release }) => release === undefined || release.version !== present.release?.version);
   if (verdict === "good") return trimVersions([defined({ ...present, isObserved: !isFinal || undefined }), ...others]);
   if (known === undefined || (verdict === "bad" && !isFinal)) return older;

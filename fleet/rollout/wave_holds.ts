@@ -1,5 +1,5 @@
 /**
- * The holds that a wave raises: `WaveFailed` and `WaveStuck`.
+ * Decides when a wave must stop its rollout, because devices have failed (`WaveFailed`) or stalled (`WaveStuck`).
  *
  * @module
  */
@@ -22,7 +22,7 @@ import {
   wavesOf,
 } from "./wave_state.ts";
 
-/** Why a wave cannot widen, or has not survived its soak. */
+/** Returns the reason to stop a rollout if too many devices in a wave have failed, restarted or stalled. */
 export function waveProblem(record: RolloutRecord, facts: WaveFacts): Problem | undefined {
   for (const wave of wavesOf(record, facts)) {
     const isAwaited = wave.waiting.some(([, { isOnline }]) => isOnline);
@@ -33,8 +33,8 @@ export function waveProblem(record: RolloutRecord, facts: WaveFacts): Problem | 
 }
 
 /**
- * Returns a `WaveFailed` problem if too many devices restarted during the soak. This applies even if no device waits.
- * Otherwise any change would succeed in a fleet that fits into one wave.
+ * Returns `WaveFailed` if too many of a wave's devices restarted during their trial period. The last wave is checked
+ * too. Otherwise a bad change would always succeed in a fleet that fits into one wave.
  */
 function restartsIn(wave: Wave, { phase }: RolloutRecord): Problem | undefined {
   const restarted = wave.places.filter(({ result }) => result === "restarted" || result === "rebooted");
@@ -43,7 +43,7 @@ function restartsIn(wave: Wave, { phase }: RolloutRecord): Problem | undefined {
   return problemIn(wave, "WaveFailed", restarted, "restarted during the soak");
 }
 
-/** Why a full wave keeps online devices waiting, unless it can still pass. */
+/** Returns a problem if a wave is full, and so many of its devices have failed or stalled that it cannot succeed. */
 function blockageIn(wave: Wave): Problem | undefined {
   if (roomIn(wave) > 0) return undefined;
   const failed = placesWithRole(wave, "failed");
@@ -64,8 +64,8 @@ function totalFailureIn(wave: Wave, facts: WaveFacts): Problem | undefined {
   );
   const haveAllFailed = tried.every(({ role, target }) => role === "failed" && target?.stage === "failed");
   if (!haveAllFailed || tried.length - wave.excused < BRAKE_FAILURES_MIN) return undefined;
-  // A hold stops every architecture. So a few failures in this wave raise none while other devices run or are trying
-  // the change, unless this wave is also keeping devices out (`refusesFailing`).
+  // `WaveFailed` stops the rollout on every architecture, so avoid it while other devices are running or trying the
+  // change. Return it anyway if these failures already keep other devices from joining the wave (`refusesFailing`).
   const goesOnElsewhere = facts.targets.values().some((target) => target.stage === "done" || isTrying(target));
   return wave.refusesFailing || !goesOnElsewhere ? problemIn(wave, "WaveFailed", tried, "failed") : undefined;
 }

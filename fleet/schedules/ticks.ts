@@ -1,6 +1,6 @@
 /**
- * Turns a schedule into its ticks. `contracts/tasks/cron.ts` has the grammar; `croner` does the
- * calendar arithmetic, and sees only plain lists of numbers.
+ * Computes the times at which a schedule fires. `contracts/tasks/cron.ts` parses the schedule into lists of numbers,
+ * and the `croner` library does the calendar arithmetic on those lists.
  *
  * @module
  */
@@ -20,7 +20,7 @@ export const TICK_LATE_MAX_MS = 3 * 60 * 60_000;
 
 const MINUTE_MS = 60_000;
 
-/** The ticks of one schedule, in ms since the epoch. */
+/** Computes the times at which a schedule fires ("ticks"), in ms since the epoch. */
 export class Ticks {
   readonly cron: string;
   readonly #calendar: Cron;
@@ -38,12 +38,15 @@ export class Ticks {
     this.#calendar = new Cron(pattern, { utcOffset: 0, mode: "5-part" });
   }
 
-  /** The first tick strictly after a time. `Infinity` if the calendar has ended, in the year 9999. */
+  /** The first scheduled time strictly after `ms`. `Infinity` if there is none up to the year 9999. */
   after(ms: number): number {
     return this.#calendar.nextRun(new Date(ms))?.getTime() ?? Infinity;
   }
 
-  /** The latest tick after `fromMs` and not after `untilMs`. Bisects, so an outage of years takes about 20 steps. */
+  /**
+   * The latest scheduled time in the range (`fromMs`, `untilMs`]. It uses binary search, so a range of years takes only
+   * about 20 steps.
+   */
   latest(fromMs: number, untilMs: number): number | undefined {
     let tickMs = this.after(fromMs);
     if (tickMs > untilMs) return undefined;
@@ -56,7 +59,7 @@ export class Ticks {
     return tickMs;
   }
 
-  /** How long after a tick its run may still be created. */
+  /** How late the run that is scheduled for `tickMs` is allowed to start, in ms. */
   lateMaxMs(tickMs: number): number {
     return Math.min((this.after(tickMs) - tickMs) * TICK_LATE_MAX_PERCENT / 100, TICK_LATE_MAX_MS);
   }
@@ -90,7 +93,7 @@ export function recurrenceText(schedule: Recurrence): string {
   return yearly === undefined ? asCron(schedule) : `${yearly.day} ${MONTHS[yearly.month - 1]} ${yearly.at}`;
 }
 
-/** Formats a tick in UTC, such as `Sat 2026-01-31 02:00`. */
+/** Formats a scheduled time in UTC, such as `Sat 2026-01-31 02:00`. */
 export function tickText(tick: string): string {
   return `${SHORT_WEEKDAYS[new Date(tick).getUTCDay()]} ${tick.slice(0, 10)} ${tick.slice(11, 16)}`;
 }

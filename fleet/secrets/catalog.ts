@@ -71,7 +71,7 @@ export class SecretCatalog {
     return this.#byVersion.get(version);
   }
 
-  /** Whether a version belongs to a group that the device is not in. */
+  /** Whether this version of a secret was set for a group to which the device does not belong. */
   isForeign(version: string, { groups }: Recipient): boolean {
     const group = this.#byVersion.get(version)?.group;
     return group !== undefined && !groups.includes(group);
@@ -92,8 +92,7 @@ export class SecretCatalog {
   }
 
   /**
-   * The record that gave a device this version of a secret, if that record has since been emptied by a deletion or an
-   * undo.
+   * Finds the deleted secret from which a device got `version`. A secret whose creation was undone counts as deleted.
    */
   removedWith(version: string, name: string, recipient: Recipient): KnownSecret | undefined {
     return this.#recordsFor("secret", name, recipient).find(({ removal, undone, versions }) =>

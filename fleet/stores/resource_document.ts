@@ -1,9 +1,9 @@
 /**
- * The embedded store's document format: the resource plus a schema version, minus `resourceVersion`, which is the key's
- * revision.
+ * The format in which resources are stored in NATS. A document is the resource plus a schema version. It omits
+ * `resourceVersion`, because the key's revision supplies that.
  *
- * Documents are validated on both read and write. Unknown members survive a write to the other part: writing a status
- * keeps the spec that a newer version stored.
+ * Documents are validated on both read and write. Writing the status preserves unknown fields in the spec, and vice
+ * versa, because a newer version of Harmony Fleet may have added them.
  *
  * @module
  */
@@ -45,9 +45,9 @@ export function kindFilter(kind: ResourceKind): string {
 }
 
 /**
- * Key of a resource.
+ * Returns the NATS key under which a resource is stored.
  *
- * @throws {FleetError} `E_DECODE` when the name breaks the kind's format: it would name another key, or none
+ * @throws {FleetError} `E_DECODE` if the name is invalid, since it could yield a wrong or invalid key
  */
 export function resourceKey(kind: ResourceKind, name: string): string {
   return keyPrefix(kind) + KINDS[kind].name(name, "metadata.name");
@@ -103,10 +103,11 @@ export function resourceOfParts<K extends ResourceKind>(
 }
 
 /**
- * Decodes a document under its key, and returns with it the parts that a later write keeps.
+ * Decodes a stored resource. Also returns the document's raw `parts`, so that a later write can preserve unknown
+ * fields.
  *
- * @param revision Revision of the key, which becomes `resourceVersion`
- * @throws {FleetError} `E_STORE_MALFORMED` for everything that this version cannot read, with the key and the field
+ * @param revision The key's revision, which becomes `resourceVersion`
+ * @throws {FleetError} `E_STORE_MALFORMED`, naming the key and the field, if the document cannot be read
  */
 export function decodeDocument<K extends ResourceKind>(
   kind: K,

@@ -54,7 +54,9 @@ export interface PushResult {
   readonly sent: ReadonlySet<string>;
   /** Whether the tag already pointed to this digest. */
   readonly unchanged: boolean;
-  /** Why a block index could not be stored. The artifact works without it. */
+  /**
+   * Why the optional block index could not be uploaded. That index lets devices download only an agent's changed parts.
+   */
   readonly indexProblem?: string;
 }
 
@@ -175,8 +177,9 @@ class Uploader {
   }
 
   /**
-   * Attaches a block index to an agent's manifest. A registry that sends no `OCI-Subject` header does not track
-   * referrers, so this also updates the list under the referrers tag.
+   * Uploads a block index, which lets devices download only an agent's changed parts, and links it to the agent's
+   * manifest. A registry confirms the link with an `OCI-Subject` header. Without one, the link is stored under OCI's
+   * fallback tag.
    */
   async attachReferrer({ subjectDigest, manifest, blob }: PushReferrer): Promise<void> {
     await this.uploadBlob(blob);

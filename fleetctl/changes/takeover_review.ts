@@ -74,7 +74,7 @@ interface TakeoverPreview {
   readonly lines: readonly string[];
 }
 
-/** Explains late reports: agents spread out their resyncs after an outage, so that a fleet does not ask all at once. */
+/** Tells the user why reports can be late. After an outage, agents stagger their requests to avoid overloading NATS. */
 const RECHECK = "an agent rechecks its containers' reports within 10 minutes of reconnecting";
 
 const VERBS = ["downgrade", "revert", "remove", "replace", "upgrade", "start", "check"];
@@ -163,14 +163,18 @@ async function withoutFreshReports(
     // A fresh report about the device itself means that its agent has restarted. Such an agent reports on containers
     // only after it has received their desired state again.
     if (isFresh(receivedAtMs)) found.restarted.add(id);
-    // An agent that reconnects rewrites only the reports that differ, so an unchanged device sends just heartbeats.
+    // Heartbeats without a new report suggest that nothing has changed: a reconnecting agent resends only changed
+    // reports.
     else if (isFresh(heard.get(id)?.atMs)) found.unchanged.add(id);
     else found.silent.add(id);
   }
   return found;
 }
 
-/** Renders which devices would go first. Not used after a restore, when the rollouts' records are too old to tell. */
+/**
+ * Describes which devices each rollout would update first. Not used after a restore from backup, because the restored
+ * rollout state is too old for that prediction.
+ */
 async function rolloutLines(fleet: FleetAccess, { before, ...handover }: Handover, devices: readonly DeviceEffects[]) {
   const after = [...devices.map(({ device }) => device), ...handover.after.filter(({ kind }) => kind !== "Device")];
   const sources = await readRolloutSources(fleet, { before, after });
@@ -187,7 +191,9 @@ function effectLines(affected: readonly DeviceEffects[]): string[] {
   );
 }
 
-/** The tasks that would go on, and those that schedules would create at once. */
+/**
+ * Predicts the tasks that would run right away: unfinished tasks that would continue, and scheduled tasks that are due.
+ */
 async function startingRuns(fleet: FleetAccess, { after, before, restoredAt }: Handover, devices: readonly Device[]) {
   const nowMs = fleet.nowMs();
   const runs: { label: string; spec: TaskRun["spec"]; targets: readonly string[] }[] = [];

@@ -1,7 +1,8 @@
 /**
- * Compose's variables: `${NAME:-default}` and its relatives, and the files that define them.
+ * Expands Compose variables such as `${NAME:-default}`, and parses the env files that define them.
  *
- * Errors are `SyntaxError`s for the caller to place. They never quote a value, which may be a password.
+ * Errors are thrown as `SyntaxError`, and the caller adds the location. They never quote a value, which could be a
+ * password.
  *
  * @module
  */

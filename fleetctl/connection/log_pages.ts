@@ -30,7 +30,9 @@ type PageRequest = Pick<LogRequest, "before" | "sinceS" | "sinceUs" | "tail" | "
 export interface LogPages {
   /** The first answer, which has the cursors for following the log. */
   readonly newest: LogAnswer;
-  /** The last answer. If it is `cut` or `late`, wanted lines are left out. */
+  /**
+   * The device's reply with the oldest lines. Its `cut` and `late` flags show that some requested lines are missing.
+   */
   readonly oldest: LogAnswer;
   /** The lines of all answers, oldest first. */
   readonly lines: readonly LogLine[];

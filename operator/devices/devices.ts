@@ -1,11 +1,10 @@
 /**
- * The device controller: watches devices and their documents, plans each device, and writes its attempt and status.
+ * The device controller: watches devices, keeps their status up to date, and tells them when to upgrade their agent.
  *
  * Guarantees:
- * - Every write is a compare-and-set on what the plan saw, so any number of operators can run.
- * - An attempt is written only after the device, its groups, the release and its rollout were found unchanged in
- *   the store, by a read or by a watch that has just proved to be current.
- * - A failure is stored in the device's status before a new attempt can overwrite the report of that failure.
+ * - Every write is a compare-and-set, so several instances can run at once.
+ * - Before requesting an upgrade, it confirms that the cached device, groups, release and rollout match the store.
+ * - It saves a failure in the device's status before another upgrade can overwrite the report of that failure.
  *
  * @module
  */
@@ -52,9 +51,12 @@ import { type DocumentHandlers, StepMarker } from "./step_marker.ts";
 export interface DevicesContext extends OperatorContext {
   readonly bounds: LivenessBounds;
   readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "onDevice" | "rollouts">;
-  /** A device appeared, disappeared, or changed its spec, labels or local hold. */
+  /**
+   * Called when a device is added or removed, or its spec or labels change. Also called when somebody on the device
+   * blocks or unblocks updates.
+   */
   readonly onPlacement: (id: string) => void;
-  /** A device's liveness, fault, architecture or support for workloads has changed, or its first heartbeat has come. */
+  /** Called on a device's first heartbeat, and when its liveness, fault, architecture or container support changes. */
   readonly onPresence?: (id: string) => void;
   readonly otherFacts?: (
     id: string,
@@ -64,13 +66,13 @@ export interface DevicesContext extends OperatorContext {
   >;
   /** Whether a device that has deployments is missing from the store, although nobody deleted it. */
   readonly isLost?: (id: string) => boolean;
-  /** Throws if a device has no groups only because their source has lost them. */
+  /** Throws if the device's list of groups is empty because of data loss, rather than on purpose. */
   readonly requireGroupsNotLost?: (device: Device) => void;
-  /** Knows who is about to get a resource from a join, and who is revoked. */
+  /** Tells which devices are in the middle of joining the fleet, and which have had their access revoked. */
   readonly joins?: Pick<Joins, "isJoining" | "joinOf" | "retirementOf"> | undefined;
 }
 
-/** The group source's answer: names, or an error. */
+/** The result of looking up a device's groups: their names, or an error. */
 interface Groups {
   readonly names: readonly string[] | null;
   readonly error?: unknown;
@@ -129,7 +131,7 @@ export class Devices implements DeviceAccess {
     if (device && !sameJson(device.status?.joined, joins?.joinOf(id))) this.enqueue(id);
   }
 
-  /** Enqueues every device: after an outage, silence is counted from the reconnect. */
+  /** Queues every device for a new check after a reconnect, because heartbeat timeouts start over at that point. */
   resync(): void {
     for (const id of this.#context.fleet.deviceIds) this.enqueue(id);
   }
@@ -252,7 +254,7 @@ export class Devices implements DeviceAccess {
     const isChanged = !sameJson(device.status, plan.status);
     const { retryMs = null } = isChanged ? await this.#writeStatus(device, plan.status, watchedSinceMs) : {};
     if (!await deliverMetering(this.#context, device, plan.status)) return LOST_RACE_PAUSE_MS;
-    // Thrown last: a failing group source blocks a device's release, but not its status.
+    // Throw a failed group lookup only now, so that it blocks the device's upgrade but not the status update above.
     if (groups.error !== undefined) throw groups.error;
     return soonest(retryMs, plan.recheckAtMs === null ? null : Math.max(0, plan.recheckAtMs - time.nowMs()));
   }
@@ -274,8 +276,8 @@ export class Devices implements DeviceAccess {
     const wasKnown = fleet.isDeleted(id) || fleet.lost.has(id);
     if (wasKnown && !await this.#documents.hasInfo(id)) return null;
     if (await joins?.isJoining(id)) return null;
-    // Only a device with groups is told to upgrade. So if it has an upgrade intent but no Device, and nobody deleted
-    // it, its Device was lost, perhaps before this operator started.
+    // Detect a lost Device resource. An upgrade request proves that the resource once existed, because only devices
+    // with groups get one. If nobody deleted the resource, it was lost, perhaps before this process started.
     if (documents[BUCKETS.upgradeIntent] && groups === deviceSpecGroups && !fleet.isDeleted(id)) {
       fleet.lost.set(id, true);
     }
@@ -339,11 +341,10 @@ export class Devices implements DeviceAccess {
   }
 
   /**
-   * Plans the device again from up-to-date documents, then writes or withdraws its upgrade attempt if that is still
-   * right. Each bucket is cached separately, so the first plan may have combined a new upgrade status with an old
-   * `device-info` document.
+   * Writes or withdraws the request that tells a device to upgrade its agent. First checks the decision against fresh
+   * data, because the caller's caches may have mixed old and new documents.
    *
-   * @param statusObserved Whether observe mode has printed, instead of stored, the status that must precede the attempt
+   * @param statusObserved True if a dry run (observe mode) has printed the device's status instead of storing it
    * @returns false if the device must be reconciled again first
    */
   async #changeIntent(record: DeviceRecord, device: Device, groups: Groups, statusObserved: boolean): Promise<boolean> {
@@ -356,13 +357,14 @@ export class Devices implements DeviceAccess {
     const revision = documents[BUCKETS.upgradeIntent]?.revision ?? null;
     const release = fleet.release(releaseName);
     if (withdraw && revision !== null) {
-      // Another operator may have just let the device start, so the cached rollout is checked against the store.
+      // Before withdrawing the upgrade, check that the cached rollout is current. Another instance of the operator may
+      // have just allowed this device to upgrade.
       if (release && status.desiredReason === gate && !await releases.matchesStore(release, true)) return false;
       return await this.#intents.withdraw(record.id, revision);
     }
     if (attempt === null || release === undefined) return true;
-    // The device has just reported a failure. Save it in the Device's status first, because the report on a new attempt
-    // would overwrite it.
+    // Do not request another upgrade until the last failure is saved in the Device's status. The device's next report
+    // would overwrite the only record of that failure.
     if (statusFirst && !statusObserved) return false;
     if (!isAuthorized || !await releases.matchesStore(release, false)) return false;
     const attemptId = attemptIdOf(release, attempt, status.upgrade?.attemptId);

@@ -1,5 +1,6 @@
 /**
- * Writes and withdraws attempts, each by compare-and-set, and keeps the cache in step.
+ * Writes and withdraws the requests that tell devices to upgrade their agent. Each write is a compare-and-set, and also
+ * updates the local cache.
  *
  * @module
  */
@@ -11,7 +12,10 @@ import type { OperatorContext } from "../controller/context.ts";
 import { compareAndSet, documentBytes } from "../runtime/documents.ts";
 import { wasObserved } from "../runtime/observe.ts";
 
-/** Writes the intents of agent upgrades. `write` and `withdraw` return false if they lost a race. */
+/**
+ * Writes the requests ("intents") that tell devices to upgrade their agent. `write` and `withdraw` return false if
+ * somebody else changed the request first.
+ */
 export class IntentWriter {
   readonly #context: OperatorContext;
   readonly #outrun = new Set<string>();
@@ -20,7 +24,10 @@ export class IntentWriter {
     this.#context = context;
   }
 
-  /** Whether a write has lost a race since the last call. The cause may be one that no watch reports, such as a purge. */
+  /**
+   * Returns and clears the flag that says a write for this device hit a revision conflict. After a conflict the cache
+   * cannot be trusted, because NATS does not announce every change (a purge, for example).
+   */
   takeLostRace(id: string): boolean {
     return this.#outrun.delete(id);
   }

@@ -39,7 +39,7 @@ const ROLLOUT_RECORD_INTERVALS = 30;
 /** Interval between checks that an unchanged rollout's record has not expired, in ms: a day. */
 const ROLLOUT_RECHECK_MS = 24 * 60 * 60_000;
 
-/** What a kind of resource supplies to have the history of its rollouts kept. */
+/** Gives `RolloutHistory` access to the resources of one kind: agent releases or deployments. */
 export interface HistorySource {
   readonly kind: StagedKind;
   names(): Iterable<string>;
@@ -50,7 +50,7 @@ export interface HistorySource {
   count(names: readonly string[]): RolloutCount[];
 }
 
-/** Each kind's records, and what the names of their keys and queues begin with. */
+/** For each resource kind: the prefix of its history keys and queue names, and the decoder of its history records. */
 const KINDS = {
   AgentRelease: { prefix: "", decoder: rolloutHistoryRecord },
   FleetDeployment: { prefix: "deployment-", decoder: deploymentRolloutRecord },
@@ -65,13 +65,15 @@ export class RolloutHistory {
   readonly #context: OperatorContext;
   readonly #source: HistorySource;
   readonly #queue: Queue;
-  /** Records a change that no client records. */
+  /**
+   * Adds a change to the history. Used for changes that `fleetctl` does not record itself, such as edits with kubectl.
+   */
   readonly record: Recorder;
   /** Stores the workloads that records refer to. Undefined for releases, which have no workloads. */
   readonly #writeWorkload: WorkloadWriter | undefined;
   /** The outcome of the rollout of each resource's current spec, by name. */
   readonly #outcomes = new Map<string, RolloutOutcome>();
-  /** Resources whose counts have changed since their last snapshot. */
+  /** The names of resources whose rollout progress has changed since it was last captured for the history. */
   readonly #stale = new Set<string>();
   /** The snapshots that wait to be written: by the resource's name, then by UID and generation, oldest first. */
   readonly #unwritten = new Map<string, Map<string, RolloutSnapshot>>();
@@ -109,8 +111,8 @@ export class RolloutHistory {
   }
 
   /**
-   * Snapshots the rollouts' counts, and records the change of a resource. Call it before the cache changes, because any
-   * change of a spec may take devices away from any resource.
+   * Records a change to a resource in the history, together with the device counts of the rollouts so far. Call this
+   * before updating the cache, because the new spec can move devices out of any rollout and so alter those counts.
    */
   beforeChange(name: string, before: StagedResource | null, after: StagedResource | null): void {
     if (after !== null && isSameSpec(before, after)) return;
@@ -171,7 +173,8 @@ export class RolloutHistory {
       const known = stored.get(key);
       const next = withoutWorkload(record);
       if (known?.value !== undefined && sameJson(withoutWorkload(known.value), next)) continue;
-      // A write whose answer is lost may have been applied, so the record's workload is stored in any case.
+      // Store the workload that the record refers to even if the write throws. The write may have succeeded with only
+      // its reply lost.
       const isWritten = await writeRecord(this.#context, key, next, known)
         .finally(() => this.#writeWorkload?.(record.version, record.podmanV0));
       if (!isWritten) return LOST_RACE_PAUSE_MS;

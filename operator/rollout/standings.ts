@@ -9,11 +9,13 @@ import type { OperatorContext } from "../controller/context.ts";
 import { PACING } from "../runtime/work_queue.ts";
 
 export interface StandingSource<S> {
-  /** A fingerprint of what all standings depend on. When it changes, all standings are computed again. */
+  /**
+   * A fingerprint of the inputs that all devices share. When it changes, every device's rollout state is recomputed.
+   */
   readonly basis: string;
-  /** Devices whose standing is computed again even if it is not marked as outdated. */
+  /** The devices whose rollout state is recomputed on every refresh, even if no change was reported. */
   readonly polled: Iterable<string>;
-  /** Lists every device that may have a standing. */
+  /** Lists the IDs of all devices that might take part in the rollout. */
   readonly reach: () => Iterable<string>;
   readonly standingOf: (deviceId: string) => S | undefined;
 }
@@ -24,7 +26,7 @@ interface CachedStandings<S> {
   readonly stale: Set<string>;
 }
 
-/** Caches the devices' standings for each resource, keyed by the resource's name. */
+/** Caches each device's state in a rollout (its "standing"), separately for each release or deployment. */
 export class Standings<S> {
   readonly #context: OperatorContext;
   readonly #known = new Map<string, CachedStandings<S>>();
@@ -33,7 +35,7 @@ export class Standings<S> {
     this.#context = context;
   }
 
-  /** A resource's standings at its last refresh, by device id. */
+  /** Returns each device's cached state in the named resource's rollout, keyed by device ID. */
   of(name: string): ReadonlyMap<string, S> {
     return this.#known.get(name)?.standings ?? new Map();
   }
@@ -43,7 +45,7 @@ export class Standings<S> {
     return [...this.#known.keys()].filter((name) => this.#known.get(name)?.standings.has(id));
   }
 
-  /** Marks a device's standing as outdated, so that the next refresh computes it again. */
+  /** Marks a device's cached rollout state as outdated, so that the next refresh recomputes it. */
   touch(name: string, id: string): void {
     this.#known.get(name)?.stale.add(id);
   }

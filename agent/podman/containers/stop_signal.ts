@@ -1,7 +1,8 @@
 /**
- * Stops a container gracefully on a full disk. Podman's `stop` cannot do that, because it writes to its database before
- * it sends the stop signal. The agent could free reserved space for that write, but it freezes all containers
- * meanwhile, and a frozen container cannot handle the signal.
+ * Stops a container gracefully on a full disk, by sending the stop signal directly.
+ *
+ * Podman's `stop` fails on a full disk, because it writes to its database first. Freeing the agent's reserved disk
+ * space for the whole stop would not help: containers are frozen while that space is free, so they cannot shut down.
  *
  * @module
  */

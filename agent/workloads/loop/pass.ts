@@ -21,7 +21,7 @@ import { type DamageFacts, type SlotPlan, withoutRepairs } from "../plan/plan_sl
 import { report } from "../report/report_plan.ts";
 import type { LoopParts } from "./loop_parts.ts";
 
-/** Whether the next pass follows at once, or when something wakes the loop or a timer ends. */
+/** When the container loop runs again: immediately, or after the next event or timer. */
 type NextPass = "at-once" | "when-due";
 
 export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<NextPass> {
@@ -34,8 +34,8 @@ export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<Ne
 
   const outcome = await act(plan, parts, signal);
   if (outcome === "changed") return "at-once";
-  // The plan was abandoned. If the desired state has changed, plan again at once. Otherwise the agent may not change
-  // containers now or Podman is unreachable, which would stop a new plan too.
+  // `stale` means that the plan was abandoned. If a new desired state was the cause, plan again at once. Otherwise
+  // wait: either Podman is unreachable or changes are forbidden for now, so a new plan would be abandoned too.
   if (outcome === "stale") return parts.desiredState() === plan.desired ? "when-due" : "at-once";
 
   // The report comes before the cleanup, which can be slow and changes no status.
@@ -47,8 +47,9 @@ export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<Ne
 /** Gathers everything that the plan is made from. @returns null if the containers cannot be listed */
 async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed | null> {
   const { changes, desiredState, save, secrets, upkeepAttempts } = parts;
-  // The trials are copied before the listing. A trial that ends meanwhile may leave half of its work in that listing,
-  // so the plan must still keep away from its containers.
+  // A trial is a background task that starts and tests a deployment's new containers. The plan must leave those
+  // containers alone. Note the trials before listing containers, because a trial could end while the list is being
+  // read.
   const trials = new Map(changes.trials);
   const containers = await listContainers(parts, signal);
   if (containers === null) return null;
@@ -57,8 +58,8 @@ async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed 
   const isSaved = await save();
   // The desired state is read after the last `await`, so that it cannot change before the plan is made.
   const desired = desiredState();
-  // A new secret, login or revision may fix a failure. Such failures are cleared before planning, which depends on
-  // them.
+  // A new secret, registry login or retry may fix a container that has failed. Forget the affected failures now, so
+  // that the plan tries those containers again.
   const news = secrets.takeChanges(desired);
   upkeepAttempts.renew(news);
   changes.attempts.renew(news);
@@ -75,13 +76,16 @@ function damageFacts({ changes, survey }: LoopParts): DamageFacts {
 }
 
 /**
- * Updates what the loop knows across passes: backoffs, restart counts and the deployments' records. There is no `await`
- * between {@link planPass} and the end of this function, so no trial can write a record that this would overwrite.
+ * Updates the state that outlives one iteration of the loop: retry delays, restart counts and each deployment's record.
+ *
+ * Do not add an `await` between {@link planPass} and the end of this function. A background task could update a record
+ * during it, and this function would overwrite that update.
  */
 function remember(plan: PassPlan, { changes, clock, restarts, upkeepAttempts }: LoopParts): { mustReplan: boolean } {
   const nowMs = clock.monotonicMs();
   upkeepAttempts.observe(plan.upkeep, nowMs);
-  // Restarts are counted before the records are planned, which judge a workload's health by these counts.
+  // Count container restarts first, because `planRecords` uses the restart counts to judge whether a workload is
+  // healthy.
   restarts.observe(plan.upkeep, plan.containers);
   const records = planRecords(plan, changes.records, {
     restarts,
@@ -93,16 +97,18 @@ function remember(plan: PassPlan, { changes, clock, restarts, upkeepAttempts }: 
 }
 
 async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promise<"changed" | "unchanged" | "stale"> {
-  // Images are reserved before any step asks for a pull, because a pull on a full disk removes unreserved images.
+  // Protect the wanted images before any step starts a pull. On a full disk, a pull deletes unprotected images to make
+  // room.
   await steerPulls(plan, parts);
   releaseUnwanted(plan, parts);
   // Disk space is freed before the status is reported, so that a shortage that the agent can fix does not stop a
   // rollout.
   if (await parts.fullLayers.tend(plan, parts)) return "changed";
-  // The status is reported before any container is changed. The steps below may take minutes, and a device whose every
-  // pass changes something would otherwise never report. A restart also needs to know whether its deployment was ready.
+  // Report the status before changing any container. The steps below can take minutes, and a device that keeps changing
+  // containers would otherwise never report. The code that restarts containers also checks whether this status was
+  // ready.
   report(plan, parts);
-  // Remedies come before the plan's steps, which could otherwise keep them waiting for many passes.
+  // Perform any needed restarts first. If the planned steps went first, they could delay a restart for many iterations.
   if (await applyRemedy(plan, parts)) return "changed";
   const replan = (containers: readonly EngineContainer[]) => upkeepDuringChange(containers, parts);
   const outcome = await applyPlan(plan, { ...parts, slots: plan.upkeep, replan, signal });
@@ -113,10 +119,12 @@ async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promi
   return outcome;
 }
 
-/** Tells the background downloads which images are still wanted, and starts those ahead of a change window. */
+/**
+ * Tells the background downloads which images are still wanted. Also starts downloading images for scheduled changes.
+ */
 async function steerPulls(plan: PassPlan, parts: LoopParts): Promise<void> {
   const { changes, images, prefetch, puller, pullReports, upkeepAttempts } = parts;
-  // `prefetch` is updated first, because the calls below read from it which pulls and images to keep.
+  // Update `prefetch` first. The calls below ask it which downloads and images to keep.
   prefetch.follow(plan.desired);
   puller.keepOnly(new Set([...plan.pullKeys, ...prefetch.keys]));
   const arriving = pullReports.takeNews();
@@ -131,8 +139,8 @@ async function steerPulls(plan: PassPlan, parts: LoopParts): Promise<void> {
 }
 
 /**
- * Starts the retention period of the volumes whose deployment has left, and forgets the ended jobs of slots that are
- * gone.
+ * Starts the countdown to deleting the volumes of removed deployments. Also forgets finished jobs that are no longer in
+ * the plan.
  */
 function releaseUnwanted(plan: PassPlan, { survey, volumes }: LoopParts): void {
   if (plan.isAllKnown) volumes.follow(plan.desired.entries);
@@ -140,8 +148,8 @@ function releaseUnwanted(plan: PassPlan, { survey, volumes }: LoopParts): void {
 }
 
 /**
- * Restarts containers that match their workload, but do not work properly or were asked to restart. The first remedy
- * that acts ends the pass. A person's request goes first, because it is refused unless it begins in time.
+ * Restarts containers that misbehave, or that a user has asked to restart. Returns as soon as one of the checks acts.
+ * User requests are checked first, because they expire if they wait too long.
  *
  * @returns whether a container may have changed
  */
@@ -154,8 +162,10 @@ async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
 }
 
 /**
- * Plans the steps that restore each deployment's current workload, from containers listed in the middle of a change. It
- * plans no repairs: a repair removes a container, and the names of its volumes may not have been saved yet.
+ * Plans the steps that restore each deployment's current containers in the middle of a change.
+ *
+ * Damaged containers are not repaired here. A repair removes the container, which would lose the names of its volumes
+ * if the agent has not saved them yet.
  */
 function upkeepDuringChange(listed: readonly EngineContainer[], parts: LoopParts): readonly SlotPlan[] {
   const { changes, deviceId, desiredState, interrupted } = parts;

@@ -1,6 +1,6 @@
 /**
- * Decides what the device remembers about each deployment after a listing, and so whether it rolls a workload back.
- * Pure.
+ * Decides, from the state of the containers, what the agent stores about each deployment and whether to roll it back.
+ * This module has no side effects.
  *
  * @module
  */
@@ -10,15 +10,18 @@ import type { ChangePlan } from "./plan_change.ts";
 import type { PassPlan } from "./plan_pass.ts";
 import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
 
-/** What earlier listings have shown of the container in a slot. */
+/** The restart history of containers. Each method takes a `slot`, which is the plan for one container. */
 export interface RestartFacts {
   /** Restarts since the container was last stable. */
   recentOf(slot: SlotPlan): number;
   /**
-   * Whether the container restarted before this agent saw it, and has not been watched long enough to count as stable.
+   * Whether the container might still be in a crash loop. It had already restarted when this agent first saw it, and
+   * the agent has not watched it for long yet.
    */
   isInDoubt(slot: SlotPlan): boolean;
-  /** The start time of the last run that failed, though Podman did not restart it. */
+  /**
+   * When the container's last failed run began. Counts only failures after which Podman did not restart the container.
+   */
   failedRunOf(slot: SlotPlan): number | undefined;
 }
 
@@ -40,9 +43,9 @@ export interface RecordsPlan {
 }
 
 /**
- * Updates each deployment's record from a pass's plan, and finds the rollbacks that must begin.
+ * Updates the record that the agent keeps on disk for each deployment, and decides which deployments to roll back.
  *
- * @param before The records from which the pass was planned
+ * @param before The records as they were when the plan was made
  */
 export function planRecords(
   { deployments, slots, trials }: PassPlan,

@@ -1,5 +1,5 @@
 /**
- * Derives the status of each deployment from the desired state, the plan and the attempts at its slots.
+ * Derives each deployment's status from the desired state, the planned container steps and the results of those steps.
  *
  * @module
  */
@@ -38,19 +38,19 @@ export interface DeploymentView
   readonly containers: readonly (DeploymentStatus["containers"][number] & { readonly reason?: DeploymentReason })[];
 }
 
-/** What is known about a slot besides its plan. */
+/** Looks up the failures, restarts and downloads of a container. A `slot` is the plan for one container. */
 export interface SlotFacts {
   failureOf(slot: SlotPlan): Problem | null;
-  /** The number of restarts since the slot's container was last stable. */
+  /** How often the container has restarted since it last ran stably. */
   restartsOf(slot: SlotPlan): number;
   allRestartsOf(slot: SlotPlan): number;
   tried(slot: SlotPlan): boolean;
   pulling(slot: SlotPlan): boolean;
-  /** The download progress of the slot's image, until the pull has succeeded. */
+  /** The download progress of the container's image. Undefined once the download has succeeded. */
   pullOf(slot: SlotPlan): PullProgress | undefined;
   /** The digest of a container's image. */
   digestOf(container: EngineContainer): string | undefined;
-  /** For a slot of a change: the slot that it replaces. */
+  /** Given the plan for a new container, returns the plan for the old container that it replaces. */
   predecessorOf?(slot: SlotPlan): SlotPlan | undefined;
 }
 
@@ -86,10 +86,10 @@ export function deploymentViews(desiredState: DesiredState, plan: ContainerPlan,
 }
 
 /**
- * Adds whether the containers in service are healthy. During a change, and after a rollback, the rest of a view is
- * about the new workload, and does not show that.
+ * Adds `healthy` to a deployment's status, to show whether the containers now in use work. The other fields cannot show
+ * that during a change or after a rollback, because they describe the new version.
  *
- * @param serving The slots of the workload in service
+ * @param serving The plans for the containers now in use
  */
 export function withHealth(view: DeploymentView, serving: readonly SlotPlan[], facts: SlotFacts): DeploymentView {
   const wanted = serving.filter(({ wanted }) => wanted !== undefined);
@@ -106,7 +106,7 @@ export function identityOf({ deploymentId, generation, name, revision, values, v
   return defined({ deploymentId, name, generation, ...named, values: valuesDigest(values) });
 }
 
-/** The images that a view reports as failing to arrive, now or ahead of a change window. */
+/** Lists a deployment's images that have failed to download, including those fetched early for a scheduled change. */
 export function missingImages(
   { containers, download }: DeploymentView,
   entry: DesiredStateEntry | undefined,
@@ -161,15 +161,16 @@ function summarize(
 }
 
 /**
- * The image and the start time to report for a slot. Until a change has switched, and after it has failed, the old
- * container is the one that the device runs.
+ * Returns the image and start time to report for a container. If its replacement is still being prepared or has failed,
+ * they describe the old container, because the device still runs that one.
  */
 function imageAndStart(slot: SlotPlan, facts: SlotFacts) {
   const { owner, state, wanted } = facts.predecessorOf?.(slot) ?? slot;
   const nextImage = slot.wanted?.image;
   if (state.kind !== "present" || wanted === undefined) return { image: nextImage };
   const { container, container: { imageId, phase, startedAtS } } = state;
-  // If an earlier agent has left a container without a record of its workload, `wanted` is only a guess.
+  // Report `wanted.image` only if the container was really created from `wanted`. That spec is just a guess if an
+  // earlier agent created the container and saved no spec.
   const image = matchesSpec(owner, specDigests(wanted), owner.generation) ? wanted.image : undefined;
   return {
     image: accepts(imageReference, image) ? image : undefined,
@@ -250,10 +251,14 @@ export function viewsWithoutEngine(desiredState: DesiredState): DeploymentView[]
   }));
 }
 
-/** The view of a change that has missed its window. The failure of an earlier try is still shown. */
+/**
+ * Marks a deployment's status as `WaitingForWindow` if a change has missed the time window in which it was allowed. A
+ * failed status is returned unchanged, so that the failure stays visible.
+ */
 export function missedView(view: DeploymentView, missed: string | undefined): DeploymentView {
   if (missed === undefined || view.phase === "failed") return view;
-  // The old containers serve until the next window, which may be a week away.
+  // Report the old containers as running, not pending. They keep running until changes are allowed again, which can
+  // take a week.
   const containers = view.containers.map((one) =>
     one.state === "pending" && one.startedAt !== undefined ? { ...one, state: "running" as const } : one
   );

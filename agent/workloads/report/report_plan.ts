@@ -1,5 +1,5 @@
 /**
- * Turns a plan, and what has come of it so far, into the status of each deployment.
+ * Builds and publishes each deployment's status from the planned container steps and their results so far.
  *
  * @module
  */
@@ -35,7 +35,8 @@ interface ReportParts {
 /** Hands the status of each deployment to the publisher, which sends the changed statuses to NATS in the background. */
 export function report(plan: PassPlan, parts: ReportParts): void {
   const { changes, comebacks, statuses } = parts;
-  // A trial that has ended since the listing still counts, because the plan does not show its result.
+  // A trial tests a deployment's new containers in the background. Include the trials that have ended since `plan` was
+  // made, because `plan` does not reflect their results yet.
   const trials = new Map([...plan.trials, ...changes.trials]);
   const failureOf = (slot: SlotPlan) => changes.attempts.failureOf(slot);
   const views = viewsWithChanges(plan, { records: changes.records, trials, failureOf }, servingFacts(parts));
@@ -63,7 +64,10 @@ function withMissedWindow(view: DeploymentView, plan: PassPlan, { changes }: Rep
   return missedView(view, plan.desired.entries.get(view.deploymentId)?.startBy);
 }
 
-/** Adds the download ahead of a change window, and the registry whose limit holds an image up. */
+/**
+ * Adds two fields to a deployment's status. `download` is the progress of fetching images for a scheduled change.
+ * `limitedBy` names the registry whose rate limit is delaying an image.
+ */
 function withDownloads(view: DeploymentView, { desired }: PassPlan, { images, prefetch }: ReportParts): DeploymentView {
   const entry = desired.entries.get(view.deploymentId);
   const shown = defined({ ...view, download: prefetch.reportOn(entry) });

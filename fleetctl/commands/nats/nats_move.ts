@@ -95,8 +95,8 @@ async function readAuthorities(file: string, { world }: CommandRunner): Promise<
   } catch (error) {
     throw refusal(`it has a damaged certificate (${errorText(error)})`);
   }
-  // A certificate that is not a CA is refused here. Devices would adopt it without an error, because their trial
-  // connection still gets the server's current certificate.
+  // Reject any certificate that is not a CA, because devices would not notice the mistake. Their test connection would
+  // succeed, since the server still presents its old certificate.
   const other = certificates.find(({ ca }) => !ca);
   if (other !== undefined) {
     const [subject, issuer] = [nameText(other.subject), nameText(other.issuer)];
@@ -206,7 +206,7 @@ async function warnOfUnreachable({ authorities = [], servers = [] }: Change, cor
 
 interface Progress {
   readonly total: number;
-  /** The devices that have not adopted the move, by reason. */
+  /** The IDs of the devices that have not adopted the new NATS addresses or CAs, grouped by the reason. */
   readonly behind: ReadonlyMap<string, readonly string[]>;
 }
 
