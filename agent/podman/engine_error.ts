@@ -32,7 +32,10 @@ export function engineError(code: EngineErrorCode, message: string, cause?: unkn
   return new FleetError(toBoundedLine(message), { code, retry: "transient", failureClass, cause });
 }
 
-/** Throws unless Podman has refused or timed out. Such a failure concerns one request, so others may still succeed. */
+/**
+ * Swallows the error if Podman refused a request or timed out, because other requests can still succeed. Rethrows it if
+ * Podman is unreachable or the error is a bug.
+ */
 export function ignoreRefusal(error: unknown): asserts error is FleetError {
   if (!isFleetError(error) || error.code === "E_ENGINE_UNREACHABLE") throw error;
 }
@@ -85,7 +88,8 @@ const DISK_FULL = /no space left on device|disk quota exceeded|database or disk 
 const TOO_MANY_REQUESTS = /\btoomanyrequests:|\btoo many requests\b/i;
 
 /**
- * Classifies a failed pull. Podman names a full disk at the very end of a long message, which would be cut off.
+ * Turns Podman's message about a failed pull into an error of the right class. For a full disk, only the phrase that
+ * says so is kept: Podman puts it last, where truncating a long message would lose it.
  *
  * @param wasDownloading Whether Podman had begun to download layers. Podman discards unfinished layers
  */

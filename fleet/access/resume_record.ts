@@ -1,5 +1,6 @@
 /**
- * Records when `fleetctl nats resume` last ended a restore hold, for the rules of `fleet/deployments/recovery.ts`.
+ * Records when `fleetctl nats resume` last restarted fleet management after a backup was restored.
+ * `fleet/deployments/recovery.ts` needs that time to work out what devices are running.
  *
  * @module
  */
@@ -12,7 +13,7 @@ export async function recordResume(history: KvBucket): Promise<void> {
   await history.put(RESUME_KEY, new TextEncoder().encode("{}"));
 }
 
-/** Returns the broker's time of the last resume, or undefined if the history has none. */
+/** Returns when `fleetctl nats resume` last ran, by the NATS server's clock. Undefined if no run is recorded. */
 export async function readResumeTimeMs(history: KvBucket): Promise<number | undefined> {
   return (await history.get(RESUME_KEY))?.receivedAtMs;
 }

@@ -1,10 +1,12 @@
 /**
- * Whose fault it is if a device's containers fail: the workload's, its values', or the device's own.
+ * Decides what to blame when a device's containers fail.
  *
- * Each entry (the document that tells a device what to run) names a *suspect*. That is the workload or its values
- * (secrets and labels), whichever changed last while the device was healthy, or `device` if the device was failing on
- * something stable. The operator decides this when it writes the entry, because the device's next report no longer says
- * how it was before.
+ * The document that tells a device what to run (its *entry*) names one of three *suspects*: the container definitions
+ * (`version`), their secrets and labels (`values`), or the `device` itself. If the device was healthy, the suspect is
+ * whatever changed last. If it was already failing with a proven configuration, the suspect is the device.
+ *
+ * The operator picks the suspect when it writes the entry, because later reports do not show the device's earlier
+ * health.
  *
  * @module
  */
@@ -20,35 +22,41 @@ export function suspectOf(deployment: StagedDeployment, entry: DeviceEntry): Sus
 }
 
 /**
- * Whether the device's containers are failing. A device that was failing on something stable counts as failing until it
- * reports `ready`, or loses its entry and so its containers.
+ * Whether the deployment's containers are failing on a device. If a failure was blamed on the device itself, this stays
+ * true until the device reports `ready` or the deployment is removed from it.
  */
 export function isFailing(deployment: StagedDeployment, { entry, report, unknown }: WorkloadView): boolean {
   if (entry === undefined) return unknown !== undefined && isBroken(report);
   return isBroken(report) || (suspectOf(deployment, entry) === "device" && report?.phase !== "ready");
 }
 
-/** Whether the part of the device's entry that `suspect` names has yet to become stable. */
+/**
+ * Whether part of a device's configuration has yet to prove itself in a rollout. `suspect` selects the part: `version`
+ * for the containers, or `values` for their secrets and labels.
+ */
 export function isUnstable(deployment: StagedDeployment, { entry, unknown }: WorkloadView, suspect: Suspect): boolean {
   if (entry === undefined || suspect === "device") return false;
   if (suspect === "version") return !isStableVersion(deployment, entry.version);
   return unknown === "values" || (isInRound(deployment, entry) && !isStable(deployment.records.values));
 }
 
-/** Whether a failure on the device would be blamed on a change that is not stable. */
+/** Whether the change that would be blamed for a failure on this device has yet to prove itself in its rollout. */
 export function isSuspectUnstable(deployment: StagedDeployment, view: WorkloadView): boolean {
   return view.entry !== undefined && isUnstable(deployment, view, suspectOf(deployment, view.entry));
 }
 
-/** Whether a change that is not stable has broken the device's containers. Such a device needs its fix at once. */
+/**
+ * Whether a device's containers are failing because of a change that is not yet proven. If so, it needs the fix at
+ * once.
+ */
 export function isBrokenByChange(deployment: StagedDeployment, view: WorkloadView): boolean {
   return isFailing(deployment, view) && isSuspectUnstable(deployment, view);
 }
 
 /**
- * What to blame if the device fails after its next update. For a healthy device, that is what the update changes. If
- * the device is already failing on an unproven change, that change keeps the blame. If it is failing on something
- * stable, the device itself is blamed.
+ * Chooses what to blame if a device fails after its next update. If the device is healthy now, blame the update. If an
+ * earlier, unproven change has already broken it, keep blaming that change. If it fails even with a proven
+ * configuration, blame the device.
  */
 export function nextSuspect(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Suspect {
   if (view.entry === undefined || !isFailing(deployment, view)) return changed;
@@ -56,8 +64,11 @@ export function nextSuspect(deployment: StagedDeployment, view: WorkloadView, ch
 }
 
 /**
- * What a device's failure is blamed on, in the rollout of one part. A failure to start counts only against the suspect.
- * A crash can come long after its cause, so it counts against both parts.
+ * Classifies a device's failure for one rollout. A deployment has two rollouts, and `part` selects one: that of its
+ * containers, or that of its secrets and labels.
+ *
+ * A failure to start counts only against the rollout suspected of causing it. A crash counts against both, because it
+ * can come long after its cause.
  */
 export function faultOf(deployment: StagedDeployment, { entry, report }: WorkloadView, part: Part): Target["fault"] {
   if (entry === undefined || !isBroken(report)) return "device";

@@ -1,10 +1,12 @@
 /**
- * Pure decisions about a device's desired state.
+ * Decides which deployments belong in a device's desired state. The functions have no side effects.
  *
- * Only what is known to be gone is removed. A lost or restored store looks as if every deployment had been deleted, and
- * that must not stop a fleet's workloads. So an entry is removed only if its deployment exists and does not place the
- * device, its deletion was seen, or another deployment has taken its name. For the same reason a device's first
- * generation, which lets it remove everything else, is withheld while there is any sign of data loss.
+ * After a data loss, every deployment looks deleted, and that must not stop the fleet's containers. So a deployment is
+ * removed from a device only on evidence: it no longer targets the device, its deletion was observed, or another
+ * deployment has taken its name.
+ *
+ * A *generation marker* tells a device that its desired state is complete, so that it can remove everything else. A
+ * device does not get its first marker while there is any sign of data loss.
  *
  * @module
  */
@@ -37,55 +39,68 @@ export interface DeploymentFacts<D extends PlacedDeployment = PlacedDeployment> 
   retains?(name: string, subject: PlacementSubject): boolean | undefined;
 }
 
-/** A stored entry. */
+/** Describes a stored document that tells a device to run one deployment. */
 export interface EntryFacts {
   readonly revision: number;
   /** The name of the entry's deployment. Null if the entry cannot be read. */
   readonly name: string | null;
 }
 
-/** A device's stored generation marker, which is written after its entries and tells the device how many there are. */
+/**
+ * Describes the stored marker that declares a device's desired state complete. The marker is written last, and tells
+ * the device how many deployments to expect.
+ */
 export interface GenerationFacts {
   readonly revision: number;
-  /** The generation's content. Null if it cannot be read. */
+  /** The stored version number and document count of the device's desired state. Null if they cannot be decoded. */
   readonly value: NextGeneration | null;
 }
 
-/** A device's stored desired state. Entries are keyed by what follows the device id in their key. */
+/**
+ * A device's desired state as stored in NATS. `entries` has one document per deployment, keyed by the part of its NATS
+ * key after the device ID (normally the deployment's UID).
+ */
 export interface StoredDesiredState {
   readonly entries: ReadonlyMap<string, EntryFacts>;
   readonly generation: GenerationFacts | null;
 }
 
-/** The deployments that a device reports on, by UID. */
+/** The names of the deployments for which a device has sent a status, keyed by deployment UID. */
 type ReportedNames = ReadonlyMap<string, { readonly name?: string }>;
 
-/** A write of one entry. `revision` is that of the stored entry, or null for a new one. */
+/**
+ * A planned write of one deployment to a device's desired state. `revision` is the NATS revision of the document to
+ * replace, or null to create one.
+ */
 interface EntryPut<D> {
   readonly deployment: D;
   readonly entry: StagedEntry;
   readonly revision: number | null;
 }
 
-/** The writes that bring a device's entries up to date. */
+/** The writes and deletions that bring a device's desired state up to date. */
 export interface DesiredPlan<D extends PlacedDeployment = PlacedDeployment> {
   readonly puts: readonly EntryPut<D>[];
   readonly deletes: readonly (EntryFacts & { readonly token: string })[];
-  /** The deployments that the device is to run or may retain, and for which it has no entry yet. */
+  /**
+   * The deployments that belong on the device, or are allowed to stay there, but are left out of its desired state for
+   * now.
+   */
   readonly withheld: readonly PlacedDeployment[];
-  /** Whether the device may already run one of the `withheld` deployments, even if it reports only on others. */
+  /** Whether the device might already be running a deployment in `withheld`. Its reports alone cannot rule that out. */
   readonly mayRunWithheld: boolean;
-  /** Number of deployments beyond the device's limit. */
+  /** How many deployments the device does not get because it already has the maximum number. */
   readonly refused: number;
-  /** Number of entries kept because their deployment is unknown. */
+  /** How many deployments stay on the device although their resource is missing or unreadable. */
   readonly unknown: number;
 }
 
 /**
- * Plans a device's entries.
+ * Plans the writes and deletions that update a device's desired state, which holds one document (entry) per deployment.
  *
- * @param subject Null for a deleted device, which runs nothing
- * @param assign Asked once for each deployment that the device is to run. No other removal depends on it
+ * @param subject The device's groups and labels. Null for a deleted device, which runs nothing
+ * @param assign Decides whether to write, keep or withdraw an entry. Called once per deployment that the device should
+ * run
  */
 export function planEntries<D extends PlacedDeployment>(
   subject: PlacementSubject | null,
@@ -129,7 +144,10 @@ export function planEntries<D extends PlacedDeployment>(
   return { puts, deletes, withheld, mayRunWithheld, refused: placed.length - wanted.length, unknown: unknown.length };
 }
 
-/** Whether the deployment of an entry with an unknown UID is gone for good: a UID is never used again. */
+/**
+ * Whether a missing deployment is gone for good: either it was deleted, or a new deployment has taken its name. It
+ * cannot come back in either case, because UIDs are never reused.
+ */
 function isGone(name: string | null, facts: DeploymentFacts): boolean {
   return name !== null && (facts.named(name) !== undefined || facts.isDeleted(name));
 }
@@ -140,9 +158,11 @@ function byAge(a: PlacedDeployment, b: PlacedDeployment): number {
 }
 
 /**
- * Whether a device's generation marker must be deleted before its entries are updated. While the marker exists, the
- * device removes any deployment that has no entry. That is unsafe when an entry is withdrawn from a device that has
- * never reported, because the device may still be running that deployment from before a data loss.
+ * Whether to delete a device's generation marker, the document that declares its list of deployments complete. While
+ * the marker exists, the device removes every deployment that is not listed.
+ *
+ * So the marker must go before a deployment is temporarily unlisted from a device that has sent no reports. That device
+ * could still be running the deployment from before a data loss.
  */
 export function losesGeneration({ deletes, withheld }: DesiredPlan, reports: ReportedNames): boolean {
   return reports.size === 0 && withheld.some(({ uid }) => deletes.some(({ token }) => token === uid));
@@ -155,13 +175,12 @@ export interface NextGeneration {
 }
 
 /**
- * The generation marker to write for a device. Null if the stored marker is up to date: it has the right number of
- * entries, and was written after all of them.
+ * Builds the marker that tells a device that its desired state is complete. The marker holds a version number and a
+ * count of documents. Returns null if the stored marker has the right count and is newer than all those documents.
  *
- * A new generation is at least the broker's time in ms, so even after the bucket is lost it exceeds what devices have
- * seen.
+ * The version number is at least the server's time in ms, so it keeps rising even after a data loss.
  *
- * @param hasChanged Whether this reconcile wrote or deleted an entry
+ * @param hasChanged Whether the caller has just changed the device's desired state
  */
 export function nextGeneration(stored: StoredDesiredState, hasChanged: boolean, nowMs: number): NextGeneration | null {
   const { entries, generation } = stored;
@@ -174,9 +193,11 @@ export function nextGeneration(stored: StoredDesiredState, hasChanged: boolean, 
 }
 
 /**
- * Whether to write a device's first generation marker, which allows the device to remove any deployment for which it
- * has no entry. Returns `wait` while the device reports unknown deployments, as after a total data loss, or may be
- * running one of the `withheld` deployments. Returns `needless` while it has nothing to run or remove.
+ * Decides whether to tell a device for the first time that its desired state is complete. From then on, the device
+ * removes every deployment that is not listed there.
+ *
+ * Returns `wait` if that could remove wanted containers: the device reports unknown deployments, as after a data loss,
+ * or might be running one in `withheld`. Returns `needless` if the device has nothing to run or remove.
  */
 export function firstGeneration(
   stored: StoredDesiredState,

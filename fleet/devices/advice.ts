@@ -29,7 +29,8 @@ import type { DeviceDetails } from "./sections.ts";
 import { workloadAdvice } from "./workload_advice.ts";
 
 /**
- * How long an online device may leave an intent unanswered before `fleetctl` warns, in ms: it normally reacts at once.
+ * How long an online device can ignore an upgrade request before `fleetctl` warns, in ms. Devices normally react at
+ * once.
  */
 export const INTENT_PENDING_WARNING_MS = 2 * 60_000;
 /** How long before credentials or certificates expire `fleetctl` warns, in ms: two weeks. */
@@ -224,7 +225,7 @@ const STARTUP_STEPS: Readonly<Partial<Record<ReadinessStep, readonly Step[]>>> =
   snapshot: ["NATS is responding slowly, so check the server's load; the agent retries automatically"],
 };
 
-/** The causes that the agent only passes on from its updater. The agent's log says nothing more about them. */
+/** The problems that originate in the updater. The agent only relays them, so its log has no further details. */
 const UPDATER_CAUSES = ["ledger", "link", "updater's journal"] as const;
 
 const REPAIR_UPDATER = [
@@ -313,7 +314,7 @@ function rollbackAdvice({ upgrade, liveness }: DeviceStatus, { nowMs }: DeviceDe
   ]);
 }
 
-/** Why no release reaches the device, or why it cannot install the one that does. */
+/** Explains why no agent release targets the device, or why the device cannot install its release. */
 function blockedReleaseAdvice(status: DeviceStatus, details: DeviceDetails): Advice | undefined {
   if (status.quarantined) return undefined;
   const { desiredReason: code, desiredRelease = "NAME", tiedReleases = [], capabilities = [] } = status;

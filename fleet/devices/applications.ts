@@ -27,7 +27,7 @@ export function withApplications(
   const reason = cannotReachPodman(status) ? "PodmanUnreachable" : reasonOf(health, previous, nowMs);
   if (reason === "Healthy") return status;
   const before = previous?.applications;
-  // Keep `since` when one fault follows another, because the applications have been down the whole time.
+  // If only the kind of fault has changed, keep the outage's start time, because the applications never recovered.
   const goesOn = before !== undefined && (before.reason === "Installing") === (reason === "Installing");
   return { ...status, applications: { reason, since: goesOn ? before.since : instantAt(nowMs) } };
 }

@@ -15,7 +15,9 @@ export type RolloutVerb = "pause" | "resume" | "proceed" | "retry" | "undo";
 interface LogChoice {
   /** The container whose log to read, as `DEPLOYMENT/CONTAINER`. */
   readonly container?: string;
-  /** Whether to read the container that a rollback has removed. */
+  /**
+   * Whether to read the log of the failed container that a rollback removed, instead of the current container's log.
+   */
   readonly previous?: boolean;
   readonly host?: HostLogName;
 }
@@ -73,7 +75,10 @@ export interface Hint {
   readonly actions: readonly SuggestedAction[];
 }
 
-/** A template tag that joins words, actions and other hints. An action appears as its command in quotes. */
+/**
+ * A template tag that builds a sentence of advice. An interpolated action is written as its command line in quotes, and
+ * is also added to the result's `actions`.
+ */
 export function hint(literals: TemplateStringsArray, ...values: readonly (string | SuggestedAction | Hint)[]): Hint {
   const parts = values.map((value): Hint => {
     if (typeof value === "string") return { text: value, actions: [] };

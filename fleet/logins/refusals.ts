@@ -1,6 +1,7 @@
 /**
- * Counts the devices that a token turns away because it has expired or is used up. Only a client that has proved the
- * token's secret is counted, and a token has one record of limited size, so nobody can fill the bucket in this way.
+ * Counts the devices that could not join because their enrollment token was expired or used up. An attacker cannot use
+ * this to fill the storage: only clients that know the token's secret are counted, and each token has one record of
+ * limited size.
  *
  * @module
  */
@@ -14,7 +15,10 @@ import {
   tokenRefusal,
 } from "./records.ts";
 
-/** How long a refusal counts, in ms. A device that is switched on asks again within an hour. */
+/**
+ * How long a device that was refused enrollment is still counted as waiting to join, in ms. A running device retries
+ * within an hour, so it stays in the count.
+ */
 export const REFUSAL_COUNTS_MS = 3 * 3_600_000;
 /** The minimum time between two writes that record a refusal of the same device, in ms. */
 const RENEW_AFTER_MS = 30 * 60_000;
@@ -26,7 +30,10 @@ function recentRefusals(record: RefusalsRecord | undefined, nowMs: number): Map<
   return new Map(Object.entries(record?.keys ?? {}).filter(([, at]) => ageMs(at, nowMs) < REFUSAL_COUNTS_MS));
 }
 
-/** The record after one more refusal, or null if that is not worth a write. */
+/**
+ * Adds a device's key to the record of refused devices. Returns null if there is nothing to write, because the record
+ * is full or the key was added recently.
+ */
 export function withRefusal(record: RefusalsRecord | undefined, key: string, nowMs: number): RefusalsRecord | null {
   const keys = recentRefusals(record, nowMs);
   const name = key.slice(-REFUSED_KEY_CHARS);
@@ -38,7 +45,8 @@ export function withRefusal(record: RefusalsRecord | undefined, key: string, now
 }
 
 /**
- * Records that a token has refused a device. If another callout writes first, the device is counted when it next asks.
+ * Records that a device could not join with an enrollment token. If a concurrent write wins, this one is dropped, and
+ * the device is recorded when it next tries to join.
  */
 export async function recordRefusal(bucket: KvBucket, tokenId: string, key: string, nowMs: number): Promise<void> {
   const stored = await REFUSALS.get(bucket, tokenId);
@@ -46,7 +54,10 @@ export async function recordRefusal(bucket: KvBucket, tokenId: string, key: stri
   if (record !== null) await REFUSALS.write(bucket, tokenId, record, stored?.revision);
 }
 
-/** How many devices would join if the token were extended, up to {@link REFUSED_KEYS_MAX}. */
+/**
+ * How many devices recently failed to join because this enrollment token is expired or used up. The count stops at
+ * {@link REFUSED_KEYS_MAX}.
+ */
 export function refusedCount(token: TokenRecord, record: RefusalsRecord | undefined, nowMs: number): number {
   const refusal = tokenRefusal(token, nowMs);
   return refusal === "TokenExpired" || refusal === "TokenUsedUp" ? recentRefusals(record, nowMs).size : 0;

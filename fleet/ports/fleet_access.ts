@@ -1,5 +1,5 @@
 /**
- * The port through which a client sees a fleet: the resources, and what the devices report.
+ * The interface through which clients, such as `fleetctl`, access a fleet's resources and its devices' reports.
  *
  * @module
  */
@@ -110,14 +110,14 @@ export interface LeftOutDevice {
 
 export interface TaskTargetDocuments {
   readonly hasIntent: boolean;
-  /** Whether the device's intent was withdrawn, or removed after the upgrade ended. */
+  /** Whether the request for this device to upgrade has been deleted, because it was cancelled or the upgrade ended. */
   readonly hadIntent: boolean;
   readonly status: Reported<SystemUpgradeStatus>;
 }
 
 /**
- * A task's plan and its documents on each device. `found` has every device that has or had an intent, or reports a
- * status.
+ * A task's plan and its progress on each device. `found` includes every device that was asked to run the task or has
+ * reported a status for it.
  */
 export interface TaskOnDevices extends Listing<ReadonlyMap<string, TaskTargetDocuments>> {
   /** The task's plan. Null if it is missing or unreadable. */
@@ -142,7 +142,7 @@ export interface DeviceReport {
   readonly deployments: readonly ReportedDeployment[];
 }
 
-/** What a device last reported on one deployment. Older agents name no version, no values and no images. */
+/** A device's latest report about one deployment. Older agents omit the fields `version`, `values` and `images`. */
 export interface ReportedDeployment extends Pick<DeploymentStatus, "generation" | "values" | "version"> {
   readonly uid: string;
   readonly name: string;
@@ -150,11 +150,13 @@ export interface ReportedDeployment extends Pick<DeploymentStatus, "generation" 
   readonly receivedAtMs: number;
 }
 
-/** What the history knows about the ticks of schedules. Unlike the other reads, these throw. */
+/**
+ * Reads the history of the times at which schedules were due. Unlike most reads in this file, these throw on failure.
+ */
 export interface PastTicks {
   /**
-   * Reads the records of a schedule name, under any UID, that may describe this tick. The result may include records of
-   * other ticks.
+   * Looks up what happened when the named schedule was due at `tick.dueAt`. Deleted schedules of the same name are
+   * included. The result can also contain records for other times, so the caller must filter it.
    */
   around(name: string, tick: Pick<TickRecord, "dueAt" | "manual">): Promise<readonly TickRecord[]>;
   /** When the schedules and the history were last replaced by a backup. */
@@ -182,7 +184,10 @@ export interface FleetAccess {
   readonly store: ResourceStore;
   /** The fleet's secrets, for administrators only. Unlike the other reads, its methods throw. */
   readonly secrets: SecretStore;
-  /** The store that the operators used when this connection was opened, if one is on record. */
+  /**
+   * Where the control plane kept the fleet's resources when this connection was opened. Undefined if that is not
+   * recorded.
+   */
   readonly activeStore?: Pick<ResourceStore, "namespace"> | undefined;
   /** Whether the operators used a different store than {@link store} when this connection was opened. */
   readonly isStoreUnused?: boolean;
@@ -202,14 +207,20 @@ export interface FleetAccess {
   heartbeatTimes(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, HeartbeatTime>>>;
   upgradeStatus(deviceId: string): Promise<Reported<AgentUpgradeStatus>>;
   upgradeIntent(deviceId: string): Promise<Reported<AgentUpgradeAttempt>>;
-  /** When the device was revoked, if it is. Its Device says so only once `fleetctl device revoke` has finished. */
+  /**
+   * When the device's access was revoked, if it was. The Device resource shows this only after `fleetctl device revoke`
+   * has finished.
+   */
   revokedAt(deviceId: string): Promise<Listing<string | undefined>>;
   /** The latest reports of every device whose device info is readable, by device id. */
   deviceReports(): Promise<Listing<ReadonlyMap<string, DeviceReport>>>;
   imageGroups(): Promise<Listing<readonly ImageGroup[]>>;
   /** By device id: the installed versions of a source package, for every device that has reported them. */
   packageVersions(name: string): Promise<Listing<ReadonlyMap<string, readonly string[]>>>;
-  /** The desired entries and statuses of one device or one deployment, sorted by device, then by deployment UID. */
+  /**
+   * Reads what devices should run and what they report, for one device or one deployment. The result is sorted by
+   * device, then by deployment UID.
+   */
   deployments(scope: DeploymentScope): Promise<Listing<readonly DeploymentOnDevice[]>>;
   /** By device id: the readable statuses of these devices, sorted by deployment name. */
   deploymentStatuses(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, readonly ReceivedStatus[]>>>;
@@ -234,7 +245,7 @@ export interface FleetAccess {
   rollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
   /** The recorded changes of a release, in no particular order. */
   releaseChanges(name: string): Promise<History<ReleaseChangeRecord>>;
-  /** What operators share about a resource's latest rollout. */
+  /** Reads the stored progress of a resource's latest rollout. All operator processes work from this record. */
   rolloutRecord(kind: StagedKind, name: string): Promise<Reported<RolloutRecord>>;
   /** The record of the rollout of a deployment's secrets and labels. */
   valuesRecord(name: string): Promise<Reported<RolloutRecord>>;
@@ -256,7 +267,9 @@ export interface FleetAccess {
   recordChange(kind: StagedKind, record: ChangeRecord<StagedResource["spec"]>): Promise<void>;
   /** The restarts that people have asked for, newest first. */
   restarts(scope: RestartScope): Promise<History<RestartRecord>>;
-  /** The ticks of one schedule name, or of all, in no particular order. */
+  /**
+   * Reads a record for each time that a schedule was due, in no particular order. Omit `name` to read all schedules.
+   */
   ticks(name?: string): Promise<History<TickRecord>>;
   readonly pastTicks: PastTicks;
   /** How much space each bucket uses. Leaves out buckets that do not exist. */
@@ -267,7 +280,10 @@ export interface FleetAccess {
    * @param hasDevices Whether the caller has found any device in the store
    */
   controlPlane(hasDevices: boolean): Promise<Listing<ControlPlane>>;
-  /** Whether an operator says that it waits for a restore to end. Takes one read, which every login may make. */
+  /**
+   * Whether the control plane is paused while a backup is restored. This costs one read, and needs no special
+   * permission.
+   */
   isRestoreHeld(): Promise<boolean>;
   /** Reports disconnects and reconnects until the returned function is called. */
   onConnection(listener: (connected: boolean) => void): () => void;

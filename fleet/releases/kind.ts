@@ -146,8 +146,8 @@ export function releaseProgress(release: AgentRelease): Progress {
 }
 
 /**
- * The cell for a release's state. `Replaced` appears only in text: in JSON, the `state` stays `NoTargets`, and
- * `describe` adds the rollout as `replaced`.
+ * Builds the table cell that shows a release's state. A superseded release is shown as `Replaced`. JSON output keeps
+ * the state `NoTargets` instead, and `fleetctl describe` adds a `replaced` field with the release's rollout.
  */
 function releaseCell(release: ResourceRow<AgentRelease>): Cell {
   return stateCell(release.replaced === undefined ? releaseState(release) : "Replaced");
@@ -162,7 +162,7 @@ function currentText({ replaced, status }: ResourceRow<AgentRelease>): string | 
 /** The counts that need someone's attention. */
 const PROBLEMS = ["failed", "rolledBack", "quarantined", "lost", "ineligible"] as const;
 
-/** Targets that have not started their attempt. The status does not store this count. */
+/** How many target devices have not started upgrading. It is computed, because the status does not store it. */
 export function pendingCount(status: AgentReleaseStatus): number {
   const problems = PROBLEMS.reduce((sum, name) => sum + status[name], 0);
   return Math.max(0, status.targets - status.current - status.upgrading - problems);

@@ -27,11 +27,13 @@ export function retirementText(retired: DeviceSpec["retired"]): string | undefin
 }
 
 /**
- * The labeled canaries that a rollout may choose from.
+ * Returns the devices labeled as canaries that can usefully test this change.
  *
- * A canary that has already run this version successfully is left out: it has nothing to prove, and the change that is
- * being undone may keep it offline. A failing or unfit canary is left out too, unless all canaries are like that,
- * because the change must not go on untried.
+ * It skips canaries that were already failing or cannot run the change. If that would leave none, it keeps them,
+ * because the change must not spread untested.
+ *
+ * It also skips canaries that have run this version successfully before, as in a rollback. They would prove nothing,
+ * and the bad version could be keeping them offline.
  */
 function candidatesOf(targets: Targets): Member[] {
   const labeled = targets.entries().filter(([, target]) => isCanary(target)).toArray();
@@ -55,7 +57,7 @@ export function absentCanaries(facts: RolloutFacts): Problem | undefined {
 export interface JudgedCanary {
   readonly canary: Canary;
   readonly hasPassed: boolean;
-  /** Why this canary holds the rollout, if it does. The text completes "canary NAME …". */
+  /** Why this canary device is blocking the rollout, if it is. `text` completes the sentence "canary NAME …". */
   readonly hold: readonly [HoldReason, text: string | undefined] | undefined;
 }
 
@@ -90,7 +92,10 @@ function holdOf(result: Result, target: Target, { change, nowMs }: RolloutFacts)
   return ["WaveStuck", joined(["has made no progress for an hour", deferral?.reason ?? problem], ": ")];
 }
 
-/** The problem with which the canaries hold the rollout. Of several, the first in `HOLD_REASONS` wins. */
+/**
+ * Returns the problem on a canary device that is blocking the rollout, if any. If there are several, it picks the one
+ * listed first in `HOLD_REASONS`.
+ */
 export function canaryProblem(canaries: readonly JudgedCanary[]): Problem | undefined {
   for (const reason of HOLD_REASONS) {
     const affected = canaries.filter(({ hold }) => hold?.[0] === reason);

@@ -1,9 +1,9 @@
 /**
- * The one counter of how a release, deployment or run is going on its devices. A kind says where each device stands,
- * and statuses, metrics, findings and history all read the sums from here.
+ * Counts the progress of a release, deployment or task across its devices. Callers add each device's state. Statuses,
+ * metrics, warnings and history all take their totals from here.
  *
- * A device's change costs the same in any fleet. No result depends on the order of events, so every operator and client
- * gets the same one.
+ * The cost of updating one device does not grow with the fleet. The order of updates does not matter, so every process
+ * arrives at the same totals.
  *
  * @module
  */
@@ -15,11 +15,19 @@ import type { FailureReason, ProgressPoint } from "../../contracts/history/histo
 import { HISTORY_ERROR_MAX_CHARS, HISTORY_REASONS_MAX, PROGRESS_POINTS_MAX } from "../../contracts/core/limits.ts";
 import { addCount, Timeline } from "./timeline.ts";
 
-/** Devices that must fail or fall silent before it is urgent. One or two are usually a problem of those devices. */
+/**
+ * How many devices must fail or go offline for a problem to be urgent. With only one or two, the fault usually lies
+ * with the devices themselves.
+ */
 export const URGENT_DEVICES_MIN = 3;
-/** Percentage of the failed devices that must share a trait for it to be reported. */
+/**
+ * A trait, such as a label, is reported as a likely cause only if at least this percentage of failed devices have it.
+ */
 const TRAIT_FAILED_PERCENT = 80;
-/** Highest percentage of the successful devices that may have that trait too. */
+/**
+ * A trait, such as a label, is not reported as a cause of failure if more than this percentage of successful devices
+ * have it.
+ */
 const TRAIT_SUCCEEDED_PERCENT = 30;
 /**
  * The minimum number of successful devices needed to report a trait that sets the failed devices apart. With fewer, any
@@ -39,7 +47,7 @@ export interface Outcome {
 
 /** One device's contribution to a tally. */
 export interface Standing<Count extends string = never> {
-  /** What the device adds to the kind's own counts, such as 1 to the count of its state. */
+  /** The amounts that this device adds to named totals, such as `{ failed: 1 }`. */
   readonly counts?: Readonly<Partial<Record<Count, number>>>;
   /** The device's result. Undefined if the device has not finished. */
   readonly outcome?: Outcome | undefined;
@@ -116,7 +124,7 @@ export class Tally<Count extends string = never> {
     return lastFailure && bounded(`${lastFailure.device}: ${lastFailure.error}`);
   }
 
-  /** The outcome on a device that {@link reasons} gives as the example of a reason. */
+  /** Takes one result of {@link reasons}, and returns the details of the failure on its example device. */
   exampleOf({ deviceId = "", reason }: FailureReason): Outcome | undefined {
     return this.#failures.get(reason)?.get(deviceId);
   }
@@ -151,8 +159,9 @@ export class Tally<Count extends string = never> {
   }
 
   /**
-   * Exact totals at up to {@link PROGRESS_POINTS_MAX} times, from `startMs` to the last outcome. Points are spread over
-   * devices as well as time, so a straggler weeks later does not flatten the hour in which everything happened.
+   * Returns up to {@link PROGRESS_POINTS_MAX} points for a progress chart, from `startMs` to the last result. Each
+   * point has exact totals. Points are denser where many devices finished, so the busy first hour keeps its detail even
+   * if one device finishes weeks later.
    */
   progress(startMs: number): ProgressPoint[] {
     const steps = new Map([[startMs, { succeeded: 0, failed: 0 }]]);
@@ -180,9 +189,9 @@ export class Tally<Count extends string = never> {
   }
 
   /**
-   * The trait that best separates failures from successes, if any does.
+   * Finds a trait, such as an architecture or a label, that most failed devices have and most successful ones lack.
    *
-   * @param ignored Traits that are a result of succeeding rather than a cause of failing
+   * @param ignored Traits to skip because success itself changes them, such as the kernel version in a system upgrade
    */
   commonTrait(ignored?: RegExp): CommonTrait | undefined {
     const [failures, successes] = [this.failed.size, this.succeeded.size];

@@ -22,7 +22,7 @@ export interface SiteCounts {
   readonly states: DevicesByState;
   /** How many devices are offline, including those that are expected to be. */
   readonly silent: number;
-  /** Those of the silent devices that are off at their usual hours. */
+  /** How many of the offline devices are usually switched off at this time of day. */
   readonly offAsUsual: number;
   /** Devices on which their release has failed. */
   readonly failed: number;
@@ -76,7 +76,10 @@ export class FleetCounts {
     return this.devices - this.#patches.countFrom(sinceMs);
   }
 
-  /** When the first credentials of an online device expire. Silent devices are left out, as theirs may be renewed. */
+  /**
+   * The earliest time at which an online device's credentials expire. Offline devices are ignored, because their
+   * credentials might have been renewed since they last reported.
+   */
   get credentialsExpireAtMs(): number | undefined {
     return this.#expiries.firstMs;
   }

@@ -17,9 +17,12 @@ import type { FleetView, OverdueWork } from "./fleet_view.ts";
 import { subjectOf } from "./resource_health.ts";
 import { RELEASE_FAILING_WINDOW_MS } from "./rollout_findings.ts";
 
-/** How long work may wait for an operator before none is presumed to run, in ms: longer than any restart. */
+/** The operator process is presumed down once work has waited this long for it, in ms. Any restart takes less time. */
 export const OPERATOR_DOWN_AFTER_MS = 10 * 60_000;
-/** This many quarantines within {@link RELEASE_FAILING_WINDOW_MS} are urgent. The limit is low: each needs a visit. */
+/**
+ * How many devices must be quarantined within {@link RELEASE_FAILING_WINDOW_MS} to raise an urgent warning. The number
+ * is low because a quarantined device refuses all upgrades until someone repairs it by hand.
+ */
 export const QUARANTINED_URGENT_MIN = 2;
 /**
  * How full a NATS bucket must be, in percent, for an urgent finding. At this level, automatic cleanup has not freed

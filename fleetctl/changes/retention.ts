@@ -12,8 +12,8 @@ import type { UnreadableResource } from "../../fleet/ports/resource_store.ts";
 import { byName, type FleetState, ofKind } from "./plan.ts";
 
 /**
- * Predicts the operator's decision on removing a deployment from the devices that it no longer targets. Assumes that
- * the devices of the earlier placement run the deployment.
+ * Predicts whether a deployment will be removed from the devices that it no longer targets. `earlier` holds its
+ * previous groups and selector. Every device that matches those is assumed to run the deployment.
  */
 export function predictRemoval(
   deployment: FleetDeployment,
@@ -30,7 +30,10 @@ export function predictRemoval(
   });
 }
 
-/** Like {@link predictRemoval}, for a stored deployment, whose status shows whether any device really retains it. */
+/**
+ * Works out whether a stored deployment is still running on devices that it no longer targets. Checks the deployment's
+ * status first, and calls {@link predictRemoval} only if the status is outdated or reports such devices.
+ */
 export function currentRemoval(deployment: FleetDeployment, devices: readonly Device[], nowMs: number): RemovalVerdict {
   const { metadata, status } = deployment;
   const isUnobserved = status?.placement !== undefined && status.observedGeneration !== metadata.generation;
@@ -46,7 +49,10 @@ export function hasEarlierOperator({ status }: FleetDeployment): boolean {
   return status !== undefined && status.placement === undefined && status.retained === undefined;
 }
 
-/** Whether the workload was edited after the recorded placement, so that retaining devices run an older workload. */
+/**
+ * Whether the deployment's containers were edited after the spec version recorded in `status.placement`. If so, former
+ * targets that still run the deployment have outdated containers.
+ */
 export function hasNewerWorkload(deployment: FleetDeployment): boolean {
   return workloadGenerationOf(deployment) > (deployment.status?.placement?.generation ?? 0);
 }
@@ -70,13 +76,15 @@ export function placeholderForUnreadable(
   }];
 }
 
-/** The names of the deployments that a device would retain if it had them. */
+/** Returns the names of the deployments that a device is allowed to keep running even if they no longer target it. */
 type Retained = (device: Device) => string[];
 
 /**
- * Returns the deployments that each device keeps running without being their target, before and after a change. If the
- * change starts a delayed removal, the containers count as removed at once. A removal that was already pending is not
- * an effect of the change.
+ * Returns two functions, for before and after a change. Each lists the deployments that a device keeps running although
+ * they no longer target it.
+ *
+ * If the change schedules a removal for later, that deployment is already missing from the second list. A removal that
+ * was scheduled earlier makes no difference between the lists.
  */
 export function retainedBeforeAndAfter(before: FleetState, after: FleetState, nowMs: number): [Retained, Retained] {
   const [formerDevices, devices] = [ofKind(before, "Device"), ofKind(after, "Device")];
@@ -90,8 +98,8 @@ export function retainedBeforeAndAfter(before: FleetState, after: FleetState, no
     const goesOn = earlier.reason === verdict.reason && isSamePlacement(stored.spec, deployment.spec);
     if (goesOn || verdict.reason === "notAccepted") will.set(name, verdict);
   }
-  // Every reason becomes `unconfirmed`, which matches devices by both group and labels. A device that is in the group
-  // but lacks the labels never ran the deployment, so it has no containers to keep.
+  // Use the reason `unconfirmed` throughout, because it makes `retainedBy` check a device's labels as well as its
+  // groups. A device without the right labels never ran the deployment, so it has no containers to keep.
   const had = new Map<string, RemovalVerdict>();
   for (const [name, { placement, reason }] of was) if (reason) had.set(name, { placement, reason: "unconfirmed" });
   return [retainedBy(had), retainedBy(will)];

@@ -21,12 +21,14 @@ import { PLACEHOLDER_METADATA } from "./preview.ts";
 import { UNREPORTED } from "./rollout_targets.ts";
 
 export interface Takeover {
-  /** What operators have been working towards. Changes that this state would cause anyway do not count as effects. */
+  /**
+   * The resources before the import or restore. The prediction omits any change that these would have caused anyway.
+   */
   readonly before: FleetState;
   readonly after: FleetState;
   /** Deployments that the store has seen deleted. If a deployment is merely missing, its containers stay. */
   readonly deleted: ReadonlySet<string>;
-  /** Devices that the store has seen deleted. They lose their containers even after a restore. */
+  /** The devices that were explicitly deleted. Their containers are removed even after a backup is restored. */
   readonly deletedDevices?: ReadonlySet<string>;
   /**
    * The time of the restore, if there was one. A restore also brings back old reports, and empties the desired state.
@@ -51,7 +53,9 @@ export interface DeviceEffects {
   readonly device: Device;
   /** Whether the device reports but has no Device resource. The operator then creates one without groups. */
   readonly isUnlisted: boolean;
-  /** Whether a restore has lost the device's groups. The device keeps its containers until it has groups again. */
+  /**
+   * Whether restoring a backup left the device without its groups. It keeps its containers until it gets groups again.
+   */
   readonly awaitsGroups: boolean;
   /** Whether the device is on a maintenance hold, which delays the effects. */
   readonly isOnHold: boolean;
@@ -64,8 +68,8 @@ export function takeoverEffects(takeover: Takeover): DeviceEffects[] {
   // Predicting for the time `Infinity` ignores devices' maintenance holds, which only delay an effect.
   const [outlookBefore, outlookAfter] = [outlookIn(before, Infinity), outlookIn(after, Infinity)];
   const [former, listed] = [byName(ofKind(before, "Device")), byName(ofKind(after, "Device"))];
-  // Leaves out the deployments that still run on devices which they no longer target. The spec of such a deployment
-  // does not show where it runs; only the devices' reports do.
+  // Keep only the deployments whose spec shows where they run. If `retained` is set, a deployment also runs on former
+  // targets, and only the devices' reports show which ones.
   const placing = ofKind(before, "FleetDeployment").filter(({ status }) => status?.retained === undefined);
   const formerUids = new Set(placing.map(({ metadata }) => resourceIdentity(metadata).uid));
   const refused = byName(ofKind(after, "FleetDeployment").filter(({ spec }) => !isAccepted(spec)));

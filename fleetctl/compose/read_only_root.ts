@@ -20,7 +20,10 @@ interface Container {
 /** As Linux reads the first line of a script: the interpreter, and all the rest as one argument. */
 const SHEBANG_REGEXP = /^#![ \t]*(\S+)(?:[ \t]+(\S.*?))?[ \t]*\n/;
 
-/** Starts an entrypoint that is a script through its interpreter, as Linux would, and reports the other programs. */
+/**
+ * Works around Podman mounting a project's files as non-executable in a `read_only` service. An entrypoint script is
+ * run through its interpreter, as in `/bin/sh start.sh`. Other executable files are reported to the user.
+ */
 export function withRunnableScripts<C extends Container>(container: C, service: Field): C {
   const { command = [], entrypoint = [], files = [], healthCheck, readOnlyRoot, workingDir = "/" } = container;
   if (!readOnlyRoot) return container;

@@ -94,8 +94,9 @@ async function checkSettings({ core }: NatsBus, want: ServerConfig): Promise<str
 }
 
 /**
- * Checks the auth callout. No server reports its `auth_callout` setting, so this connects without credentials, and
- * listens to the request that the server then sends to the callouts.
+ * Checks the server's `auth_callout` setting, which makes NATS ask an external service to approve logins. NATS does not
+ * report this setting. So this function connects without credentials, and inspects the approval request that NATS
+ * sends.
  */
 async function checkUnknownClient({ core }: NatsBus, check: ServerCheck): Promise<string[]> {
   const want = check.want.authorization.auth_callout;

@@ -21,7 +21,7 @@ export interface FleetTrust {
   readonly offered: readonly string[];
 }
 
-/** The result to assume if the server lacks the buckets that `fleetctl nats move` needs, so no CA has been changed. */
+/** Means that no device's trusted CAs were ever changed. Used if the server lacks the buckets needed to change them. */
 export const NO_MOVES: FleetTrust = { devices: new Map(), offered: [] };
 
 /** What a device trusts until `fleetctl nats move` changes that: the CA file that it was installed with. */
@@ -32,8 +32,8 @@ export function trustOf(device: MovingDevice, move: ServerMove | undefined): Ser
   const offered = move?.authorities?.map(authorityDigest) ?? [];
   const present = currentTrust(device, move?.generation, offered);
   if (!move?.withdraw || offered.length === 0) return present;
-  // `nats move --withdraw` makes the device drop all CAs but the `offered` ones. It may do so before the server gets
-  // its new certificate, so no other CA can be relied on.
+  // After `fleetctl nats move --withdraw`, the device will trust only the CAs in `offered`. Count only those, because
+  // the device could drop the rest before the server gets its new certificate.
   return { caFile: false, authorities: present.authorities.filter((digest) => offered.includes(digest)) };
 }
 

@@ -58,7 +58,7 @@ export async function enrollInZitadel(enrollment: Enrollment, signal: AbortSigna
 
   const create = `create the service user ${deviceId}`;
   const user = { userId: deviceId, userName: deviceId, name: deviceId, accessTokenType: JWT };
-  // An ID that exists gets 400, as any invalid request does. 409 means that the name is taken.
+  // Zitadel answers 409 if the user name is taken. If the user ID is taken, it answers with a generic 400.
   const created = await call(create, "machine", user, [BAD_REQUEST, CONFLICT]);
   if (created.status !== OK) {
     const found = await call(`look up the user ${deviceId}`, deviceId, undefined, [NOT_FOUND]);

@@ -9,8 +9,8 @@ import { isLarger } from "../../fleet/space/budgets.ts";
 import type { DeploymentCache } from "./deployment_cache.ts";
 
 /**
- * Whether an entry must be written even if its bucket is full. An entry may wait for space only if it gives the device
- * an additional deployment, or a larger workload that is not yet stable.
+ * Whether an update to a device's desired state must be written even though its NATS bucket is full. Only two kinds of
+ * update can wait for space: adding a deployment, and replacing one with a larger, unproven version.
  */
 export function isEssentialEntry(
   cache: Pick<DeploymentCache, "desiredState" | "reports">,
@@ -21,8 +21,8 @@ export function isEssentialEntry(
   const { entries } = cache.desiredState(id);
   const cached = entries.get(deploymentId);
   if (cached === undefined) {
-    // The device reports the deployment but has no entry: the entry was lost, or the deployment was created again. A
-    // generation without the entry would remove running containers.
+    // The device might already run this deployment, if its desired state was lost or the deployment was recreated under
+    // the same name. The write is then essential, or the device would remove the running containers.
     const reports = cache.reports(id);
     return reports.has(deploymentId) || [...entries.values(), ...reports.values()].some((one) => one.name === name);
   }

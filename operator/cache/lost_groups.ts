@@ -12,10 +12,10 @@ import type { FleetCache } from "./fleet_cache.ts";
 import { deviceSpecGroups, type GroupSource } from "./group_source.ts";
 
 /**
- * Checks that a device's groups have not been lost. A device that has deployments once had groups, and deleting those
- * groups would have left a marker.
+ * Checks that a device's list of groups has not been lost from NATS. A device with deployments must once have had such
+ * a list, and NATS keeps a tombstone if someone deletes it on purpose.
  *
- * @throws {FleetError} if the bucket of groups has neither a document nor a marker for such a device
+ * @throws {FleetError} if the device has deployments, but NATS has neither the list nor a tombstone
  */
 export function requireGroupsNotLost(groups: GroupSource, cache: DeploymentCache, { metadata, spec }: Device): void {
   const id = metadata.name;
@@ -30,12 +30,15 @@ export function requireGroupsNotLost(groups: GroupSource, cache: DeploymentCache
   });
 }
 
-/** Whether a Device lacks groups only because the operator has created it, for the first time or after a loss. */
+/**
+ * Whether a device is still waiting to be put in groups, as opposed to having been removed from them. Device resources
+ * are created automatically without groups, both for new devices and after a data loss.
+ */
 export function awaitsGroups(groups: GroupSource, fleet: Pick<FleetCache, "device" | "lost">, device: Device): boolean {
   if (groups !== deviceSpecGroups) return false;
   const { metadata, spec } = device;
   if (spec.groups.length > 0 || spec.retired !== undefined) return false;
   if (fleet.device(metadata.name)?.followsDeletion) return false;
-  // A device that is known to be lost still awaits its groups after an unrelated edit, such as a maintenance hold.
+  // `fleet.lost` lists devices whose groups were lost. They keep waiting for groups even if another field is edited.
   return isAsRegistered(device) || fleet.lost.has(metadata.name);
 }

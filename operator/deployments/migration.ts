@@ -1,6 +1,8 @@
 /**
- * Converts what an earlier version of the operator stored about a deployment: its stable workloads, and the round of
- * values that shared the workload's rollout record. Every write can be repeated, and the old document is deleted last.
+ * Migrates a deployment's rollout data from the format of older operator versions. That data lists the proven versions
+ * of its containers, and tracks the latest edit of its secrets and labels.
+ *
+ * An interrupted migration can run again: every write is safe to repeat, and the old document is deleted last.
  *
  * @module
  */
@@ -58,15 +60,16 @@ async function migrateRound(
   const { value: known } = await rollouts.values.records.load(name);
   const isOnlyValues = over === workload.identity && !isGood;
   const hasValues = isOnlyValues && shared !== undefined && shared.phase === undefined && isRolloutOf(workload, shared);
-  // A round is one rollout of edited secrets or labels. Devices that got the edit together with a new workload carry
-  // the round's number too. Skip that number then, so that they count only towards the workload's rollout.
+  // Each edit of secrets or labels has a number, and devices with that number count towards the edit's rollout. If the
+  // edit went out together with new containers, devices should count only towards the containers' rollout. Adding 1
+  // achieves that, because no device has the new number.
   const numbers = isOnlyValues ? { id, since } : { id: id + 1, since: id + 1 };
   const round = { ...numbers, revision: resource.spec.revision ?? 1, change, versions, earlier };
   const values = valuesChange({ resource, workloadGeneration: 0, stable: [], records: {} }, round);
   const fresh = newRollout(undefined, { change: values, targets: new Map(), nowMs });
 
-  // Continue the old rollout record only if it started with this round of edited values, whose `id` is a timestamp. An
-  // older record belongs to the previous rollout.
+  // Reuse the stored rollout record only if it started no earlier than this edit of secrets or labels (`id` is the
+  // edit's timestamp). An older record describes the previous rollout.
   const isBegun = hasValues && Date.parse(shared.startedAt) >= id;
   const content = defined({ name: values.content, since: shared?.content?.since });
   const continued = isBegun

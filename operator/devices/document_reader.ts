@@ -1,6 +1,6 @@
 /**
- * Reads a device's documents for a decision that must not rest on a lagging watch. Where the watches prove to be
- * current the cache answers, which costs a few requests for a whole batch of devices.
+ * Reads a device's documents for decisions that must not use stale data. It answers from the cache if it can confirm
+ * that the cache has caught up with NATS. Confirming that takes only a few requests for a whole batch of devices.
  *
  * @module
  */
@@ -15,18 +15,18 @@ import type { OperatorContext } from "../controller/context.ts";
 
 type Documents = DeviceRecord["documents"];
 
-/** The buckets whose documents decide whether a device gets an upgrade attempt. */
+/** The NATS buckets to read before deciding whether to send a device an agent upgrade. */
 const UPGRADE_BUCKETS = [BUCKETS.upgradeStatus, BUCKETS.deviceInfo, BUCKETS.upgradeIntent] as const;
 
 /**
- * How many times the cache is checked before the buckets are read instead. A lagging watch changes the cache during the
- * first check, so a second check often succeeds.
+ * How many times to try to confirm that the cache is up to date, before reading directly from NATS. The first try fails
+ * if the cache is still catching up, so a second one often succeeds.
  */
 const CHECKS_MAX = 2;
 
 /**
- * Reads a device's current documents. The results are not cached, because the cache must receive documents in the order
- * of their watch.
+ * Reads a device's latest documents. Documents fetched directly from NATS are not added to the cache: only the NATS
+ * watches update it, so that updates arrive in order.
  */
 export class DocumentReader {
   readonly #context: OperatorContext;
@@ -37,7 +37,8 @@ export class DocumentReader {
   }
 
   /**
-   * The source for the informer that caches a bucket. The source of heartbeats also delivers the mark of a clock step.
+   * Returns the stream of updates that keeps the cache of a NATS bucket current. The stream for heartbeats also reports
+   * jumps of the server's clock.
    */
   source(name: DeviceBucket): Source<BusEntry> {
     const { bucket, clock } = this.#context;
@@ -75,9 +76,9 @@ export class DocumentReader {
   }
 
   /**
-   * The cached documents, if they were all the newest at the time of the call. A document that arrives during the check
-   * may depend on another document that was written after its bucket was checked. So any change during the check fails
-   * it.
+   * Returns a device's cached documents after confirming that they are up to date, or undefined if it cannot confirm
+   * that. The buckets are checked separately, so an update during the check could leave a mix of old and new documents.
+   * A check therefore counts only if no document changed while it ran.
    */
   async #confirmCached(id: string, buckets: readonly DeviceBucket[]): Promise<Documents | undefined> {
     const { fleet } = this.#context;

@@ -20,7 +20,7 @@ interface RemovalsContext extends OperatorContext {
 export class Removals {
   readonly #context: RemovalsContext;
   readonly #cache: DeploymentCache;
-  /** When the devices that retain a deployment may be counted again, by name and by the monotonic clock. */
+  /** For each deployment name, the earliest monotonic time to recount the former targets that still run it. */
   readonly #recountAtMs = new Map<string, number>();
 
   constructor(context: RemovalsContext, cache: DeploymentCache) {
@@ -29,10 +29,10 @@ export class Removals {
   }
 
   /**
-   * Updates the verdict on removing a deployment from devices, and enqueues the devices that may no longer retain the
-   * deployment.
+   * Decides whether a deployment can now be removed from the devices that it no longer targets. If so, queues those
+   * devices for an update.
    *
-   * @returns when to repeat, in ms
+   * @returns how long to wait before calling this again, in ms, or null if no timer is needed
    */
   review(resource: FleetDeployment): number | null {
     const { clock, enqueueDevice, fleet, hasSeenAll, statusWriteIntervalMs, time } = this.#context;
@@ -45,7 +45,7 @@ export class Removals {
     const isUnchanged = before?.seen?.resourceVersion === metadata.resourceVersion;
     if (pauseMs > 0 && isUnchanged && before.reason !== undefined) return pauseMs;
     this.#recountAtMs.set(name, clock.monotonicMs() + statusWriteIntervalMs);
-    // After two quick edits, the status may not reflect the first one yet. The cached verdict is then more recent.
+    // Check whether the cache holds a decision about a newer spec than the status does, as after two quick edits.
     const isAhead = before?.seen?.uid === metadata.uid && before.seen.generation > (status?.observedGeneration ?? 0);
     const nowMs = time.nowMs();
     const passes = (id: string, test: (subject: PlacementSubject) => boolean) => {
@@ -62,8 +62,9 @@ export class Removals {
       countRunning: (isCounted) => this.#devicesRunning(uid).filter((id) => passes(id, isCounted)).length,
     });
     this.#cache.removals.set(name, { ...verdict, seen: metadata });
-    // Devices may have to drop the deployment when nothing blocks its removal any more, or when an invalid spec is
-    // corrected. While the spec was invalid, even devices whose labels had stopped matching kept the deployment.
+    // Recheck the devices that run the deployment if some might now have to remove it. That happens when a postponed
+    // removal goes ahead. It also happens when an invalid spec is fixed, because devices keep an invalid deployment
+    // even if their labels stop matching.
     const mayRetainFewer = verdict.reason === undefined || before?.reason === "notAccepted";
     if (before?.reason !== undefined && before.reason !== verdict.reason && mayRetainFewer) {
       for (const id of this.#devicesRunning(uid)) enqueueDevice(id);
@@ -74,9 +75,10 @@ export class Removals {
   }
 
   /**
-   * Updates the verdict of a deployment that is gone or unreadable.
+   * Handles a deployment that was deleted or can no longer be decoded. An undecodable deployment is treated like one
+   * with an invalid spec, so devices keep its containers.
    *
-   * @param remains What can be read of an unreadable deployment, whose spec then counts as not accepted
+   * @param remains The fields that could still be decoded. Undefined if the deployment was deleted
    */
   onGone(name: string, remains?: UnreadableResource<"FleetDeployment">): void {
     this.#recountAtMs.delete(name);
@@ -85,8 +87,8 @@ export class Removals {
   }
 
   /**
-   * The devices that have an entry or a report for the deployment. After a restore a device has no entry, and only its
-   * report shows what it runs.
+   * The devices that were told to run the deployment, or that report it. Reports matter because restoring a backup
+   * erases what devices were told.
    */
   #devicesRunning(uid: string): string[] {
     const cache = this.#cache;

@@ -53,8 +53,8 @@ export function adjustRecordForClockStep(record: RolloutRecord, byMs: number, no
 export function adjustTargetForClockStep(target: Target, id: string, fleet: FleetCache, nowMs: number): Target {
   const mark = fleet.clockStep;
   const { comeback, deferral, process, toldAtMs, tookAtMs } = target;
-  // Treat a heartbeat from the future as received now. The clock was set back, which an operator that has just started
-  // may not have recorded yet.
+  // A heartbeat dated in the future means that the clock was set back, so treat it as received now. Do this even if no
+  // clock jump is on record, because a newly started operator process might not have noticed the jump yet.
   const heartbeatAtMs = isAhead(target.heartbeatAtMs ?? 0, nowMs) ? nowMs : target.heartbeatAtMs;
   if (mark === null) return heartbeatAtMs === target.heartbeatAtMs ? target : { ...target, heartbeatAtMs };
   const heartbeat = fleet.device(id)?.documents[BUCKETS.deviceHeartbeat];

@@ -26,15 +26,15 @@ import {
 export const SHARED_RESOLV_CONF = "../../../../networks/rootless-netns/resolv.conf";
 
 /**
- * The script that copies the editor container's `resolv.conf` over the outdated one. Podman writes the editor's file as
- * it would for a restarted container, so `containers.conf` still applies.
+ * The script that replaces a container's outdated `resolv.conf`. It runs in a new helper container, and copies the
+ * helper's own file. Podman has just generated that file, so it respects the settings in `containers.conf`.
  */
 const COPY_SCRIPT = `text=$(cat /etc/resolv.conf) && printf '%s%s\\n' "$1" "$text" >/file`;
 
 /**
- * The script that rewrites the `resolv.conf` of a network that pasta serves. pasta gives a namespace the device's own
- * address, so a name server on the device is reached as 169.254.1.2. The name server of the bridge networks,
- * aardvark-dns, reads the shared file again when it gets SIGHUP.
+ * The script that rewrites `resolv.conf` for containers connected through pasta, Podman 5's network helper. Inside such
+ * a network, the device's own address does not lead to the device, so the script replaces it with 169.254.1.2, which
+ * does. It then sends SIGHUP to Podman's name server, aardvark-dns, to make it reload the file.
  */
 const PASTA_SCRIPT = `text=$1
 for own in $(hostname -I); do text=$(echo "$text" | sed "s/^nameserver $own$/nameserver 169.254.1.2/"); done
@@ -43,9 +43,9 @@ pid=$(cat /file/aardvark-dns/aardvark.pid) && grep -qx aardvark-dns "/proc/$pid/
 kill -HUP "$pid"`;
 
 /**
- * The script that adds a missing default route to a network that pasta serves. pasta answers for any gateway, and sends
- * the traffic on by the device's current routes. So a default route can be added before the uplink is there, which
- * matters because the agent's sandbox hides the device's routes.
+ * The script that adds a missing default route for containers connected through pasta, Podman 5's network helper. Any
+ * gateway address works, because pasta forwards all traffic using the device's current routes. So the agent need not
+ * wait for the device's uplink, which it could not see from its sandbox anyway.
  */
 const ROUTE_SCRIPT = `if ! cut -f 2,8 /proc/net/route | grep -qx '00000000.00000000'; then
   ip route add default via 169.254.2.2 onlink dev $(ip -o link show type tun | cut -d : -f 2 | head -n 1) || exit
@@ -65,7 +65,7 @@ export const inspectedNetwork = object({
 });
 type Inspected = Decoded<typeof inspectedNetwork>;
 
-/** A network namespace that pasta serves. */
+/** A network namespace that is connected through pasta, the network helper of rootless Podman 5. */
 interface PastaNetwork {
   readonly namespace: string;
   readonly resolvConf: string;

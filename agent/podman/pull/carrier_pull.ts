@@ -64,9 +64,9 @@ export class CarrierPull {
     const discard = (matches: (record: PullRecord) => boolean) => this.#leftovers.discard(matches, onPulled);
     const { found, stored } = await this.#find();
     this.isAnswered = true;
-    // Nothing is left to do if an earlier try got all layers into Podman, and only the pull of the real image failed,
-    // perhaps on a rate limit or a signature. Pulling the temporary carrier image again would only lengthen the history
-    // that Podman keeps for it.
+    // Stop if an earlier attempt already delivered all layers to Podman, and failed only afterwards, for example on a
+    // rate limit. Delivering them again would only add to the history that Podman keeps for the temporary image they
+    // come in.
     if (stored.isUnpacked && await this.#storage.isIntact(stored.id, signal)) return;
     const diffIds = await this.#diffIdsOf(found);
     const carrier = carrierOf(image, found.manifest, diffIds, architecture);
@@ -121,8 +121,8 @@ export class CarrierPull {
   }
 
   /**
-   * Saves a pull record with the manifest. The record has a provisional ID, because its final ID is that of the
-   * temporary carrier image, which depends on the real image's configuration, which is not downloaded yet.
+   * Saves the image's manifest in a record of this pull. The record gets a temporary ID, because the final ID is
+   * computed from the image's configuration, which has not been downloaded yet.
    */
   async #store(manifest: ImageManifest): Promise<PullRecord> {
     const { folder, generation, image } = this.#pull;
@@ -145,8 +145,9 @@ export class CarrierPull {
   }
 
   /**
-   * Gets the layers into Podman's storage by having Podman pull a temporary image (the carrier) from the agent. The
-   * first pull is served without layer files, so that Podman's requests show which layers must be downloaded.
+   * Loads the layers into Podman by serving them as a temporary image, `carrier`, which Podman pulls from the agent. At
+   * first the agent serves no layers, and only notes which ones Podman asks for. It then downloads those, and Podman
+   * pulls again.
    */
   async #fill(found: FoundImage, carrier: Carrier, record: PullRecord, areGivenAway: boolean): Promise<void> {
     const { image, signal } = this.#pull;
@@ -165,8 +166,8 @@ export class CarrierPull {
         await this.#storage.removeImage(carrier.id);
         continue;
       }
-      // Give up if Podman asks only for layers that were already downloaded. In rare cases it asks for additional ones,
-      // because damaged layers were removed above, or an image that shared them was removed during the download.
+      // If every layer that Podman lacks was downloaded before, another round would not help, so give up. Podman can
+      // also lack new layers, if they were removed meanwhile as damaged or along with another image.
       if (lacking.every(({ digest }) => needed.has(digest))) throw new LeftToPodman("a downloaded layer has gone");
       for (const layer of lacking) needed.set(layer.digest, layer);
       files = { paths: await this.#download(found, [...needed.values()]), areGivenAway };

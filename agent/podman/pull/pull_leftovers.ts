@@ -54,7 +54,10 @@ function hasAskedFor({ digests, layers = [] }: PullRecord, digest: string): bool
   return [...digests, ...layers].some((asked) => digest.startsWith(asked) && DIGEST_PREFIX.test(asked));
 }
 
-/** Whether these pulls account for every one of the layers. Unrelated images can share some, such as an empty one. */
+/**
+ * Whether every layer was requested by one of the recorded pulls. One matching layer would prove nothing, because
+ * unrelated images can share layers.
+ */
 function areLayersOf(records: readonly PullRecord[], layers: readonly StoredLayer[]): boolean {
   return layers.every(({ blobDigest, diffId }) =>
     records.some((record) => hasAskedFor(record, diffId) || hasAskedFor(record, blobDigest))
@@ -91,8 +94,8 @@ export class PullLeftovers {
   }
 
   /**
-   * Runs a request by which Podman pulls the temporary image that delivers a pull's layers. The record on disk counts
-   * the request as open until Podman ends it.
+   * Runs `request`, in which Podman fetches downloaded layers from the agent. The saved `openRequests` count is raised
+   * until Podman finishes, so that a later cleanup knows if Podman could still be writing layers.
    */
   async whileOffering<T>(record: PullRecord, request: (watcher: PullWatcher) => Promise<T>): Promise<T> {
     const { openRequests = 0 } = record;
@@ -105,7 +108,10 @@ export class PullLeftovers {
     }
   }
 
-  /** Runs a request by which Podman pulls the real image. Podman may name layers that the agent has not seen. */
+  /**
+   * Runs `request`, in which Podman pulls an image from its registry. Records each layer that Podman reports, so that a
+   * cleanup also finds layers that the agent did not download.
+   */
   async whilePulling<T>(
     image: string,
     onPulled: OnPulled | undefined,

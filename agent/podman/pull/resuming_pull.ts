@@ -73,7 +73,7 @@ interface Request extends PullOptions {
   readonly sources: readonly SourceAccess[];
 }
 
-/** What the tries of one image share until the agent restarts. Times are monotonic. */
+/** State kept in memory between attempts to pull the same image. Times come from the monotonic clock. */
 interface RetryState {
   readonly authorizations: Map<string, KeptAuthorization>;
   /** When the last byte of a layer arrived, or the tag was read. */
@@ -140,8 +140,8 @@ export class ResumingPull {
   }
 
   /**
-   * Downloads the layers, and then has Podman pull the image. Podman downloads the layers itself if the agent cannot do
-   * so by Podman's rules.
+   * Downloads an image's layers, and then asks Podman to pull the image. If the agent cannot fetch the layers the way
+   * Podman would, it leaves the whole download to Podman.
    */
   async #pull(request: Request): Promise<string> {
     let pull: Pull | undefined;
@@ -165,8 +165,8 @@ export class ResumingPull {
   }
 
   /**
-   * Asks the image's sources directly, and throws if they report a rate limit. Podman does not pass `Retry-After` on,
-   * and a refused request does not count as a pull.
+   * Throws if the image's registry or mirrors report a rate limit. The agent asks them itself, because Podman hides the
+   * `Retry-After` header. A refused request does not use up any pull quota.
    */
   async #throwIfLimited(pull: Pull): Promise<void> {
     try {

@@ -92,15 +92,18 @@ export class PodmanVolumes {
     await this.#restoreOwners(container, ({ hasRun, isIdle }) => hasRun || !isIdle);
   }
 
-  /** Undoes the changes of owner that a stopped container has made, unless a running container needs them. */
+  /**
+   * Gives a stopped container's volumes back to their former owners, unless a running container needs the current
+   * owner.
+   */
   async restoreOwners(id: string): Promise<void> {
     const container = await this.#inspect(id);
     if (container !== undefined) await this.#restoreOwners(container, ({ isIdle }) => !isIdle);
   }
 
   /**
-   * Undoes a stopped container's changes of owner. Ignores a refusal, so that the container can still be removed when
-   * the disk is too full for the editor container.
+   * Gives volumes back to their former owners after a container has stopped. This needs a helper container, which
+   * Podman can refuse to run on a full disk. That error is ignored, so that the stopped container can still be removed.
    */
   async #restoreOwners(container: Inspected, isStaying: (other: Inspected) => boolean): Promise<void> {
     if (container.isRunning || ownerEdits(container).length === 0) return;
@@ -114,8 +117,8 @@ export class PodmanVolumes {
   }
 
   /**
-   * Removes the leftover mount points that `decide` selects. Ignores a refusal, because a leftover empty file must not
-   * prevent a container's start or removal.
+   * Removes leftover mount points from a container's volumes; `decide` chooses which. If Podman refuses, the error is
+   * ignored, because a stray empty file must not block the container's start or removal.
    */
   async #tidy(what: string, container: Inspected, decide: typeof editsBeforeRemoval): Promise<void> {
     if (container.volumes.size === 0) return;

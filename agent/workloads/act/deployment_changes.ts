@@ -1,6 +1,6 @@
 /**
- * Keeps the deployments' records between passes, and runs their changes: it decides when one is due, follows its trial
- * in the background, and remembers how it ended.
+ * Applies updates to a device's deployments, and keeps track of each deployment's state. It decides when to start an
+ * update, watches in the background whether the new containers stay up, and remembers the result.
  *
  * @module
  */
@@ -29,7 +29,10 @@ const WATCH_LOOK_MS = 10_000;
 
 interface DeploymentChangesOptions {
   readonly clock: Clock;
-  /** The server's time, by which change windows end. Defaults to the device's time. */
+  /**
+   * Returns the server's time, which is used to check the deadline for starting an update. Defaults to the device's
+   * time.
+   */
   readonly serverNowMs?: () => number;
   readonly log: Logger;
   readonly backoff: SlotAttemptsOptions;
@@ -51,7 +54,7 @@ interface RunningTrial extends Trial {
 }
 
 export class DeploymentChanges {
-  /** The failures of the slots that changes add, replace or remove. */
+  /** Tracks failed attempts to add, replace or remove each container. */
   readonly attempts: SlotAttempts;
   readonly #options: DeploymentChangesOptions;
   #records = new Map<string, DeploymentRecord>();
@@ -107,7 +110,10 @@ export class DeploymentChanges {
     if (desired.whole) this.attempts.observe(changes.flatMap(({ slots }) => slots), clock.monotonicMs());
   }
 
-  /** Whether a change has missed its window. The answer changes with time, so it is not part of the plan. */
+  /**
+   * Whether the deadline for starting a container update has passed. This depends on the current time, so it cannot be
+   * stored in the `ChangePlan`.
+   */
   isTooLate(change: ChangePlan, { entries }: DesiredState): boolean {
     const { clock, serverNowMs } = this.#options;
     const { deploymentId } = change;
@@ -122,7 +128,10 @@ export class DeploymentChanges {
     return isResumed || !isBlocked && !slots.some(mustWait);
   }
 
-  /** Whether a slot would take a port that another deployment needs if its trial fails. */
+  /**
+   * Whether a container must wait for a host port. A port stays reserved while another deployment tries out an update
+   * that freed it, because a rollback would need the port again.
+   */
   awaitsPort(slot: SlotPlan): boolean {
     return [...this.#trials].some(([id, { change }]) => id !== slot.owner.deploymentId && wantsFreedPort(slot, change));
   }
@@ -146,16 +155,16 @@ export class DeploymentChanges {
     const applying = applyChange(change, {
       ...options,
       begin: () => {
-        // The switch is about to stop these containers. A rollback may start them again before the agent has seen them
-        // stopped, and that start must not be counted as a crash.
+        // The update is about to stop these containers. If a quick rollback starts them again, it would look as if they
+        // had crashed and restarted, so do not count their next start.
         for (const { id } of running) restarts.ignoreNextStart(id);
         return this.#update(deploymentId, (record) => beginSwitch(record, workload, running));
       },
       commit: async () =>
         void await this.#update(deploymentId, (record) => commitSwitch(record, workload, clock.monotonicMs())),
       abandon: async (outcome) => {
-        // The failure is saved together with the abandoned switch. Otherwise the device would retry the failed workload
-        // at once after a power failure.
+        // Record the failure first, so that the write below saves it too. Otherwise, after a power cut, the device
+        // would retry the failed update at once.
         this.#remember(change, outcome);
         isRemembered = true;
         await this.#update(deploymentId, abandonSwitch);
@@ -179,7 +188,9 @@ export class DeploymentChanges {
     return null;
   }
 
-  /** Records that containers are about to be stopped, so that the upkeep starts them again even if the agent dies. */
+  /**
+   * Records that these containers are about to be stopped, so that they are started again even if the agent crashes.
+   */
   async noteStop(deploymentId: string, containers: readonly EngineContainer[]): Promise<void> {
     await this.#update(deploymentId, (record) => beginRestart(record, containers));
   }
@@ -213,7 +224,8 @@ export class DeploymentChanges {
     if (applied.kind !== "failed" && applied.kind !== "rolled-back") return;
     const slot = slots.find(({ key }) => key === applied.key) ?? slots[0];
     if (slot === undefined) return;
-    // If the old workload has failed to start too, a retry cannot interrupt any service, so it need not wait long.
+    // Retries after a rollback wait longer, because each one interrupts the old containers. If those are down too,
+    // there is nothing to interrupt, so treat this as an ordinary failure.
     const isRolledBack = applied.kind === "rolled-back" && !applied.isDown;
     if (isRolledBack) this.attempts.recordRollback(slot, applied.failure, nowMs);
     else this.attempts.recordFailure(slot, applied.failure, nowMs);

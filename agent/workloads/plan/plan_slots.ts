@@ -1,6 +1,8 @@
 /**
- * Plans the upkeep: the steps that create, start, repair and rename the containers of a deployment's workload in
- * service, and remove those of any other workload. A slot is the place of one named container of a deployment. Pure.
+ * Plans the routine care of a deployment's containers, without side effects. The planned steps create, start, repair
+ * and rename the containers of the current version, and remove those of other versions.
+ *
+ * A *slot* is one container name within a deployment, such as `app` in `web`.
  *
  * @module
  */
@@ -34,14 +36,14 @@ export type Step =
   | { readonly kind: "stop"; readonly id: string }
   | { readonly kind: "remove"; readonly id: string };
 
-/** The slot's state before its steps run. */
+/** The state of a container before the planned steps run. */
 type SlotState =
   | { readonly kind: "missing" }
   | { readonly kind: "stale" }
   | { readonly kind: "present"; readonly container: EngineContainer };
 
 export interface SlotPlan {
-  /** The slot's key: `<deployment UUID>/<container>`. */
+  /** Identifies the container, as `<deployment UUID>/<container name>`. */
   readonly key: string;
   readonly owner: Ownership;
   /** The desired container. Absent if the container is to be removed. */
@@ -65,15 +67,18 @@ export interface Inspection {
 export interface DamageFacts {
   /** The result of inspecting the container with this ID, if it has been inspected. */
   inspectionOf(id: string): Inspection | undefined;
-  /** A slot's last container, if it was damaged and had exited. The record outlives the container. */
+  /**
+   * Looks up a damaged container that had exited. The agent remembers it even after removing it, so that a finished job
+   * does not run twice.
+   */
   endedJobOf(key: string): EngineContainer | undefined;
-  /** Whether the last attempt to change to this container failed for want of an intact image. */
+  /** Whether the last attempt to install this container failed because its image was missing or damaged. */
   lacksImage(owner: Ownership): boolean;
   /** Whether an attempt to remove the container with this ID has failed. */
   resistsRemoval(id: string): boolean;
 }
 
-/** The same facts with no container damaged, so that a plan repairs none. */
+/** Returns a copy of `facts` that reports every container as undamaged, so that the planner schedules no repairs. */
 export function withoutRepairs(facts: DamageFacts): DamageFacts {
   const inspectionOf = (id: string) => {
     const inspection = facts.inspectionOf(id);
@@ -108,8 +113,8 @@ export function imageIdOf({ imageIds = {} }: Workload, { name }: WorkloadContain
 }
 
 /**
- * Whether a container is paused, or Podman is busy with it, so that it is left for a later pass. A container that is
- * stopping can be stopped again, and would stay as it is for ever if Podman was killed in the middle of the stop.
+ * Whether a container cannot be stopped right now, because it is paused or Podman is busy with it. The state `stopping`
+ * is an exception: if Podman was killed during a stop, only another stop gets the container out of that state.
  */
 export function isUnstoppable({ phase, state }: EngineContainer): boolean {
   return phase === "other" && state !== "stopping";
@@ -134,9 +139,9 @@ export function leavingSlots(own: readonly Own[]): SlotPlan[] {
 }
 
 /**
- * Plans the upkeep steps for each slot of one deployment.
+ * Plans the steps that keep a deployment's current containers running, and that remove its leftover containers.
  *
- * @param aim The workload that the deployment is about to change to, if any
+ * @param aim The version that the deployment is about to be updated to, if any
  */
 export function planUpkeep(
   deviceId: string,
@@ -168,8 +173,8 @@ export function planUpkeep(
     const removal = leaving.get(slot.key)?.steps;
     if (removal === undefined) return slot;
     leaving.delete(slot.key);
-    // The other steps wait for the next plan, so that two workloads never have containers at once. But if the removal
-    // keeps failing, the workload in service must run anyway.
+    // Remove the leftover container first and postpone the other steps, so that two versions never exist side by side.
+    // If the removal has already failed, stop postponing, because the current version must still run.
     const isStuck = removal.every((step) => step.kind === "remove" && facts.resistsRemoval(step.id));
     const steps = isStuck ? slot.steps.filter(({ kind }) => kind !== "rename") : [];
     return { ...slot, state: STALE, steps: [...steps, ...removal] };
@@ -189,7 +194,10 @@ function planMissing(slot: Slot, current: Workload, facts: DamageFacts): SlotPla
   return { ...slot, state: { kind: "missing" }, steps };
 }
 
-/** Whether a job, whose damaged container has been removed, belongs to the current workload and need not run again. */
+/**
+ * Whether a one-off container has already done its work for the current version of the deployment. If so, it need not
+ * be recreated after it was removed as damaged.
+ */
 function isDone(job: EngineContainer, slot: Slot, current: Workload): boolean {
   const owner = ownershipOf(slot.owner.deviceId, job);
   if (owner === null || !belongsTo(current, { owner })) return false;
@@ -235,7 +243,10 @@ function planUnrecorded(record: DeploymentRecord, aim: Workload | undefined, own
   return container.phase === "created" ? { ...plan, steps: plan.steps.filter(({ kind }) => kind !== "start") } : plan;
 }
 
-/** Removes a damaged container, so that its image can be removed and pulled again. The next pass finds it missing. */
+/**
+ * Plans the removal of a damaged container, which allows its image to be deleted and pulled again. The agent recreates
+ * the container the next time it checks for missing ones.
+ */
 function repairSteps(own: Own, wanted: WorkloadContainer, check: { repairs?: string } = {}): Step[] {
   const { container, inspection } = own;
   if (container.isStuck) return removalSteps(own);
@@ -285,8 +296,8 @@ export function isAwaitedJob(name: string, containers: readonly WorkloadContaine
 }
 
 /**
- * Whether an interrupted job must run again despite its restart policy, because other containers would otherwise wait
- * for it for ever.
+ * Whether to rerun a one-off container that a power cut or shutdown interrupted. If other containers wait for it to
+ * complete, it must run again whatever its restart policy says, or they would never start.
  */
 export function mustRunAgain(job: Owned, current: Workload | undefined): boolean {
   if (current === undefined || !wasInterrupted(job.container)) return false;

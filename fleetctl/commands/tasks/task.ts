@@ -289,7 +289,8 @@ export async function taskDevicesCommand(options: TaskDevicesOptions, context: C
     return problem === undefined ? EXIT.ok : EXIT.error;
   }
   let listed = plan === null ? [] : targetsOfRun(run, plan, found, phase);
-  // A person looking for a device should find it even if it is not a target. Scripts get only what they ask for.
+  // Tables also list the devices that the task skipped, so that a person can find any device there. Output for scripts
+  // lists skipped devices only on request.
   if (phase === "left-out" || (phase === "targets" && (output === "table" || output === "wide"))) {
     listed = listed.concat(leftOutOfRun(leftOut));
     const { incapable = 0 } = run.status ?? {};
