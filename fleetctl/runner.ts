@@ -56,7 +56,10 @@ export interface CommandContext {
   readonly fleet: FleetAccess;
   readonly terminal: Terminal;
   readonly author?: ChangeAuthor;
-  /** The resources that lists have skipped so far, by qualified name, each with its problem. */
+  /**
+   * The malformed resources that were skipped while listing. Maps each qualified name to what is wrong with the
+   * resource.
+   */
   readonly malformed?: ReadonlyMap<string, string>;
   readonly signal?: AbortSignal;
   /** Delays interrupts until the result is disposed of, so that the command has a moment to report its writes. */
@@ -81,7 +84,7 @@ export class CommandRunner {
   readonly #flags: () => ConnectionFlags;
   #isInterruptDeferred = false;
   exitCode: ExitCode = EXIT.ok;
-  /** The running command and its manifests, for the history. */
+  /** The current command and its manifest files, as they will be recorded in the fleet's change history. */
   command = "fleetctl";
   /** The resolved connection settings, kept so that an error can name the servers and the login. */
   settings: ConnectionSettings | undefined;
@@ -110,7 +113,7 @@ export class CommandRunner {
     return this.#withFleet((context) => command(options, context, this.world.signal));
   }
 
-  /** Runs a command on the server itself, whose buckets may not exist. */
+  /** Runs a command with a plain NATS connection. This works even if the fleet's buckets do not exist yet. */
   runOnServer(command: (core: BusCore, settings: ConnectionSettings) => Promise<void>): Promise<void> {
     return this.runInterruptibly(async () => {
       this.settings = await this.world.resolveConnection(this.#flags());

@@ -1,6 +1,7 @@
 /**
- * Asks the updater for its part of the inventory that a request to join carries. The inventory only informs whoever
- * approves the device, so an updater that is down or hangs must not hold up the request.
+ * Asks the updater for facts about this machine (its inventory), which the agent sends when it asks to join the fleet.
+ * The facts only help a person to approve the device, so the agent goes ahead without them if the updater does not
+ * answer.
  *
  * @module
  */

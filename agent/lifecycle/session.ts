@@ -63,7 +63,9 @@ export interface AgentPorts {
   readonly log: Logger;
   readonly notifier: Notifier;
   readonly connect: Connector;
-  /** The ports for following a server migration. Without them, the agent keeps to the configured servers. */
+  /**
+   * What the agent needs to follow the fleet to a new server address. If absent, it only uses the configured servers.
+   */
   readonly moves?: MovePorts;
   /** Set if the agent gets its own access tokens. */
   readonly tokens?: Pick<TokenKeeper, "lockoutMs"> | null;

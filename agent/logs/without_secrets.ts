@@ -26,7 +26,7 @@ const SAFE_AGENT_LINE_REGEXP = /^((DEBUG|INFO |WARN |ERROR) |fleet-agent\.servic
 type Files = Pick<FileSystem, "readFile">;
 
 interface Secrets {
-  /** The lines of the values, longest first. */
+  /** Every line of every secret's value, longest first. */
   readonly lines: readonly string[];
   /** Why the secrets could not be read in full, in which case `lines` may be incomplete. */
   readonly problem?: string;
@@ -52,9 +52,11 @@ export async function withoutSecrets<Line extends { readonly text: string }>(
 }
 
 /**
- * Hides the values of secrets in a log of the host. Such a log is needed most when the disk is failing, so it is sent
- * even if the secrets cannot be read. The kernel, the updater and apt never see a secret. The agent does, and a crash
- * could print one, so the agent's lines that bypassed its logger are then withheld.
+ * Redacts secrets from the log of the agent, the updater, apt or the kernel.
+ *
+ * These logs matter most when the disk is failing, so they are returned even if the secrets file is unreadable. In that
+ * case the agent's raw output, such as a crash dump, is withheld because it could contain a secret. The other three
+ * programs never see secrets.
  */
 export async function hostLinesWithoutSecrets<Line extends LogLine>(
   log: HostLogName,

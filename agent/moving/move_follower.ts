@@ -1,8 +1,9 @@
 /**
- * Looks for new server addresses and CAs, tries them on a second connection, and adopts them only if they lead to this
- * fleet. The first connection is not touched: it uses the new settings when it next reconnects.
+ * Lets the agent follow the fleet to a new server. The agent polls for new server addresses and CAs, and tests them on
+ * a second connection. It adopts them only if they lead to the same fleet. The main connection stays open, and uses the
+ * new settings when it next reconnects.
  *
- * A trial proves that one of the new addresses works, and not that all do.
+ * The test proves only that one of the new addresses works.
  *
  * @module
  */
@@ -17,8 +18,9 @@ import type { Rereads } from "../reporting/rereads.ts";
 import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";
 
 /**
- * Maximum number of polling intervals between two trials of a move that keeps failing. It is also the wait after the
- * server denies a poll. A trial costs forty times the traffic of a poll, and the server logs each denial.
+ * The longest wait before testing a failing new server address again, in polling intervals. A test costs forty times
+ * the traffic of a poll. The agent also waits this long after the server denies a poll, because the server logs each
+ * denial.
  */
 const READS_PER_RETRY_MAX = 6;
 
@@ -32,7 +34,10 @@ interface MoveFollowerOptions extends MovePorts {
   readonly bus: Bus;
   readonly log: Logger;
   readonly rereads: Pick<Rereads, "pause">;
-  /** Receives why the present move cannot be adopted, or null. */
+  /**
+   * Called with the reason why the agent cannot switch to the new server addresses, or with null if there is no
+   * problem.
+   */
   readonly onProblem: (problem: string | null) => void;
   readonly onAdopted: () => void;
 }
@@ -90,8 +95,8 @@ export class MoveFollower {
   }
 
   /**
-   * Connects to the new endpoints, and checks that their server knows of this move. A login alone would also succeed on
-   * a server that has the fleet's keys but not its data.
+   * Tests the new server addresses: connects to them, and checks that the server there stores the announcement of the
+   * address change. A successful login is not enough, because a server could have the fleet's keys without its data.
    */
   async #try(endpoints: Endpoints, generation: number, signal: AbortSignal): Promise<void> {
     const second = await this.#options.connect(endpoints, signal);

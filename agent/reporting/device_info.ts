@@ -151,8 +151,8 @@ export class DeviceInfoPublisher {
     // Until the updater has answered this agent process, keep the previously published `hold`, which says whether
     // changes to the device are on hold.
     const hold = state.hold ?? (state.updater === undefined ? present?.hold : undefined);
-    // Until the updater has answered, also keep the previously published facts about the machine. Otherwise each agent
-    // start would remove and re-add them, and so rewrite the Device's status twice.
+    // Some inventory fields come from the updater. Keep their published values until it answers. Otherwise every agent
+    // start would remove and then restore those fields, which rewrites the Device's status twice.
     const { hostName: _hostName, timeZone: _timeZone, ...earlier } = present?.inventory ?? {};
     const inventory = { ...state.updater === undefined && earlier, ...machine, ...state.inventory };
     const info = this.#buildInfo({ ...state, hold, inventory }, present?.updatedAt ?? "");

@@ -47,8 +47,8 @@ export class SupportProbe {
   }
 
   /**
-   * Reads what this device supports. Never fails, and wakes no other thread. The call is cheap enough for every
-   * heartbeat, so a grant by root needs no restart.
+   * Reads which container features this device supports. It never throws, and wakes no other thread. It is cheap enough
+   * to call at every heartbeat, so the agent notices new permissions without a restart.
    */
   async read(): Promise<WorkloadSupport> {
     const support = { enabled: this.#engine !== null, schema: DESIRED_ENTRY_SCHEMA_NEWEST };
@@ -78,9 +78,11 @@ export class SupportProbe {
   }
 
   /**
-   * Finds the lowest port that the agent's user may use, by trying to listen: the agent's unit hides `/proc/sys`, and
-   * root may have set the limit by hand. It first tries the port just below the known limit. Unless the limit was
-   * lowered, the kernel refuses that and the search ends, so the agent never occupies a port that a container needs.
+   * Finds the lowest port on which the agent's user is allowed to listen. It probes by listening, because root can
+   * change the limit and the agent's sandbox hides the setting in `/proc/sys`.
+   *
+   * A probe could briefly occupy a port that a container needs. So the first probe is just below the last known limit,
+   * where the kernel normally refuses it and the search ends.
    */
   #findLowestPort(): number {
     if (this.#lowestPort === 1 || !this.#mayListen(this.#lowestPort - 1)) return this.#lowestPort;
@@ -111,9 +113,11 @@ export class SupportProbe {
   }
 
   /**
-   * Asks Podman for its version, and whether it lacks the memory controller. The answers last until the agent restarts,
-   * since a new kernel or system comes with a reboot. Never aborted: Podman would go on working, and a new request at
-   * every heartbeat would swamp a slow device.
+   * Asks Podman for its version, and whether the cgroup memory controller is missing. The answers are cached until the
+   * agent restarts, because a system upgrade comes with a reboot.
+   *
+   * A slow request is never cancelled. Podman would keep working on it, and repeated requests would swamp a slow
+   * device.
    */
   async #askPodman(): Promise<void> {
     this.#isAsking = true;

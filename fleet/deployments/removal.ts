@@ -1,12 +1,12 @@
 /**
- * Decides when an edit of a deployment's targets takes effect on the devices that it leaves out.
+ * Decides when to remove a deployment from devices that an edited spec no longer targets.
  *
- * One wrong letter in a group or label matches no device. So an edit that takes containers off devices and looks like
- * such a typo waits for an hour, unless somebody confirms it, and a spec that is not accepted never takes effect.
- * Meanwhile the devices of the earlier placement *retain* their containers. The status stores that placement and the
- * deadline, so that any operator can carry on.
+ * A typo in a group or label could remove the containers from every device. So if an edit looks like a typo, the
+ * removal waits for an hour, or until a user confirms it. The wait is limited because a spec must take effect without
+ * manual steps. A rejected spec never takes effect.
  *
- * The wait has an end, because a spec must come true without a person's help.
+ * The status stores the previous groups and selector (the *placement*) and the deadline, so that another operator
+ * process can take over.
  *
  * @module
  */
@@ -29,21 +29,22 @@ export interface RemovalVerdict {
   readonly placement: AppliedPlacement | undefined;
   readonly retained?: RetainedDevices | undefined;
   /**
-   * Why the spec's own placement is not in force. `undecided` means that some devices' groups are yet to be looked up.
+   * Why the spec's groups and selector have not taken effect. `undecided` means that the groups of some devices are not
+   * known yet.
    */
   readonly reason?: "notAccepted" | "unconfirmed" | "undecided";
 }
 
 export interface RemovalFacts {
-  /** The placement that was in force before. See {@link recordedPlacement}. */
+  /** The groups and selector that were last applied to the devices. See {@link recordedPlacement}. */
   readonly earlier: AppliedPlacement | undefined;
   /** The delayed removal that this operator has begun, if the status does not show it yet. */
   readonly unwritten?: RetainedDevices | undefined;
   readonly nowMs: number;
   readonly hasSeenAllDevices: boolean;
   /**
-   * Whether any device matches a rule. This and `countRunning` scan the fleet, and are called only while the spec
-   * differs from the earlier placement.
+   * Whether any device matches the given groups and selector. Like `countRunning`, this scans every device, so it is
+   * called only while an edit of the targets has not taken effect.
    */
   readonly hasTarget: (rule: PlacementRule) => boolean;
   readonly countRunning: (isCounted: (subject: PlacementSubject) => boolean) => number;
@@ -62,8 +63,8 @@ export function decideRemoval(deployment: FleetDeployment, facts: RemovalFacts):
   const inForce = { placement: placementOf(deployment) };
   if (placement !== undefined && isSamePlacement(ruleOf(placement), spec)) return inForce;
   if (isConfirmed(deployment, placement)) return inForce;
-  // Keep the removal time that the status already has. If the operator has refused the spec as unreadable since then,
-  // the delay starts over.
+  // If the status already schedules a removal, keep its time. The exception is a status that reports an unreadable
+  // spec: then the delay starts over.
   const waiting = status && !isRefusal(status) && status.retained?.removeAt ? status.retained : undefined;
   const removeAtMs = waiting?.removeAt ? Date.parse(waiting.removeAt) : nowMs + REMOVAL_DELAY_MS;
   // Once a removal has been delayed, it stays delayed while the spec's groups and selector are unchanged, even if the
@@ -81,21 +82,22 @@ export function decideRemoval(deployment: FleetDeployment, facts: RemovalFacts):
 }
 
 /**
- * Whether the spec has no targets, or adds a group without devices. A misspelled label leaves no target, because a
- * target needs every label. A misspelled group may leave some, because a target needs only one group.
+ * Whether the spec seems to contain a misspelled label or group. A misspelled label makes the spec match no device. A
+ * misspelled group can hide behind other groups that still match, so each new group is checked for devices separately.
  */
 function looksLikeTypo(spec: PlacementRule, { earlier, hasTarget }: RemovalFacts): boolean {
   if (!hasTarget(spec)) return true;
   return addedGroups(spec, earlier).some((group) => !hasTarget({ allowedGroups: [group], targetSelector: {} }));
 }
 
-/** The groups that the edits since the earlier placement have added. If that is unknown, any group may be new. */
+/** Returns the groups that are in the spec but not in `earlier`. Without `earlier`, all groups count as added. */
 export function addedGroups({ allowedGroups }: PlacementRule, earlier: AppliedPlacement | undefined): string[] {
   return allowedGroups.filter((group) => !earlier?.allowedGroups.includes(group));
 }
 
 /**
- * Whether a device that the spec does not target keeps the deployment, if it has it. A retired device has no groups.
+ * Whether a device keeps its containers for now, although the edited spec no longer targets it. A retired device never
+ * does, because it has no groups.
  */
 export function retains({ placement, reason }: RemovalVerdict, { groups, labels }: PlacementSubject): boolean {
   if (reason === undefined) return false;
@@ -104,7 +106,9 @@ export function retains({ placement, reason }: RemovalVerdict, { groups, labels 
   return reason === "notAccepted" || labelsMatch(placement, labels);
 }
 
-/** The placement that was last in force, as far as the resource tells. */
+/**
+ * Returns the groups and selector that were last applied to the devices. Undefined if the resource does not show them.
+ */
 export function recordedPlacement(deployment: FleetDeployment): AppliedPlacement | undefined {
   const { metadata: { generation }, spec, status } = deployment;
   if (status?.placement !== undefined) return status.placement;
@@ -114,7 +118,7 @@ export function recordedPlacement(deployment: FleetDeployment): AppliedPlacement
   return isAccepted(spec) && (generation === 1 || isInForce) ? placementOf(deployment) : undefined;
 }
 
-/** Whether the status says that this generation has been placed on its devices. */
+/** Whether the control plane has finished assigning the current spec to its target devices, according to the status. */
 export function wasPlaced({ metadata, status }: FleetDeployment): boolean {
   if (status?.observedGeneration !== metadata.generation || isRefusal(status)) return false;
   return conditionOf({ status }, "Ready")?.reason !== "Placing";
@@ -133,21 +137,25 @@ export function ruleOf({ allowedGroups, matchLabels }: AppliedPlacement) {
   return { allowedGroups, targetSelector: defined({ matchLabels }) };
 }
 
-/** The value of `spec.acknowledgedHold` that confirms the edit of a generation. */
+/**
+ * Returns the id with which a user confirms that an edit should remove containers from devices. The user puts it in
+ * `spec.acknowledgedHold`.
+ */
 export function removalId(generation: number): string {
   return `removal-${generation}`;
 }
 
 /**
- * Whether `spec.acknowledgedHold` confirms the removal. A confirmation stays in the spec, so it counts only if it names
- * an edit since the earlier placement. Otherwise it would confirm the next edit too.
+ * Whether the user has confirmed removing the deployment from the devices that it no longer targets. The user does so
+ * by setting `spec.acknowledgedHold` to `removal-GENERATION`. That value stays in the spec, so it is ignored once that
+ * generation has taken effect. Otherwise it would confirm future edits too.
  */
 export function isConfirmed({ metadata, spec }: FleetDeployment, earlier: AppliedPlacement | undefined): boolean {
   const confirmed = Number(/^removal-(\d+)$/.exec(spec.acknowledgedHold ?? "")?.[1]);
   return confirmed > (earlier?.generation ?? 0) && confirmed <= resourceIdentity(metadata).generation;
 }
 
-/** The removal that waits, according to the status. */
+/** Returns the scheduled removal of a deployment from devices that it no longer targets, if the status has one. */
 export function pendingRemoval(
   { status }: Pick<FleetDeployment, "status">,
 ): RetainedDevices & { readonly removeAt: string } | undefined {

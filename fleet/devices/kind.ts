@@ -115,8 +115,8 @@ function findingsCell(device: ResourceRow<Device>): Cell | undefined {
 }
 
 /**
- * The state of a retired or held device, without waiting for the operator. If a held device has a failure or a running
- * upgrade, that is its state, and the hold is shown as the reason.
+ * Returns the state to show for a device that is retired or on hold, even before its status reflects that. Returns
+ * undefined if a device on hold has failed or is upgrading, because that is more important to show.
  */
 function leftAloneState(device: Device, nowMs: number): Cell | undefined {
   const why = whyLeftAlone(device, nowMs);
@@ -155,7 +155,10 @@ function livenessCell(device: Device | undefined): Cell {
   return { text: liveness, tone: LIVENESS_TONES[liveness] };
 }
 
-/** Corrects a liveness that the operator should have updated by now. Otherwise returns the same object. */
+/**
+ * Corrects a device's online status from its last heartbeat, if the control plane is overdue in updating it. Otherwise
+ * returns the same object.
+ */
 function withCurrentLiveness(device: Device, heard: HeartbeatTime | undefined, nowMs: number): Device {
   if (device.status === undefined || heard === undefined) return device;
   const liveness = overdueLiveness(device.status, heard, nowMs);

@@ -21,14 +21,14 @@ export interface Beat {
 /** What is remembered of a device's heartbeats. */
 export interface BeatHistory {
   readonly last: Beat;
-  /** The interrupted sequence that is being watched. Null if `last` continues the heartbeat before it. */
+  /** A sequence of heartbeats that broke off and might resume. Null if the two newest heartbeats are consecutive. */
   readonly watch: InterruptedSequence | null;
 }
 
 /** Tracks an interrupted sequence of heartbeats, to see whether it resumes. */
 interface InterruptedSequence {
   readonly interrupted: Beat;
-  /** How many heartbeats have come since the interruption. */
+  /** How many heartbeats have arrived while waiting for the interrupted sequence to resume. */
   readonly waited: number;
   /**
    * The maximum number of heartbeats to wait for the interrupted sequence to resume. It doubles each time it is
@@ -73,7 +73,10 @@ export function isShared(history: BeatHistory | undefined): boolean {
   return (history?.watch?.alternations ?? 0) >= SHARED_ID_ALTERNATIONS;
 }
 
-/** When the id was first seen to be shared. It stays set until a person confirms the device (`confirmedAt`). */
+/**
+ * Returns the time when several machines were first seen using this device id. The time is kept even if the sharing
+ * stops, until a person clears it by confirming the device (`confirmedAt`).
+ */
 export function nextSharedIdSince(
   previous: string | undefined,
   confirmedAt: string | undefined,

@@ -52,12 +52,12 @@ export function shownColumns<Row>(columns: readonly Column<Row>[], rows: readonl
 
 export function inScreenOrder<Row>(columns: readonly Column<Row>[]): Column<Row>[] {
   const others = columns.filter(({ isAlias }) => !isAlias);
-  // `fleetctl watch` puts the time before the name.
+  // NAME is not always the first column: `fleetctl watch` starts each row with the time.
   const afterName = Math.max(0, others.findIndex(({ title }) => title === "NAME")) + 1;
   return others.toSpliced(afterName, 0, ...columns.filter(({ isAlias }) => isAlias));
 }
 
-/** Drops the sparse columns that no row fills, and moves the other sparse columns to the end. */
+/** Hides each `isSparse` column that is empty in every row. The remaining `isSparse` columns move to the end. */
 export function filledColumns<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): Column<Row>[] {
   const filled = columns.filter(({ cell, isSparse }) => isSparse && rows.some((row) => cell(row) !== undefined));
   return [...columns.filter(({ isSparse }) => !isSparse), ...filled];
@@ -65,7 +65,7 @@ export function filledColumns<Row>(columns: readonly Column<Row>[], rows: readon
 
 export type Field = readonly [name: string, value: CellValue];
 
-/** A number of devices, under the name that `--phase` takes. */
+/** How many devices are in one phase. The phase is spelled as for the `--phase` option. */
 export type Count = readonly [phase: string, count: number, tone?: Tone];
 
 /** One part of a description. An empty block is not shown, nor is a section that has only empty blocks. */
@@ -95,9 +95,9 @@ export function toned(text: string | undefined, tone: Tone | undefined): Cell | 
 }
 
 /**
- * Builds a cell that lists images, or undefined if there are none.
+ * Builds a table cell that lists container images. Returns undefined if there are none.
  *
- * @param text What the dashboard and a pipe show, if not the whole names
+ * @param text The cell's text in the dashboard and in piped output. Defaults to the full image names
  */
 export function imagesCell(names: readonly string[], separator: string, text = names.join(separator)): CellValue {
   return names.length === 0 ? undefined : { text, images: { names, separator } };
@@ -119,7 +119,7 @@ export function tableBlock<Row>(rows: readonly Row[], all: readonly Column<Row>[
   };
 }
 
-/** A column of numbers, in which everything but zero gets the tone. */
+/** Builds a right-aligned column of numbers. `tone` colours every number except zero. */
 export function numberColumn<Row>(title: string, value: (row: Row) => number | undefined, tone?: Tone): Column<Row> {
   return { title, align: "right", cell: (row) => toned(value(row)?.toString(), value(row) === 0 ? undefined : tone) };
 }

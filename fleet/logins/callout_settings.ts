@@ -1,5 +1,6 @@
 /**
- * What `fleetctl nats init` and the auth callout must agree on: which tokens admit a device, and to which account.
+ * Settings for the auth callout, the service that checks device logins for NATS. They say which tokens admit a device,
+ * and to which NATS account. `fleetctl nats init` must use the same definitions.
  *
  * @module
  */
@@ -10,20 +11,20 @@ import { natsSettings } from "../../lib/bus/nats_settings.ts";
 import { ZITADEL_DEVICE_ROLE, zitadelRolesClaim } from "../../lib/identity/identity_settings.ts";
 import { IDENTITY_TEXT_MAX_CHARS, identityWord, issuerUrl } from "../../lib/identity/issuer.ts";
 
-/** The NATS account to which the callout admits devices. */
+/** The NATS account that devices use once they have logged in. */
 export const DEVICES_ACCOUNT = "DEVICES";
-/** The empty account in which a device with a key learns its id, or why it is kept out. */
+/** A NATS account without any fleet data. A joining device connects to it to learn its id, or why it was refused. */
 export const JOINING_ACCOUNT = "JOINING";
 
 /**
- * The file of {@link registrySettings}. They are not part of `callout.json`, because the callout of an earlier release
- * refuses settings that it does not know.
+ * The name of the file that holds {@link registrySettings}. It is separate from `callout.json`, because older versions
+ * of the login service reject unknown settings in that file.
  */
 export const REGISTRY_SETTINGS_FILE = "joining.json";
 
 /**
- * The settings in `joining.json`, beside `callout.json`. They let the callout admit devices by their keys, and keep
- * revoked ones out.
+ * The format of `joining.json`. The service that checks device logins needs these settings to admit devices by their
+ * keys, and to refuse revoked devices.
  */
 export const registrySettings = object({
   nats: described("A login that may read and write the bucket device-logins.", natsSettings),

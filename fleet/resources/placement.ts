@@ -18,8 +18,8 @@ export function isAsRegistered({ metadata, spec }: Device): boolean {
 }
 
 /**
- * The groups and labels by which a device is targeted. A hold does not affect placement: the device stays a target, and
- * gets the change later.
+ * Returns the groups and labels that selectors are matched against. A device whose changes are on hold still matches,
+ * and gets the change later.
  */
 export function placementSubject(device: Device): PlacementSubject {
   return { groups: grantedGroups(device), labels: device.metadata.labels ?? {} };

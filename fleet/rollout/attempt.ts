@@ -8,14 +8,17 @@ import { defined } from "../../contracts/core/defined.ts";
 import type { Canary } from "../../contracts/rollouts/rollout_record.ts";
 import { hasFailedByChange, isOffAsUsual, type Process, type Target } from "./target.ts";
 
-/** Default length of the soak, in heartbeats. A single heartbeat could have been sent right after the change. */
+/**
+ * How many heartbeats a device's trial period lasts by default. One would be too few, because it could arrive right
+ * after the change.
+ */
 const SOAK_DEFAULT_HEARTBEATS = 2;
-/** How long an attempt may stand still before the rollout stops counting on it, in ms: longer than a slow download. */
+/** How long a device can go without progress before it counts as late, in ms. This allows for a slow download. */
 export const LATE_AFTER_MS = 3_600_000;
 
 /**
- * The default soak, in ms: two heartbeat intervals less half an interval, so that jitter does not add a heartbeat. A
- * heartbeat also counts as overdue after this time.
+ * Returns the default length of a device's trial period, in ms. It is 1.5 heartbeat intervals, so the second heartbeat
+ * ends the trial even if it arrives a little early. A heartbeat also counts as overdue after this time.
  */
 export function defaultSoakMs(heartbeatIntervalMs: number): number {
   return (SOAK_DEFAULT_HEARTBEATS - 0.5) * heartbeatIntervalMs;
@@ -24,13 +27,15 @@ export function defaultSoakMs(heartbeatIntervalMs: number): number {
 type Soak = NonNullable<Canary["soak"]>;
 
 /**
- * The result of an attempt so far.
+ * The result so far of one device's attempt to install a change and run it for a trial period.
  *
- * * `underWay`, `paused`: no result yet. An attempt is paused while its device is offline, or fails in an outage.
- * * `failed`, `restarted`: the attempt has failed. `restarted` means that the process restarted during the soak.
- * * `rebooted`: the device keeps rebooting. That counts as a failure until it has stayed up for a whole soak.
- * * `inconclusive`, `withdrawn`: the attempt says nothing about the change. A withdrawn device is on hold, or no longer
- *   a target.
+ * * `underWay`: there is no result yet.
+ * * `paused`: the device is offline, or is failing during a general outage.
+ * * `failed`: the change failed on the device.
+ * * `restarted`: the process restarted during the trial, which is a failure.
+ * * `rebooted`: the device keeps rebooting. This is a failure until it stays up for a whole trial.
+ * * `inconclusive`: the device failed, but that says nothing about the change.
+ * * `withdrawn`: the device was put on hold, or is no longer a target.
  */
 export type Result =
   | "underWay"
@@ -44,43 +49,46 @@ export type Result =
 
 export interface Attempt {
   readonly result: Result;
-  /** The state of the soak, which the rollout's record stores for the next step. */
+  /** The device's progress through its trial period. The rollout saves it for the next evaluation. */
   readonly soak?: Soak | undefined;
 }
 
 export interface SoakFacts {
   readonly nowMs: number;
   readonly soakMs: number;
-  /** Whether devices crash with and without the change alike. */
+  /** Whether there is a general outage: devices are crashing whether or not they have the change. */
   readonly isOutage: boolean;
 }
 
 /**
- * Works out the result of a device's attempt so far, and the new state of its soak.
+ * Judges a device's attempt to install a change, and updates its progress through the trial period that follows.
  *
- * @param stored The soak, if it has begun
+ * @param stored The saved progress. Undefined if the trial has not begun
  */
 export function judgeAttempt(target: Target | undefined, stored: Soak | undefined, facts: SoakFacts): Attempt {
-  // A device that is no target any more loses its containers, so its soak starts over if it becomes one again.
+  // A device loses its containers when it stops being a target. If it is targeted again, its trial period must start
+  // over.
   if (target === undefined) return { result: "withdrawn", soak: stored && { ...stored, order: "withdrawn" } };
   const { fault, heartbeatAtMs, prior, process, stage } = target;
   if (stage === "failed") {
     if (facts.isOutage && hasFailedByChange(target)) return { result: "paused" };
     return fault === "device" || prior === "failing" ? { result: "inconclusive" } : { result: "failed", soak: stored };
   }
-  // Whoever puts a device on hold may restart it or switch it off, so its soak starts over.
+  // A person who puts a device on hold might restart it or switch it off. So discard its progress in the trial period.
   if (target.isOnHold) return { result: "withdrawn" };
 
   const runs = stage === "done" && process !== undefined;
   let soak = runs ? continueSoak(stored, process, facts.nowMs) : undefined;
   if (runs && soak === undefined) {
-    // A restart remains the attempt's result, even if the device goes offline afterwards.
+    // The process has restarted. Report that before checking whether the device is offline, which would hide the
+    // failure.
     if (prior !== "failing") return { result: "restarted", soak: stored };
     soak = continueSoak(undefined, process, facts.nowMs);
   }
   if (!target.isOnline) return { result: "paused", soak: stored && pauseSoak(stored, heartbeatAtMs ?? facts.nowMs) };
   if (soak === undefined) return { result: "underWay", soak: stored };
-  // Time alone proves nothing: the process must have been heard from after the soak.
+  // To pass, the device must send a heartbeat after its trial period ends. Elapsed time alone does not show that it is
+  // still alive.
   const hasPassed = facts.soakMs === 0 || (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
   if (hasPassed) return { result: "passed", soak };
   // A power cut or a system upgrade may reboot any device, but a change that crashes the machine does so again.
@@ -88,13 +96,14 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
 }
 
 /**
- * Whether an attempt has made no progress for an hour. A device is not late while it soaks, however long the soak is,
- * or while it is switched off at its usual hours.
+ * Whether a device has made no progress with a change for an hour. Two cases never count as late: the device is online
+ * and already runs the change, or it is switched off at its usual hours.
  */
 export function isLate(target: Target, nowMs: number): boolean {
   const { isOnline, silentSinceMs, stage, toldAtMs } = target;
   if ((isOnline && stage === "done") || isOffAsUsual(target, nowMs)) return false;
-  // A device that installed the change before a retry was not sent it again, and so has no `toldAtMs`.
+  // `toldAtMs` is when the device was sent the change. It can be missing after a retry of the rollout, which skips
+  // devices that already have the change.
   return nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
 }
 
@@ -103,10 +112,11 @@ function pauseSoak(soak: Soak, atMs: number): Soak {
 }
 
 /**
- * Starts, continues or resumes the soak of a process. Returns undefined if the process has restarted, except after a
- * reboot: containers come back some time after a boot, so the soak only starts over.
+ * Updates a device's trial period (`soak`), during which the new process must run without restarting. Returns undefined
+ * if the process has restarted. After a reboot the trial starts over instead, because containers take a while to come
+ * back.
  *
- * A restart is missed if no operator saw the earlier process, but the new process must still last the whole soak.
+ * A restart goes unnoticed if the control plane never saw the first process. The second must still last a full trial.
  */
 function continueSoak(soak: Soak | undefined, process: Process, nowMs: number): Soak | undefined {
   const { boot, id, order, sinceMs } = process;

@@ -1,5 +1,6 @@
 /**
- * What each reason for a hold stops, and when it ends. No other code tells the reasons apart.
+ * A hold is an automatic stop of a rollout, for example after a canary fails. This module is the one place that
+ * defines, for each kind of hold, which devices must wait and how the hold ends.
  *
  * @module
  */
@@ -10,27 +11,33 @@ import { isIntermittent } from "../liveness/intermittent.ts";
 import { isOffAsUsual, isTrying, type Target, type Targets } from "./target.ts";
 
 /**
- * How long a stopped rollout stays urgent after its devices have recovered, in ms. An agent keeps reporting a crash for
- * three minutes, so 27 more minutes add up to half an hour since the last crash.
+ * How long the alert for a stopped rollout stays urgent after its devices report healthy again, in ms. The aim is 30
+ * minutes after the last crash, and agents keep reporting a crash for the first 3 of those.
  */
 const URGENT_AFTER_RECOVERY_MS = 27 * 60_000;
 
 export interface HoldRule {
   readonly source: "canaries" | "waves" | "analysis";
   /**
-   * Which devices the hold keeps from starting. `waves` exempts devices that return to a version that they have run
-   * successfully. `next` also exempts devices that have already been sent the change. It is for holds caused by slow
-   * devices: withdrawing the change from those would end the hold, which would return once the change was sent again.
+   * Which devices must not start the change while the rollout is stopped:
+   * * `all`: every device.
+   * * `waves`: every device, except those returning to a version that worked for them.
+   * * `next`: like `waves`, but devices that were already sent the change can also continue.
+   *
+   * `next` is for stops caused by slow devices. Taking the change back from them would clear the stop, so the rollout
+   * would resend the change and stop again.
    */
   readonly stops: "all" | "waves" | "next";
   /**
-   * What is likely to end the hold. Every hold ends when its devices recover. `action` means that they will hardly
-   * recover unless somebody acts, and `results` that only the attempts under way can still end the hold.
+   * What is most likely to let the stopped rollout continue:
+   * * `recovery`: the affected devices recover. This works for every kind of stop.
+   * * `results`: the devices that are still installing the change succeed.
+   * * `action`: a person steps in, because the devices are unlikely to recover by themselves.
    */
   readonly ends: "recovery" | "results" | "action";
-  /** Whether the hold is about devices that have the change, and so matters even if every target has the change. */
+  /** Whether the problem still matters once every target has the change. That is true of crashes, for example. */
   readonly outlastsTargets: boolean;
-  /** Whether devices are down. Other holds have protected the fleet, and can wait until the morning. */
+  /** Whether a person must respond at once, because devices are down. Other stopped rollouts can wait until morning. */
   readonly isUrgent: boolean;
 }
 
@@ -40,7 +47,7 @@ export const HOLD_RULES: Readonly<Record<HoldReason, HoldRule>> = {
   CanaryIncapable: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: false, isUrgent: false },
   CanaryWithdrawn: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: false, isUrgent: false },
   CanarySilent: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: true, isUrgent: false },
-  // Only earlier versions of the operator raise this hold.
+  // Only older versions of the control plane stop a rollout for this reason.
   CanaryDeferred: { source: "canaries", stops: "next", ends: "recovery", outlastsTargets: false, isUrgent: false },
   NoCanaryOnline: { source: "canaries", stops: "waves", ends: "recovery", outlastsTargets: false, isUrgent: false },
   DevicesSilent: { source: "analysis", stops: "all", ends: "recovery", outlastsTargets: true, isUrgent: true },
@@ -50,16 +57,19 @@ export const HOLD_RULES: Readonly<Record<HoldReason, HoldRule>> = {
   WaveStuck: { source: "waves", stops: "next", ends: "recovery", outlastsTargets: false, isUrgent: false },
 };
 
-/** The rule for an unknown reason, which a newer operator has written. It stops every device. */
+/**
+ * The fallback rule, for when a newer control plane has stopped a rollout for a reason that this version does not know.
+ * It lets no device start the change.
+ */
 const UNKNOWN_RULE: HoldRule = { ...HOLD_RULES.BrakeApplied, ends: "recovery" };
 
-/** The rule for a hold's reason. Undefined if there is no hold. */
+/** Returns the rule that applies to a stopped rollout, based on why it stopped. Undefined if it has not stopped. */
 export function holdRule(hold: Pick<RolloutHold, "reason"> | undefined): HoldRule | undefined {
   if (hold === undefined) return undefined;
   return Object.hasOwn(HOLD_RULES, hold.reason) ? HOLD_RULES[hold.reason as HoldReason] : UNKNOWN_RULE;
 }
 
-/** A reason to hold the rollout, as found by one step. */
+/** A problem that should stop the rollout. */
 export interface Problem {
   readonly reason: HoldReason;
   readonly message: string;
@@ -68,8 +78,8 @@ export interface Problem {
 }
 
 /**
- * The hold that results from a problem. A hold keeps its id, and the device that it names, while the problem lasts. A
- * later hold gets another id, so an acknowledgement that stays in a manifest does not approve it.
+ * Creates or updates the record of why a rollout has stopped (its hold). The hold's id and example device stay the same
+ * while the problem lasts. Each new hold gets a new id, so an old `acknowledgedHold` in a manifest cannot dismiss it.
  */
 export function nextHold(
   hold: RolloutHold | undefined,
@@ -85,7 +95,10 @@ export function nextHold(
   return defined({ id, reason, device, message: bounded(message), urgentUntil });
 }
 
-/** When a hold for crashes or silence stops being urgent. Undefined while any of its devices is still harmed. */
+/**
+ * Returns the time when the alert for a stopped rollout ceases to be urgent. Undefined while devices are still crashing
+ * or unexpectedly offline, and for alerts that are never urgent.
+ */
 function nextUrgentUntil(
   hold: RolloutHold | undefined,
   problem: Problem,
@@ -101,8 +114,8 @@ function nextUrgentUntil(
 }
 
 /**
- * Whether the failed device that a hold names is trying again, by itself or with a corrected secret. Such a device has
- * not recovered yet, so the hold stays.
+ * Whether the device whose failure stopped the rollout is trying the change again, for example with a corrected secret.
+ * It has not recovered yet, so the rollout must stay stopped.
  */
 function isBeingRetried(hold: RolloutHold | undefined, targets: Targets): boolean {
   const target = targets.get(hold?.device ?? "");

@@ -1,5 +1,5 @@
 /**
- * The phases of a rollout, and what leads from one to the next. A hold is no phase: it stops the rollout where it is.
+ * The phases of a rollout, and the table of transitions between them. A stopped rollout stays in its current phase.
  *
  * The table is rendered to `tests/golden/rollout_transitions.txt`, so that a change of behaviour shows in review.
  *
@@ -19,11 +19,14 @@ import { fellSilent, hasFailedByChange, isImpaired, isOffAsUsual, isPresent, SOO
 export type Phase = NonNullable<RolloutRecord["phase"]>;
 
 /**
- * How long a newly stable version can still lose that status, in ms: for as long as silence is blamed on it. If no
- * operator runs for all that time, the version stays stable, whatever has happened to its devices.
+ * How long a rollout keeps watching a version after declaring it stable, in ms. If devices go offline in this period,
+ * the version can lose its stable status. If the operator process is down for the whole period, the version stays
+ * stable.
  */
 export const OBSERVATION_MS = SOON_AFTER_MS;
-/** A version can become stable with one unfinished device per this many that have passed: a few are always slow. */
+/**
+ * A few devices are always slow. So a version can become stable with one unfinished device for every ten that passed.
+ */
 const STRAGGLERS_ONE_IN = 10;
 
 export interface Transition {
@@ -98,7 +101,7 @@ export function nextPhase(record: RolloutRecord, facts: RolloutFacts): RolloutRe
   return defined({ ...record, ...row.enter(record, facts), phase: row.to }) as RolloutRecord;
 }
 
-/** Whether the evidence speaks against the version. */
+/** Whether the rollout blames the new version for devices that have failed, crashed or gone offline. */
 export function isBlamed({ doubtedAt, dying, hold }: RolloutRecord): boolean {
   return holdRule(hold)?.source === "analysis" || (dying !== undefined && doubtedAt === undefined);
 }
@@ -118,8 +121,9 @@ function withCanaries(_: RolloutRecord, { targets }: RolloutFacts) {
 }
 
 /**
- * Opens the rollout to the other devices once the canaries have passed. With more than ten canaries, the rollout may
- * already be past its first wave. It then restarts at wave 1, because the other devices may differ from the canaries.
+ * Opens the rollout to all other devices once the canaries have passed. The waves start again at wave 1, even if a
+ * large set of canaries has already taken several waves. The other devices could differ from the canaries, and still
+ * fail.
  */
 function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, targets }: RolloutFacts) {
   const soaked = new Set(members.map(({ id }) => targets.get(id)?.cohort));
@@ -131,8 +135,8 @@ function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, target
 }
 
 /**
- * Whether many devices have not yet been online for an hour with the change, because they are switched off at their
- * usual hours or have only recently come back.
+ * Whether the rollout must wait because many devices have not yet run the change for an hour while online. An example
+ * is shop devices that were switched off for the night soon after they got the change.
  */
 function awaitsTimeOnline({ nowMs, targets }: RolloutFacts): boolean {
   const awaited = targets.values().filter((target) => {
@@ -156,7 +160,7 @@ function isProven({ cohorts = [] }: RolloutRecord, facts: RolloutFacts): boolean
     else if (stage !== "failed" && !isAway(target, facts)) count.due++;
   }
   const { due, failed, fleet, passed } = count;
-  // A person may have ended a `BrakeApplied` hold. That lets the change go on, but does not make it stable.
+  // A version with many failures never becomes stable, even if a user has told the rollout to proceed despite them.
   if (areMany({ hit: failed, size: passed + failed })) return false;
   return 2 * passed > Math.min(fleet, FIRST_WAVE_SIZE) && due * STRAGGLERS_ONE_IN <= passed;
 }

@@ -1,6 +1,6 @@
 /**
- * Findings about the logins of devices: a callout that is down, devices that are refused or wait for approval, revoked
- * devices that may still be connected, and join tokens that wait for confirmation.
+ * Reports problems with device logins: the login service is down, devices are refused or await approval, revoked
+ * devices might still be connected, or join tokens await confirmation.
  *
  * @module
  */

@@ -31,9 +31,9 @@ import { changeTitle, remedyHint, rolloutHoldFinding, rolloutHoldOf } from "./ro
 import { deploymentObstacles, releaseObstacles } from "./obstacle_findings.ts";
 import { DOWN_URGENT_AFTER_MS, isDeploymentOut } from "./outages.ts";
 
-/** How far back a release's failures count as happening now, in ms. */
+/** The period over which a release's recent failure rate is measured, in ms. */
 export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
-/** Failures are more than bad luck above this percentage of the attempts in {@link RELEASE_FAILING_WINDOW_MS}. */
+/** A failing release raises an urgent alert only if more than this percentage of recent upgrade attempts failed. */
 export const RELEASE_FAILING_PERCENT = 2;
 
 /**
@@ -55,10 +55,13 @@ export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
   ];
 }
 
-/** The findings that name the change in their `what`, as long as its rollout has not succeeded. */
+/** The findings whose headline already names the change that is being rolled out. */
 const TITLED_BY_CHANGE: readonly FindingCode[] = ["DeploymentDying", "DeploymentHeld", "DeploymentRolledBack"];
 
-/** Names the secret or label that is being rolled out. Otherwise a reader would look for the cause in the workload. */
+/**
+ * If the rollout is of a changed secret or label, adds a line to the finding that says so. Otherwise the user would
+ * look for the fault in the container spec.
+ */
 function withValueChange(finding: Finding, { status }: FleetDeployment): Finding {
   if (status?.valueChange === undefined || hasSucceeded(status.rollout)) return finding;
   if (TITLED_BY_CHANGE.includes(finding.code)) return finding;
@@ -174,13 +177,13 @@ function unhealthyFinding(
   const unhealthy = status?.unhealthy ?? (tally?.unhealthy.size ?? 0) + unread;
   if (status === undefined || unhealthy === 0) return undefined;
   const since = status.outageSince ?? (status.failed > 0 ? failingSince : instantOf(tally?.unhealthy.failed.firstMs));
-  // If the unhealthy devices seem to be the ones on which the change failed, take the causes from the main tally, which
-  // also knows what they have in common. Otherwise use the separate tally of unhealthy devices.
+  // Choose where to take the causes from. `tally` covers the devices on which the change failed, and also knows their
+  // common traits. Prefer it, unless the counts show that the unhealthy devices are a different set.
   const causes = unhealthy > status.failed || unhealthy < (tally?.failed.size ?? 0) ? tally?.unhealthy : tally;
   const isOlderThanChange = Date.parse(status.outageSince ?? "") < Date.parse(status.rollout?.startedAt ?? "");
   const isOut = status.outageSince !== undefined || isDeploymentOut({ down: unhealthy, targets: status.targets });
-  // The change is never named as the certain cause, because `unhealthy` includes devices that were failing before the
-  // change, and devices that have not received it.
+  // The hint never says that the latest change is certainly at fault. Some unhealthy devices may have been failing
+  // before the change, and others may not have received it.
   const remedy = remedyHint(deployment, view, isOlderThanChange ? "earlier" : "unknown");
   return withLogs({
     code: "DeploymentFailing",

@@ -66,7 +66,7 @@ export function rolloutHoldOf(resource: StagedResource): RolloutHold | undefined
   return holdInForce(resource.status?.rollout, succeededOn(resource), resource.status?.targets ?? 0);
 }
 
-/** Whether a rollout is held for harm that goes on, or that has only just ended. */
+/** Whether a stopped rollout needs attention now, because its devices are down or have only just recovered. */
 export function isRolloutHoldUrgent(resource: StagedResource, nowMs: number): boolean {
   const hold = rolloutHoldOf(resource);
   if (!holdRule(hold)?.isUrgent || hasSucceeded(resource.status?.rollout)) return false;
@@ -78,7 +78,7 @@ function causeHint(resource: StagedResource, view: FleetView): Hint | undefined 
   const { metadata, metadata: { name } } = resource;
   if (resource.kind === "AgentRelease") {
     if (!areDownloadsFailing(view.releaseCounts.of(name))) return undefined;
-    // An agent tries a failed upgrade only once, but keeps trying to pull an image.
+    // The user must ask for a retry. Agents retry image pulls by themselves, but not their own failed upgrades.
     return hint`once the artifact host is back, ${rolloutAction("release", "retry", name)} tries again`;
   }
   const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid);
@@ -90,10 +90,10 @@ function causeHint(resource: StagedResource, view: FleetView): Hint | undefined 
 }
 
 /**
- * The end of a finding's `next`: what helps, if anything is known to.
+ * Suggests a remedy for a failing rollout, such as undoing the change. The text is appended to other advice, and is
+ * empty if no remedy is known.
  *
- * @param cause `unknown` if the finding counts failures that may have nothing to do with the change, and `earlier` if
- * they began before it
+ * @param cause What caused the failures: the `change`, something `earlier`, or `unknown`
  */
 export function remedyHint(
   resource: StagedResource,
@@ -112,7 +112,7 @@ export function remedyHint(
   return hint`${start}${undoHint(resource, view, isInDoubt ? "if the change is at fault, " : "")}`;
 }
 
-/** Whether there is a rollback target, and the change may be to blame. */
+/** Whether to suggest undoing the change. That requires an unfinished rollout, and an earlier version to return to. */
 function isUndoOffered({ metadata, status }: StagedResource, { undoable }: FleetView): boolean {
   return !hasSucceeded(status?.rollout) && undoable.has(metadata.uid);
 }
@@ -132,8 +132,8 @@ export function isTarget(resource: StagedResource, device: Device): boolean {
 }
 
 /**
- * What the targets that fell silent during the rollout have in common. It walks the fleet, but only while such a
- * finding exists.
+ * Describes the traits shared by the target devices that went offline during the rollout. This scans every device, so
+ * it is called only when there is a problem to report.
  */
 function silentTargetLines(resource: StagedResource, { devices }: FleetView): string[] {
   const startedMs = Date.parse(resource.status?.rollout?.startedAt ?? "");
@@ -147,9 +147,10 @@ function silentTargetLines(resource: StagedResource, { devices }: FleetView): st
 }
 
 /**
- * The finding for a rollout that is held, or whose devices fall silent or crash. Undefined for any other rollout.
+ * Reports a rollout that has stopped by itself, or whose devices are going offline or crashing. Returns undefined
+ * otherwise.
  *
- * @param failures What is known about the devices on which the change has failed
+ * @param failures Lines that describe the devices on which the change has failed
  */
 export function rolloutHoldFinding(
   resource: StagedResource,
@@ -254,16 +255,18 @@ export function rolloutHoldFinding(
   };
 }
 
-/** A line such as `ContainerFailed on till-1: CAUSE`, without a cause that the hold's message has just given. */
+/**
+ * Shortens `ContainerFailed on till-1: CAUSE` to the part before the colon, if `message` already ends with that cause.
+ */
 function withoutCause(line: string, { message }: RolloutHold): string {
   const [, start = line, cause] = /^(.*?): (.*)$/s.exec(line) ?? [];
   return cause !== undefined && message.endsWith(cause) ? start : line;
 }
 
 /**
- * Devices that went offline or kept crashing after a change that has since been undone, retried, replaced or deleted.
- * Each of these ends the hold, but the devices stay down. After {@link SILENCE_URGENT_FOR_MS}, only the findings about
- * devices report them.
+ * Reports devices that a past change has left offline or crashing. Undoing, retrying, replacing or deleting the change
+ * clears the rollout's own warning, but does not bring those devices back. After {@link SILENCE_URGENT_FOR_MS}, they
+ * are reported only as ordinary device problems.
  *
  * @param others Every other finding, so that no device is reported twice
  */
@@ -303,8 +306,8 @@ function isUnrecovered(device: Device | undefined, version: string, diedByMs: nu
   if (device?.status === undefined || device.spec.retired !== undefined || hasDeviceHoldCondition(device)) return false;
   const { status, status: { agentVersion, livenessSince, restartingSince, upgrade } } = device;
   if (agentVersion === version && restartingSince !== undefined) return true;
-  // If the device went silent during an upgrade, use the time of its last upgrade report. `livenessSince` would be too
-  // late, because it is reset when the device is later marked `Lost`.
+  // Find when the device went offline. If that was during an upgrade, use its last upgrade report. `livenessSince`
+  // would be too late, because it is reset when the device is later marked `Lost`.
   const since = upgrade === undefined || isTerminalPhase(upgrade.phase) ? livenessSince : upgrade.updatedAt;
   return isSilent(status) && Date.parse(since) <= diedByMs;
 }

@@ -21,14 +21,17 @@ export type MissReason = "offline" | "revoked" | "unanswered" | "unfinished";
 
 export class RunTally extends Tally {
   /**
-   * Devices that matched but are not targets, by reason. Held, retired and deleted devices need no attention and are
-   * omitted. Undefined if the list cannot be read.
+   * The devices that matched the task's selector but were left out of the run, grouped by reason. The list omits
+   * devices that are on hold, retired or deleted, because those need no attention. Undefined if it cannot be read.
    */
   readonly leftOut: ReadonlyMap<string, readonly LeftOutDevice[]> | undefined;
   readonly #runId: string;
   readonly #workload: TaskWorkload;
   readonly #lateFromMs: number;
-  /** The targets without a result, each with the resource as it was counted, so that the count can be reversed. */
+  /**
+   * The devices that have no result yet, by id. Each value is the Device as it was when it was added to the totals, so
+   * that it can be subtracted again.
+   */
   readonly #unfinished = new Map<string, Device | undefined>();
   readonly #openCanaries: Set<string>;
   readonly #rebootingSinceMs = new Map<string, number>();
@@ -109,7 +112,8 @@ export class RunTally extends Tally {
       if (this.#accepted.has(id)) return "unfinished";
       const { status } = this.#unfinished.get(id) ?? {};
       const isOnline = status?.liveness === "Online";
-      // If the device's liveness changed after the deadline, it had the opposite liveness at the deadline.
+      // Work out whether the device was online at the deadline. If it came online afterwards, it was offline then, and
+      // vice versa.
       const changedAtMs = Date.parse(status?.livenessSince ?? "") - (isOnline ? 0 : extraSilenceMs(status));
       const hasChanged = changedAtMs > this.#lateFromMs;
       return isOnline === hasChanged ? "offline" : "unanswered";

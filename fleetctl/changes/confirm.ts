@@ -41,7 +41,7 @@ interface ReviewOptions extends ChangeOptions {
   readonly neverRemoves?: true;
   /** What the command does to the resources themselves. Completes "This would …". */
   readonly directEffect?: string | undefined;
-  /** Whether the change is worth a question even if no device would change anything. */
+  /** Whether to ask for confirmation even if no device is affected. */
   readonly alwaysAsks?: boolean;
 }
 
@@ -87,9 +87,8 @@ function hasEffect({ newAttempts, workloadsChanged }: FleetImpact): boolean {
 }
 
 /**
- * Returns the prediction to show for each rollout. If the change affects no agent or container, the device counts
- * `returning` and `offline` are set to 0: a retry is also sent to devices that already run the containers, but starts
- * nothing there.
+ * Returns the predicted start of each rollout, for display. If no agent or container would change, the `returning` and
+ * `offline` device counts are shown as 0. For example, a retry is sent to healthy devices too, but does nothing there.
  */
 export function effectiveStarts(impact: FleetImpact): readonly RolloutStart[] {
   return hasEffect(impact) ? impact.rollouts : impact.rollouts.map((start) => ({ ...start, returning: 0, offline: 0 }));
@@ -160,8 +159,8 @@ export async function confirmTasks(
   const viable = tasks.filter((task) => earlyFailure(task) === undefined);
   const devices = new Set(viable.flatMap((task) => task.devices)).size;
   if (yes || (devices <= 1 && viable.length === tasks.length)) return;
-  // The user may start a task even if it is predicted to fail. The prediction takes groups from the Device resources,
-  // so it can be wrong if the operator reads them from elsewhere.
+  // Let the user start a task that is predicted to fail, because the prediction can be wrong. It reads each device's
+  // groups from its Device resource, but the control plane can be configured to use another source.
   const failure = tasks.every((task) => earlyFailure(task) === "NoTargets") ? "NoTargets" : "CanaryIncapable";
   const action = viable.every(({ reboot }) => reboot) ? "Reboot" : "Upgrade and reboot";
   const question = devices === 0

@@ -1,6 +1,6 @@
 /**
- * Puts the layers of a project in Compose's order. Each document is completed on its own, first with what it includes
- * and then with what its services extend. Only then does it override the documents before it.
+ * Merges several Compose files in the same order as Compose does. For each file, `include` is resolved first and
+ * `extends` second. The result then overrides the earlier files.
  *
  * @module
  */
@@ -18,11 +18,13 @@ const EXTENDS_MAX = 16;
 const EXTENDS_KEY: Resets = new Map([["extends", "all"]]);
 const REMOTE_REGEXP = /^(?:[a-z]+:\/\/|git@)/;
 
-/** The layers of a project. In each list, later layers override earlier ones. */
+/**
+ * The parts of a Compose project before merging. A layer is what one file defines. Later layers override earlier ones.
+ */
 export interface ProjectLayers {
-  /** One layer for each whole document. */
+  /** The content of each Compose document. */
   readonly layers: readonly Layer[];
-  /** Each service has layers of its own, since it may inherit from others. */
+  /** The definitions of each service, by name. They are listed separately, because `extends` adds inherited ones. */
   readonly services: ReadonlyMap<string, readonly Layer[]>;
 }
 
@@ -122,7 +124,10 @@ class Inheritance {
 
   constructor(readonly findings: Finding[]) {}
 
-  /** A service's own layers, on top of those that it inherits. None of them has `extends` any more. */
+  /**
+   * Resolves a service's `extends`. Returns the inherited definitions followed by its own, with the `extends` key
+   * removed.
+   */
   async layersOf(name: string, source: Source, depth = 0): Promise<Layer[]> {
     const own = source.services.get(name) ?? [];
     const link = new Field(["services", name], own, this.findings).get("extends");

@@ -28,15 +28,16 @@ interface KeyFile {
 /** The content of the control plane's folder. */
 export interface Keys {
   readonly path: string;
-  /** Where NATS stores its data, according to the folder's plan. */
+  /** The NATS server's data directory, as configured in the control plane's folder. */
   readonly dataDir: string;
   readonly files: readonly KeyFile[];
 }
 
 /**
- * Reads the named folder, or else the folder that has the administrator's login, or else the installer's folder.
+ * Reads the folder that holds the control plane's keys. If `named` gives no path, it tries the folder that contains the
+ * administrator's password, and then the installer's default folder.
  *
- * @returns undefined if no folder is named, and this user can read none that belongs to these servers
+ * @returns undefined if that search finds no readable folder for these servers
  */
 export async function readKeys(
   named: string | undefined,
@@ -89,7 +90,10 @@ export function savedAuthorityKey(backup: Folder): string | null {
   return backup.read(join(KEYS_FOLDER, AUTHORITY.key));
 }
 
-/** Writes the files with their modification times, by which `nats init` later tells how old the restored logins are. */
+/**
+ * Copies the key files into the backup. It preserves their modification times, because after a restore `nats init` uses
+ * those to tell how old the logins are.
+ */
 export async function saveKeys({ files }: Keys, backup: Folder): Promise<void> {
   for (const { bytes, modifiedAt, name } of files) {
     const path = join(backup.path, KEYS_FOLDER, name);

@@ -14,7 +14,7 @@ const QUOTED = String.raw`"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'`;
 const LITERAL = new RegExp(`^(?:${QUOTED})$`);
 /** Plain text, or an expression in braces. */
 const PIECE = new RegExp(String.raw`([^{]+)|\{((?:${QUOTED}|[^{}"'])*)\}`, "gy");
-/** The first dot of `..`, a field, a filter, a subscript, or a dot that only separates. */
+/** Matches one step of a path: the first dot of `..`, `.field`, `[?(filter)]`, `[0]`, or a bare dot as in `.[0]`. */
 const STEP = new RegExp(
   String.raw`(\.(?=\.[^.]))|\.((?:[\w/-]|\\\.)+|\*)|\[\?\(((?:${QUOTED}|[^()"'])+)\)\]|\[([^\]]+)\]|\.(?=\[|$)`,
   "gy",

@@ -7,7 +7,10 @@
 import type { Column } from "../../fleet/display/blocks.ts";
 
 export const GAP = "  ";
-/** Text is hard to read in a column that is narrower than this, or that gives it more than about two lines. */
+/**
+ * Limits that keep wrapped text readable: a column should be at least 24 characters wide, and its text should fit in
+ * about two lines.
+ */
 const WRAPPED_MIN_CHARS = 24;
 const WRAPPED_LINES = 2;
 

@@ -1,6 +1,6 @@
 /**
- * Decides on logins by key with the tables of `key_login_rules.ts`, and lets new keys join
- * (docs/design/security.md#join-tokens).
+ * Checks the logins of devices that authenticate with their own key, and registers the keys of new devices. The rules
+ * are in `key_login_rules.ts`. See also docs/design/security.md#join-tokens.
  *
  * @module
  */
@@ -77,7 +77,7 @@ export class KeyLogins {
     this.#log = log;
   }
 
-  /** Whether the caches are enough for {@link decide}. */
+  /** Whether {@link decide} can answer this login from memory, without reading from NATS. */
   isCached({ key, token }: KeyRequest): boolean {
     const record = this.#registry.cachedKey(key);
     return record !== undefined && !needsApproval(record) && parseCredential(token)?.purpose === "device";
@@ -127,7 +127,9 @@ export class KeyLogins {
     return { purpose, token, receipt, known, isSigned, isRevoked: (deviceId) => this.#registry.isRevoked(deviceId) };
   }
 
-  /** The key's record once the step is done, or a refusal that the client is told about. */
+  /**
+   * Carries out the action chosen for a login. Returns the record of the device's key, or the reason for refusing it.
+   */
   async #applyStep(
     action: Exclude<LoginStep["action"], "refuse">,
     request: KeyRequest,
@@ -154,7 +156,8 @@ export class KeyLogins {
         return { state: "waiting", deviceId };
       case "Renamed":
       case "Admitted": {
-        // A new receipt must name the fleet id that the device signs with.
+        // The device gets a receipt, which it can later show as proof that it was admitted. The receipt must contain
+        // the same fleet id that the device uses to sign its logins.
         const fleetId = fleetIdOf(evidence) ?? record.fleetId;
         return { state: "admitted", deviceId, receipt: this.#receipts.issue(key, { ...record, fleetId }) };
       }
@@ -196,8 +199,8 @@ export class KeyLogins {
   }
 
   /**
-   * Makes a device whose admission the registry has lost wait for approval again. It is not admitted at once, because
-   * the registry may also have lost a revocation of the device.
+   * Puts a device back on the list for approval, when it proves that it was once admitted but the server has lost that
+   * record. A person must approve it again, because the server could also have lost a later revocation.
    */
   async #relistForgottenDevice({ client, key }: KeyRequest, receipt: Membership): Promise<KeyRecord> {
     const { bucket } = this.#registry;
@@ -222,17 +225,20 @@ export class KeyLogins {
   }
 
   /**
-   * Joins a key with a token. First records in the token that the key has spent a use, and then writes the key's
-   * record. A callout that spends the token's next use first makes sure that this record exists. So a key spends
-   * exactly one use, even if a callout stops between the two writes or the device asks several callouts.
+   * Registers a new device's key, and spends one use of its join token.
+   *
+   * This takes two writes: first the token notes the key, and then the key's record is created. If the process dies in
+   * between, the next join with that token creates the missing record. So each key costs exactly one use, even after a
+   * crash or if the device asks several instances of this service.
    */
   async #join({ client, key }: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
     const { bucket } = this.#registry;
     while (true) {
       const stored = await TOKENS.get(bucket, tokenId);
-      // Both reads must follow the read of the token. If another callout has just let this key join, either the token's
-      // or the key's record then shows it. And if the token came from a restore that has not yet marked it as
-      // unconfirmed, `isRestoring` keeps it from being used.
+      // These two reads must come after the token is read, to avoid two races:
+      // - Another instance of this service has just admitted the key. The token's record or the key's then shows that.
+      // - A running restore has brought back the token, but has not yet marked it as needing an administrator's
+      //   confirmation. `isRestoring` then blocks the join.
       const [known, isRestoring] = await Promise.all([KEYS.get(bucket, key), this.#registry.isRestoring()]);
       if (isRestoring) throw new FleetError("a restore has not finished", { code: "E_STATE", retry: "transient" });
       if (known !== null && !mayStartOver(known.record, tokenId, this.#registry.isRevoked(known.record.deviceId))) {
@@ -258,8 +264,9 @@ export class KeyLogins {
   }
 
   /**
-   * Writes and returns the record of a key that joins. Returns undefined if the key already has a record, other than
-   * the one at `replacedRevision`.
+   * Stores and returns the record for a joining device's key. Returns undefined after a write conflict.
+   *
+   * @param replacedRevision The revision of an existing record to overwrite
    */
   async #register(
     key: string,
@@ -295,7 +302,8 @@ function addressOf({ address, isWebSocket }: KeyRequest["client"]): string | und
 }
 
 /**
- * The log fields for a key. The token's id is called `joinedWith`, because the log redacts fields named after tokens.
+ * Returns the fields to log about a device's key. The join token's id is logged as `joinedWith`, because the logger
+ * would redact a field with "token" in its name.
  */
 function logFields(key: string, { address, deviceId, tokenId }: KeyRecord) {
   return { deviceId, key, joinedWith: tokenId, address };

@@ -1,5 +1,5 @@
 /**
- * Stores the workloads that the operator's records refer to.
+ * Stores each version of a deployment's container spec (its workload), so that other records can refer to it by digest.
  *
  * @module
  */
@@ -9,7 +9,10 @@ import { readWorkloads, storeWorkload } from "../../fleet/history/workloads.ts";
 import { trimHistory } from "../cleanup/trim_history.ts";
 import type { OperatorContext } from "../controller/context.ts";
 
-/** Writes a workload in the background. Without `workload`, it writes the stored one again, which renews its age. */
+/**
+ * Saves a container spec to the history in the background. If `workload` is undefined, it rewrites the stored copy so
+ * that the copy counts as recent again.
+ */
 export type WorkloadWriter = (digest: string, workload: PodmanV0 | undefined) => void;
 
 /** The queue key that asks for a trim of the history. All other keys are digests of workloads. */
@@ -36,7 +39,7 @@ export function createWorkloadWriter(context: OperatorContext, what: string): Wo
   return (digest, workload) => {
     if (workload !== undefined) unwritten.set(digest, workload);
     queue.add(digest);
-    // One apply of many large workloads could fill the history before the sweeper's next check.
+    // Trim the history now. Applying many large deployments at once could fill it before the next periodic cleanup.
     queue.add(TRIM);
   };
 }

@@ -15,7 +15,9 @@ export interface ReleaseStatusFacts {
   readonly generation: number;
   readonly spec: AgentReleaseSpec;
   readonly counts: TargetCounts;
-  /** Pending targets that are online and not on hold. Default all that are pending. */
+  /**
+   * How many waiting devices could upgrade now, because they are online and not on hold. Defaults to `counts.pending`.
+   */
   readonly due?: number;
   /** Ineligible targets whose updater has not answered yet. */
   readonly awaitingUpdater?: number;
@@ -63,8 +65,8 @@ function releaseConditions(facts: ReleaseStatusFacts): ConditionInput[] {
     isPlacing,
     counts: { targets, succeeded: current, failed: countFailed(counts), changing: upgrading, waiting: pending },
     isUnderWay: upgrading > 0,
-    // Lost devices count as offline. They stay lost through later releases, so waiting for them would make every
-    // release time out.
+    // Do not wait for devices that are out of contact (`lost`). They keep that state from one release to the next, so
+    // every release would time out.
     areOthersAway: ties === 0 && countAwaited(facts) === 0 && current + pending + lost === targets,
     texts: textsOf(facts),
   }, [degradedCondition(facts), conflictCondition(facts), ...obstacleConditions(facts)]);
@@ -79,23 +81,29 @@ function textsOf({ counts: { current, pending, targets, upgrading }, isPlacing, 
   };
 }
 
-/** Counts the failed targets. Lost targets are left out, because they may come back. */
+/**
+ * Counts the devices whose upgrade failed. Devices that are only out of contact (`lost`) may return, and do not count.
+ */
 function countFailed({ failed, quarantined, rolledBack }: TargetCounts): number {
   return failed + rolledBack + quarantined;
 }
 
-/** Counts the upgrading and pending targets that Helm and Flux wait for. */
+/** Counts the devices that must still finish upgrading before tools such as Helm and Flux see the release as done. */
 export function countAwaited(
   { spec, counts, due = counts.pending }: Pick<ReleaseStatusFacts, "spec" | "counts" | "due">,
 ): number {
   return counts.upgrading + (spec.waitForOffline === false ? due : counts.pending);
 }
 
-/** The conditions that make Helm and Flux fail although the release is not on hold, or wait although it is ready. */
+/**
+ * Returns extra status conditions for tools that wait for a release, such as Helm and Flux. `Stalled` makes them fail
+ * if devices have failed or cannot upgrade. `Reconciling` makes them wait while two releases tie in priority.
+ */
 function obstacleConditions(facts: ReleaseStatusFacts): ConditionInput[] {
   const { awaitingUpdater = 0, counts, isPlacing, rollout, ties } = facts;
   if (isPlacing) return [];
-  // A tool that replaces one release by another creates the new one first, so a tie is no failure.
+  // Two releases with the same priority are not a failure. That happens briefly whenever a tool creates a new release
+  // before deleting the old one.
   if (ties > 0) {
     return [{ type: "Reconciling", status: "True", reason: "PriorityTie", message: conflictCondition(facts).message }];
   }

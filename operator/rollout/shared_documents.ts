@@ -23,7 +23,7 @@ export interface Stored<T> {
   /** The document, or undefined if it is missing or malformed. In both cases it is rebuilt. */
   readonly value: T | undefined;
   readonly revision: number | null;
-  /** When the document was written, by the broker's clock, and how far that clock has stepped since. */
+  /** When the document was written, by the NATS server's clock. `steppedMs` is how far that clock has jumped since. */
   writtenAtMs: number;
   steppedMs: number;
 }
@@ -43,9 +43,10 @@ export class SharedDocuments<T> {
   readonly #recent: RecentReads<BusEntry | null>;
 
   /**
-   * Registers the informer that watches the documents.
+   * Sets up a watch on the stored documents.
    *
-   * @param prefix What precedes the name in each key. It is empty, or begins with `_`, which no name does
+   * @param prefix Each key is this prefix plus a resource name. A non-empty prefix must start with `_`, so that it
+   * cannot be mistaken for part of a name
    */
   constructor(context: OperatorContext, prefix: string, decoder: Decoder<T>, enqueue: (name: string) => void) {
     const { bucket, clock, inform, malformed, time } = this.#context = context;
@@ -81,7 +82,11 @@ export class SharedDocuments<T> {
     return this.#stored.get(name)?.value;
   }
 
-  /** Whether the cached document is still the stored one. Unless `isStrict`, a read up to one second old is reused. */
+  /**
+   * Whether the cached document has the same revision as the document in NATS.
+   *
+   * @param isStrict Forces a new read from NATS. Otherwise a read from the last second is reused
+   */
   async matchesBucket(name: string, isStrict: boolean): Promise<boolean> {
     const entry = await (isStrict ? this.#get(name) : this.#recent.get(name));
     return this.#isAt(name, entry?.revision ?? null);
@@ -103,7 +108,11 @@ export class SharedDocuments<T> {
     return this.#cache(name, { value: value ?? undefined, revision, writtenAtMs, steppedMs: 0 });
   }
 
-  /** Replaces the document that was last loaded. @returns false if this operator lags behind, or another was first */
+  /**
+   * Overwrites a resource's document.
+   *
+   * @returns false if the resource's spec or the stored document has changed since this process read it
+   */
   async write(resource: StagedResource, value: T): Promise<boolean> {
     const { store, time } = this.#context;
     const { name } = resource.metadata;
@@ -118,7 +127,8 @@ export class SharedDocuments<T> {
       compareAndSet(bucket, this.#prefix + name, documentBytes(value), revision)
     );
     if (!result.ok && !wasObserved(result)) return false;
-    // Observe mode carries on as if it had written, to show the attempts that would follow.
+    // In observe mode (a dry run), nothing was written. Cache the value anyway, so that the dry run can show what would
+    // happen next.
     this.#cache(name, { value, revision: result.ok ? result.revision : revision, writtenAtMs, steppedMs: 0 });
     return true;
   }

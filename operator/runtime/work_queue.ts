@@ -53,16 +53,16 @@ export interface WorkQueueOptions {
 const REPLACED = "replaced";
 
 /**
- * A key's priority. `low` is for a pass over the whole fleet, which must not keep a single device waiting. The queue
- * alternates between the two priorities.
+ * The priority of a queued key. `low` is for bulk work on the whole fleet. The queue alternates between the two
+ * priorities, so an event from one device does not wait for the bulk work to finish.
  */
 export type Priority = "normal" | "low";
 
 /** Keys in order of arrival, each at most once. */
 class KeyQueue extends Set<string> {
   /**
-   * One iterator serves all calls of `take`, because a new iterator would step over the slots of all keys that were
-   * taken before.
+   * `take` reuses this iterator for speed. A Set leaves gaps where keys were deleted, and a new iterator would have to
+   * skip all those gaps on every call.
    */
   readonly #next = this.values();
 

@@ -1,6 +1,6 @@
 /**
- * Writes each finished run's record to `task-history`, and updates it when late results arrive. Among several operators,
- * the one that has seen more late results wins.
+ * Writes each finished run's record to `task-history`, and updates it when devices report after the deadline. If
+ * several operator processes write the same record, the version with the most late results is kept.
  *
  * @module
  */
@@ -42,7 +42,7 @@ export class RunHistory {
   }
 
   /**
-   * Writes a run's record, subject to the throttle.
+   * Writes a run's record to the history, unless the previous write was too recent.
    *
    * @returns the delay before another try, or null once the stored record is up to date
    */
@@ -59,7 +59,8 @@ export class RunHistory {
   }
 
   /**
-   * Reconstructs the record of a run that is no longer in the store. Call it before withdrawing intents, which it counts.
+   * Rebuilds the history record of a deleted task run. Call it before deleting the run's start requests to devices,
+   * because they show which devices were told to start.
    *
    * @returns null when nothing is known about the run, or its stored record is malformed
    */
@@ -79,7 +80,11 @@ export class RunHistory {
     );
   }
 
-  /** Counts the results that arrived before `endMs` and the deadline. @returns null if the run has no readable plan */
+  /**
+   * Counts a run's results, ignoring any that arrived after `endMs` or after the run's deadline.
+   *
+   * @returns null if the run's stored list of target devices cannot be read
+   */
   async #count(runId: string, endMs: number) {
     const plan = await readPlan(this.#context, runId).catch((error) => {
       if (isFleetError(error, "E_TASK_PLAN_LOST")) return null;

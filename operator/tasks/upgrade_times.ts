@@ -1,7 +1,10 @@
 /**
- * When a system upgrade last succeeded on each device and how many packages it kept back, when one last changed the
- * device's packages, and when a reboot task last took the device down. The device controller copies these into
- * the device's status, where they outlive the results.
+ * Tracks these facts for each device:
+ * * when a system upgrade last succeeded, and how many packages it kept back
+ * * when a system upgrade last changed any packages
+ * * when a reboot task last took the device down
+ *
+ * They come from task results, which expire. So the device controller copies them into the device's status.
  *
  * @module
  */

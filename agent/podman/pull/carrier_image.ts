@@ -19,14 +19,15 @@ import type { ImageManifest } from "../../../lib/oci/image_manifest.ts";
 import type { StoredLayer } from "../disk/podman_storage.ts";
 
 export interface Carrier {
-  /** The image ID that Podman will give the carrier. */
+  /** The ID that Podman will give this temporary image. */
   readonly id: string;
   readonly manifest: ImageManifest;
   readonly config: string;
 }
 
 /**
- * Builds the carrier for an image: the same layers, with a configuration that runs nothing.
+ * Builds a temporary image (a carrier) that gets downloaded layers into Podman. It has the same layers as `image`, but
+ * no command to run.
  *
  * @param diffIds The digests of the decompressed layers
  */

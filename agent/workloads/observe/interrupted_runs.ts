@@ -1,11 +1,11 @@
 /**
- * Tells a container that a shutdown has stopped from a job that has finished or failed. Podman cannot, because a
- * program may exit with any code when it is asked to stop.
+ * Detects which containers were stopped by a system shutdown, as opposed to exiting by themselves. The exit code does
+ * not show this, because a program can exit with any code when asked to stop.
  *
- * A shutdown stops the agent first. So the agent notes when it stops, and if it next starts in another boot, every run
- * that has ended since was interrupted. Such a container is shown like one that a power failure has cut off.
+ * A shutdown stops the agent before the containers, so the agent saves the time when it stops. After a reboot, any
+ * container that exited later than that time is treated as if a power cut had interrupted it.
  *
- * The price is that a job which finishes while the agent is stopped for good runs again after the next boot.
+ * The drawback: if somebody stops the agent and a job then finishes, the job runs again after the next boot.
  *
  * @module
  */
@@ -16,8 +16,8 @@ import { runOf } from "../plan/deployment_record.ts";
 import { wasInterrupted } from "../plan/plan_slots.ts";
 
 /**
- * Without `fleet-containers-stop.service`, a shutdown may signal a container this long before the agent handles its own
- * signal, in s.
+ * How many seconds earlier than the agent a container can get its stop signal during a shutdown. This happens on
+ * devices that lack `fleet-containers-stop.service`.
  */
 const SIGNAL_LEAD_S = 5;
 
@@ -26,13 +26,15 @@ type Kept = Pick<KeptWorkloads, "interruptedRuns" | "lastStop">;
 export class InterruptedRuns {
   readonly #bootId: string;
   /**
-   * When the previous agent process stopped. It is kept until the first listing, because another shutdown may come
-   * before that.
+   * When the previous agent process stopped. It stays saved until this process has checked which containers were
+   * interrupted, because the device could shut down again before that check.
    */
   #earlierStop: LastStop | undefined;
   #ownStop: LastStop | undefined;
   #interrupted: string[] = [];
-  /** The runs that had ended at the last listing. Undefined before the first one. */
+  /**
+   * The container runs that had already ended when the agent last listed its containers. Undefined until it first does.
+   */
   #finished: string[] | undefined;
 
   constructor(bootId: string) {
@@ -65,7 +67,9 @@ export class InterruptedRuns {
     return true;
   }
 
-  /** Clears the exit time of each interrupted run in a complete listing. */
+  /**
+   * Marks the containers that a shutdown interrupted, by clearing their exit time. The caller must pass all containers.
+   */
   markInterrupted(containers: readonly EngineContainer[]): EngineContainer[] {
     const stop = this.#earlierStop?.bootId === this.#bootId ? undefined : this.#earlierStop;
     this.#earlierStop = undefined;

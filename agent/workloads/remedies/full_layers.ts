@@ -47,8 +47,8 @@ export class FullLayers {
    */
   readonly #measured = new WeakSet<Problem>();
   /**
-   * The workload revision for which the old containers' layers were measured in advance, because the disk was already
-   * full. Keyed by deployment ID.
+   * For each deployment ID, the last revision for which a full disk made the agent measure the old containers' sizes.
+   * This avoids measuring twice for one revision.
    */
   readonly #measuredAhead = new Map<string, string>();
   /**
@@ -61,7 +61,11 @@ export class FullLayers {
     this.#options = options;
   }
 
-  /** Makes room for the first change that needs it. @returns whether it has tried to, which makes the listing stale */
+  /**
+   * Frees disk space for the first pending change that needs it, by recreating old containers.
+   *
+   * @returns whether it tried to recreate any. If so, the caller's list of containers is out of date
+   */
   async tend({ desired, pendingChanges, upkeep }: PassPlan, options: ApplyOptions): Promise<boolean> {
     const { changes, restarter } = this.#options;
     // Recreating interrupts the service, so it must keep to the change window too.
@@ -77,9 +81,10 @@ export class FullLayers {
   }
 
   /**
-   * The containers to recreate, if a change lacks space and their layers hold enough of it.
+   * Chooses old containers to recreate, which deletes the files that they wrote and so frees disk space for a change.
+   * Returns none if the change needs no space, or if this would not free enough.
    *
-   * @param serving The slots of the workloads in service
+   * @param serving The plans for the containers that are currently in service
    */
   async #findContainersToRecreate(
     change: ChangePlan,
@@ -101,7 +106,8 @@ export class FullLayers {
   }
 
   /**
-   * How many bytes a change lacks at least. Undefined if it lacks none, or the layers were measured for this shortage.
+   * Returns the minimum number of bytes that must be freed on disk for a change. Each shortage is returned only once.
+   * Returns undefined if there is no new shortage.
    */
   async #measureNewShortage(change: ChangePlan, engine: ApplyOptions["engine"]): Promise<number | undefined> {
     const failures = change.slots.flatMap((slot) => this.#options.changes.attempts.failureOf(slot) ?? []);
@@ -110,8 +116,8 @@ export class FullLayers {
       this.#measured.add(failure);
       return failure.missingBytes;
     }
-    // Also report a shortage before any failure, if the disk is full and all new images are present. The change could
-    // begin with the disk space that the agent has set aside, but its new containers would have no room to write.
+    // A full disk counts as a shortage even before a step fails, once all new images are downloaded. The agent's
+    // reserve of disk space could get the new containers started, but they would have no room to write.
     if (!engine.isDiskFull() || this.#measuredAhead.get(change.deploymentId) === change.revision) return undefined;
     for (const { wanted } of change.incoming) {
       if (await engine.imageId(wanted.image).catch(() => null) === null) return undefined;
@@ -120,7 +126,7 @@ export class FullLayers {
     return 0;
   }
 
-  /** Ends the waits that the lack of space has caused. */
+  /** Cancels the retry delays of a change and its image pulls, now that disk space has been freed. */
   #retryAtOnce({ deploymentId, incoming, revision }: ChangePlan, { puller }: ApplyOptions): void {
     const { changes, images } = this.#options;
     this.#served.set(deploymentId, revision);

@@ -60,7 +60,9 @@ interface RevokeOptions extends ChangeOptions, OutputOptions {
 
 interface Context {
   readonly fleet: FleetAccess;
-  /** The bucket of device logins. Null if no auth callout enforces revocations. */
+  /**
+   * The NATS bucket that stores device keys and revocations. Null if the server is not set up to enforce revocations.
+   */
   readonly logins: KvBucket | null;
   readonly keysOf: (deviceId: string) => readonly Stored<KeyRecord>[];
   readonly settings: ConnectionSettings;
@@ -146,7 +148,7 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
     return exitCode;
   }
 
-  // Every revocation is saved first, so that it stands even if the store or the folder fails afterwards.
+  // Save all revocations first, so that the devices are locked out even if a later step fails.
   const revocation = defined({ reason, revokedAt: new Date(fleet.nowMs()).toISOString() });
   if (logins !== null) { for (const name of names) await revokeDevice(logins, name, keysOf(name), revocation); }
   // Prints the secrets to rotate for all devices before retiring any. Retiring a device deletes its desired state,
