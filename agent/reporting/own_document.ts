@@ -20,8 +20,8 @@ interface OwnDocumentOptions<T> {
   readonly rereads: Pick<Rereads, "isDue">;
   readonly clock: Clock;
   /**
-   * Called when the stored document is no longer the one last seen. Set only for the device info, whose loss signals
-   * that the device's other documents may be lost too.
+   * Called when the server turns out to have lost or changed the document. Set only for the `device-info` document: if
+   * that is lost, the device's other documents need checking too.
    */
   readonly onLost?: (() => void) | undefined;
 }

@@ -26,8 +26,8 @@ const storedIds = object({ ids: list(deviceId, IDS_MAX) });
 interface FormerIdsOptions {
   readonly deviceId: string;
   /**
-   * Whether no other agent can use this Podman. Every other ID in its labels is then a former ID of this device, even
-   * if it comes from an earlier release that recorded no IDs.
+   * True if this agent has Podman to itself. Any other device ID in a container's labels must then be an earlier ID of
+   * this device. That reveals the IDs used by old agent versions, which did not save them.
    */
   readonly isOnlyAgent: boolean;
   readonly fileSystem: FileSystem;
@@ -99,7 +99,12 @@ export interface ListingOptions {
   readonly formerIds?: FormerIds | undefined;
 }
 
-/** Every container that may be the agent's, under the current ID. @throws `E_ENGINE_*` */
+/**
+ * Lists this device's containers. A container that is labelled with an earlier ID of the device is returned with the
+ * current ID.
+ *
+ * @throws `E_ENGINE_*`
+ */
 export async function listOwn(options: ListingOptions, signal?: AbortSignal): Promise<EngineContainer[]> {
   const { deviceId, engine, formerIds } = options;
   const containers = await engine.list({ [LABELS.deploymentId]: null }, signal);

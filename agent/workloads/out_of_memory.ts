@@ -1,5 +1,6 @@
 /**
- * Names a lack of memory in the report of a container that fails. The kernel's kill leaves nothing in its log.
+ * Adds a note to a failing container's report if the container ran out of memory. Its own log would not show that the
+ * kernel killed it.
  *
  * @module
  */

@@ -1,10 +1,11 @@
 /**
- * Reads the heartbeat bucket, in which the operator replaces old entries by copies, because NATS lists the bucket slowly
- * while it has an old entry. Readers get the original back, with its revision and its receive time. A copy has a key of
- * its own, so that no other client mistakes it for a new heartbeat.
+ * Reads heartbeats from their NATS bucket.
  *
- * Every reader of heartbeats must go through this module. Programs that know no copies see a device without a
- * heartbeat, as after a restart of the server.
+ * NATS lists a bucket slowly while it contains an old entry, so the operator replaces old heartbeats with fresh copies.
+ * A copy is stored under a different key, so that no client mistakes it for a new heartbeat. This module turns each
+ * copy back into the original, with the original's revision and arrival time.
+ *
+ * Always read heartbeats through this module. Code that ignores the copies finds no heartbeat for those devices.
  *
  * @module
  */
@@ -49,8 +50,8 @@ export function copyValue({ receivedAtMs, revision, value }: BusEntry): Uint8Arr
 }
 
 /**
- * Returns the original of a copy, or the entry itself if it is a heartbeat or the mark of a clock step. Null for other
- * entries, such as alarms and unreadable copies.
+ * Turns a copied heartbeat back into the original bucket entry. An original heartbeat is returned unchanged, and so is
+ * the entry that records a jump of the broker's clock. Anything else, such as an unreadable copy, gives null.
  */
 export function originalOf(entry: BusEntry): BusEntry | null {
   const { key } = entry;
@@ -69,8 +70,8 @@ class Originals {
   readonly #revisions = new Map<string, number>();
 
   /**
-   * Returns an entry's original, or null to skip the entry. Skips a copy that says nothing new: a device may have sent
-   * a heartbeat while its previous one was being copied.
+   * Returns the original heartbeat for a bucket entry, or null if the caller should skip the entry. An outdated copy is
+   * skipped. It arises when a device sends a new heartbeat while the operator is copying the old one.
    */
   next(entry: BusEntry): BusEntry | null {
     const original = originalOf(entry);

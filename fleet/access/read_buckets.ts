@@ -86,7 +86,7 @@ const announcedInterval = object({ intervalMs: optional(integer(1, HEARTBEAT_INT
  * Extracts when a device was last heard from, and how often it reports. Even a malformed heartbeat shows that the
  * device is alive.
  *
- * @param mark The entry at {@link CLOCK_STEP_KEY}
+ * @param mark The entry at {@link CLOCK_STEP_KEY}, which records the last jump of the broker's clock
  */
 export function decodeHeartbeatTime(heartbeat: BusEntry, mark: BusEntry | null): HeartbeatTime {
   const heard = defined({ atMs: heartbeat.receivedAtMs, steppedAtMs: steppedAtMs(heartbeat, mark) });
@@ -176,7 +176,10 @@ export async function readSystemUpgrades(bus: Bus, deviceId: string): Promise<Li
   return { found: found.sort((a, b) => startedMs(b) - startedMs(a) || (a.runId < b.runId ? -1 : 1)) };
 }
 
-/** Reads the manifest of a task's plan, which outlives the `TaskRun`. Null if the manifest is missing or unreadable. */
+/**
+ * Reads the manifest (the summary document) of a task run's plan. It remains stored after the `TaskRun` is deleted.
+ * Returns null if it is missing or unreadable.
+ */
 async function readableManifest(plans: KvBucket, runId: string): Promise<TaskPlan["manifest"] | null> {
   try {
     return await loadManifest(plans, runId);
@@ -221,8 +224,8 @@ export async function readTask(bus: Bus, runId: string): Promise<TaskOnDevices> 
 }
 
 /**
- * Reads which intents of a task are present and which were removed. A removed intent shows that the device was once
- * told to start. A snapshot omits removed keys, so this function uses a watch.
+ * Reads a task run's intents: the documents that tell each device to start. Deleted intents are included, because they
+ * show that the device was told earlier. This takes a watch, since a snapshot omits deleted keys.
  *
  * @throws {FleetError} `E_BUS_SNAPSHOT_INCOMPLETE` if nothing arrives for `stallMs`
  */

@@ -1,5 +1,6 @@
 /**
- * Says why a deployment has not reached a device. The device's own status says that only for its release.
+ * Works out why a deployment has not reached a device yet. The device's status does not say: it explains delays only
+ * for agent releases.
  *
  * @module
  */

@@ -1,9 +1,10 @@
 /**
- * Whether a device is alive, judged by the broker's receive times alone, because a device's clock cannot be trusted.
+ * Decides whether a device is online. Only the times at which the broker received heartbeats are used, because a
+ * device's clock cannot be trusted.
  *
- * Silence counts only while the operator has been connected without a gap, so an outage of NATS or the operator never
- * makes a fleet look dead. Silence also starts over after a step of the broker's clock. When in doubt, the previous
- * answer stays.
+ * The offline timeout restarts whenever the operator reconnects, so an outage of NATS or the operator never makes a
+ * fleet look dead. It also restarts when the broker's clock jumps. If the evidence is unclear, a device keeps its
+ * previous state.
  *
  * @module
  */
@@ -30,8 +31,8 @@ export interface HeartbeatTime extends HeartbeatInterval {
 }
 
 /**
- * How much longer than usual a device may be silent, in ms. Every limit on silence grows by this much, so a heartbeat
- * may be equally late at any heartbeat interval.
+ * How much longer a device's heartbeat interval is than the usual one, in ms. This is added to the device's offline
+ * timeouts, so that a device that reports rarely gets the same grace period for a late heartbeat.
  */
 export function extraSilenceMs(pace: HeartbeatInterval | undefined, usualMs = HEARTBEAT_INTERVAL_MS): number {
   return Math.max(0, (pace?.heartbeatIntervalMs ?? 0) - usualMs);
@@ -47,7 +48,7 @@ export interface LivenessBounds {
   readonly heartbeatIntervalMs: number;
   /** Silence after which a device is `Stale`. */
   readonly staleAfterMs: number;
-  /** Age of a non-terminal phase after which a silent device is `Lost`. */
+  /** An offline device becomes `Lost` when its agent upgrade has made no progress for this long. */
   readonly lostAfterMs: number;
 }
 
@@ -58,14 +59,14 @@ export interface LivenessFacts extends HeartbeatInterval {
   readonly watchedSinceMs: number | null;
   /** When the newest heartbeat arrived, if there is one. */
   readonly heartbeatAtMs: number | null;
-  /** When the broker's clock stepped, if it has since that heartbeat. The heartbeat's age is then unknown. */
+  /** When the broker's clock jumped. Set only if the newest heartbeat predates the jump, so that its age is unknown. */
   readonly steppedAtMs?: number | undefined;
   /**
-   * When the device was last sent a change that it has not answered. A metered device that gets a change returns to the
-   * usual interval.
+   * When the operator last sent the device a change. A device on a metered link sends heartbeats rarely, but speeds up
+   * when it gets a change. A heartbeat is therefore expected soon after this time.
    */
   readonly toldAtMs?: number | undefined;
-  /** From when an unfinished upgrade's timeouts count; null if there is none. */
+  /** The start time for the timeouts of the device's agent upgrade. Null if no upgrade is in progress. */
   readonly openPhaseAtMs: number | null;
   /** The last judgement, from the stored status. */
   readonly previous: { readonly liveness: Liveness; readonly sinceMs: number } | null;
@@ -91,8 +92,8 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
   const quietUntilMs = Math.min(heardAtMs + extraMs, toldAtMs > heardAtMs ? toldAtMs : Infinity);
   const silentFromMs = (heartbeatAtMs === null ? quietUntilMs : watchedSinceMs) + bounds.staleAfterMs;
   if (heartbeatAtMs === null) {
-    // A restart of the broker may have erased all heartbeats, so keep the liveness until the device has had time to
-    // send a new one.
+    // The heartbeat may be missing only because a restart of the broker erased it. Leave the device's state unchanged
+    // until it has had time to send another.
     if (nowMs <= silentFromMs) return { ...unchanged, recheckAtMs: silentFromMs + 1 };
     // A device that was already offline keeps its `sinceMs`. Otherwise, after the broker has lost its heartbeats, all
     // offline devices would seem to have gone offline at the same moment.
@@ -119,10 +120,10 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
 }
 
 /**
- * Corrects a stored liveness that the operator should have updated by now, because it is down or cannot write. Times
- * are the broker's.
+ * Works out a device's real liveness when its status is out of date, as happens while the operator is down or cannot
+ * write. All times are by the broker's clock.
  *
- * @returns undefined if the stored value is still right
+ * @returns undefined if the status is still right
  */
 export function overdueLiveness(
   { liveness, livenessSince }: Pick<DeviceStatus, "liveness" | "livenessSince">,
@@ -144,13 +145,13 @@ export function overdueLiveness(
 }
 
 /**
- * Whether a device on a metered link was marked as offline although its latest heartbeat was already known.
+ * Whether the operator already knew a device's latest heartbeat when it marked the device as offline. If so, that
+ * heartbeat must not turn the device `Online` again.
  *
- * Such a device sends heartbeats rarely, and is marked as offline early if it does not respond to a change. Its last
- * heartbeat then still looks recent enough, but only a new one may turn the device `Online` again.
+ * This applies only to metered links, where heartbeats are rare. The operator marks a device there as offline when it
+ * fails to answer a change, even though its next heartbeat is not due yet.
  *
- * @param knownAtMs When every operator had seen the heartbeat. Until then, a lagging operator may have marked the
- *   device as offline without knowing of it
+ * @param knownAtMs The time by which even a lagging operator process has seen the heartbeat
  */
 function wasKnownBeforeSilence(knownAtMs: number, extraMs: number, silentSinceMs: number, nowMs: number): boolean {
   return extraMs > 0 && knownAtMs <= silentSinceMs && !isAhead(silentSinceMs, nowMs);

@@ -21,8 +21,8 @@ import {
 type Placement = Pick<TokenRecord, "groups" | "labels">;
 
 /**
- * Creates the Device, or completes a Device that an operator created from a report. A Device that a person has
- * configured is left unchanged.
+ * Creates the Device resource with the given groups and labels. If a blank Device was already created automatically, it
+ * gets the groups and labels. A Device that a person has configured is left unchanged.
  */
 async function provideDevice(store: ResourceStore, name: string, { groups, labels }: Placement): Promise<void> {
   while (!(await store.create("Device", { name, labels, spec: { groups } })).ok) {
@@ -36,7 +36,7 @@ async function provideDevice(store: ResourceStore, name: string, { groups, label
 }
 
 export interface Approval extends Partial<Placement> {
-  /** Replaces the id that the server chose. */
+  /** The id to give the device, instead of the one that the server chose for it. */
   readonly as?: string;
 }
 

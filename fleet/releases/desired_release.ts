@@ -24,14 +24,14 @@ export type DesiredRelease =
   | { readonly kind: "none"; readonly reason: "NoGroups" | "NoRelease" };
 
 /**
- * Selects the highest-priority release that places the device. A tie selects none. Paused releases compete too, so
- * pausing one never hands its devices to another.
+ * Of the releases that target a device, selects the one with the highest priority. A tie selects none. Paused releases
+ * count too, so pausing a release never moves its devices to another release.
  */
 export function selectRelease(
   releases: Iterable<AgentRelease>,
   subject: PlacementSubject,
 ): Exclude<DesiredRelease, { kind: "unreadable" }> {
-  // Without a group no release can place the device, whatever it selects.
+  // A release targets only devices in its allowed groups, so a device without a group gets no release.
   if (subject.groups.length === 0) return { kind: "none", reason: "NoGroups" };
   let best: AgentRelease | undefined;
   let tied: string[] = [];
@@ -47,20 +47,18 @@ export function selectRelease(
   return { kind: "tie", names: tied.sort().slice(0, TIED_RELEASES_MAX), priority: best.spec.priority };
 }
 
-/** The artifact for a device, and the release's identity with that artifact. */
+/** The agent build that a device should download, with digests that identify it. */
 export interface ReleaseTarget {
   readonly artifact: ReleaseArtifact;
   readonly identity: string;
-  /** Identity of the artifact's bytes under the release's version and revision, wherever they are fetched from. */
+  /** A digest of the version, the revision and the file's SHA-256. It stays the same if only the URL changes. */
   readonly candidate: string;
 }
 
 /** Caches the digests for each spec and artifact, so that devices share them. A spec never changes once it is read. */
 const TARGET_CACHE = new WeakMap<AgentReleaseSpec, Map<ReleaseArtifact, ReleaseTarget>>();
 
-/**
- * Finds a release's artifact and identities for an architecture and build type. Undefined if it has no such artifact.
- */
+/** Finds the agent build that a release offers for an architecture and build type, or undefined if there is none. */
 export function releaseTarget({ spec }: AgentRelease, arch: string, form: string): ReleaseTarget | undefined {
   const { version, revision, artifacts } = spec;
   const artifact = matchArtifact(artifacts, arch, form);

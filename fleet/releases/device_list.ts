@@ -1,5 +1,6 @@
 /**
- * Lists the devices behind each count of a release, with the state of each device's upgrade.
+ * Lists a release's devices with the state of each upgrade. The release's status has only totals, such as the number of
+ * failing devices.
  *
  * @module
  */
@@ -37,7 +38,10 @@ export function devicesInPhase(devices: readonly Device[], release: string, phas
     );
 }
 
-/** The count that a device belongs to. The operator uses the same function, so a list always matches its count. */
+/**
+ * The state under which a release's status counts this device. The operator also counts with `targetState`, so the
+ * listed devices match the totals.
+ */
 function countedAs({ status }: Device): string | undefined {
   const state = status && targetState(status);
   return state && toKebabCase(state);

@@ -141,15 +141,16 @@ export function stalledCondition(
 }
 
 /**
- * The condition that replaces `Ready` if `waitForOffline` is false and only offline or held devices lack the change.
- * With `Ready=False`, Helm and Flux would keep waiting, and `Ready=True` would be untrue.
+ * Builds the condition for a rollout that is finished except on devices that are offline or on maintenance hold. It
+ * replaces `Ready` when `waitForOffline` is false: `Ready=False` would keep Helm and Flux waiting, and `Ready=True`
+ * would be untrue.
  */
 export function offlineTargetsLeft(readyMessage: string): ConditionInput {
   const message = `${readyMessage}; the others are offline or on hold`;
   return { type: "Reconciling", status: "False", reason: "OfflineTargetsLeft", message };
 }
 
-/** Whether a status says no more than that the operator cannot read the resource. */
+/** Whether the status says that the operator rejected the resource because it cannot decode the spec. */
 export function isRefusal(status: { readonly conditions?: readonly Condition[] }): boolean {
   return status.conditions?.some(({ type, reason }) => type === "Accepted" && reason === "InvalidSpec") === true;
 }

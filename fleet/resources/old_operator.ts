@@ -1,7 +1,7 @@
 /**
- * Warns when the operator is too old for a feature, which no status would say. An operator that predates reboots cannot
- * decode their tasks and schedules, and one that predates change windows ignores them. Only the operator's record about
- * itself shows what it supports.
+ * Warns when the running operator program is too old for a feature. Old versions cannot decode reboot tasks, and they
+ * ignore change windows. No resource's status shows this, so the check reads the list of features that the operator
+ * publishes.
  *
  * @module
  */
@@ -56,8 +56,8 @@ export function isUnseenReboot(resource: TaskRun | TaskSchedule): boolean {
 }
 
 /**
- * Advises upgrading an operator that is too old for this reboot. The result replaces all other advice, which would only
- * say to check that the operator is running.
+ * Returns the advice to upgrade the operator, if it is ignoring a reboot because it is too old. Callers show this
+ * instead of the usual advice, which is to check that the operator is running.
  */
 export async function oldOperatorAdvice(
   resource: TaskRun | TaskSchedule,

@@ -1,9 +1,11 @@
 /**
- * What became of a schedule's ticks. Its status knows only the latest run and the latest skip, and may have forgotten
- * even those after an import, a move or a restore. The history keeps a tick from running twice then.
+ * Looks up what happened at a schedule's past ticks (the times at which it was due), so that no tick runs twice.
  *
- * A restore of NATS loses the latest history too, so `fleetctl nats resume` records its own time, and schedules skip
- * earlier ticks.
+ * This uses the history in NATS. The schedule's status holds only the latest run and the latest skipped tick, and can
+ * lose both when the schedule is imported, moved or restored.
+ *
+ * Restoring NATS from a backup loses recent history too. So `fleetctl nats resume` records the time of the restore, and
+ * schedules skip all ticks before that time.
  *
  * @module
  */
@@ -50,8 +52,8 @@ export function pastTicksIn(history: () => Promise<KvBucket>): PastTicks {
 }
 
 /**
- * Reads what {@link planSchedule} needs, and calls it. The history is read only for triggers that are about to be run
- * or skipped.
+ * Decides a schedule's next step: reads the inputs of {@link planSchedule} and calls it. The history is read only when
+ * the schedule is about to start or skip a run, to check that it has not done so already.
  */
 export async function readAndPlan(
   schedule: TaskSchedule,
@@ -97,14 +99,14 @@ export function tickRecords(
   return records;
 }
 
-/** A tick with the result of its run. `outcome` is undefined for a skipped tick, and while its run is active. */
+/** One occasion on which a schedule was due. `outcome` is undefined if the run was skipped or is still active. */
 export type TickOutcome = TickRecord & { readonly outcome: TaskHistoryRecord | undefined };
 
-/** Pairs each tick with the result of its run, newest first. */
+/** Pairs each tick (a time at which a schedule was due) with the result of the run that it started, newest first. */
 export function tickOutcomes(ticks: readonly TickRecord[], runs: readonly TaskHistoryRecord[]): TickOutcome[] {
   const byName = new Map(runs.map((run) => [run.name, run]));
-  // Remove duplicates. A schedule that is moved to another store gets a new UID, under which its latest ticks are
-  // recorded a second time.
+  // Remove duplicates. Moving a schedule to another store, such as Kubernetes, gives it a new UID, and its latest
+  // history records are then written again under that UID.
   const distinct = new Map(ticks.map((tick) => [[tick.name, tick.dueAt, tick.manual, tick.run].join(), tick]));
   return [...distinct.values()].map((tick) => ({ ...tick, outcome: byName.get(tick.run ?? "") }))
     .sort((a, b) => Date.parse(b.dueAt) - Date.parse(a.dueAt));

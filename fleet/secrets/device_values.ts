@@ -15,14 +15,18 @@ import type { ValueChange } from "../../contracts/rollouts/value_change.ts";
 import { memoize } from "../../lib/memoize.ts";
 import type { KnownSecret, Recipient, SecretCatalog } from "./catalog.ts";
 
-/** Where a device's values come from. */
+/** The data needed to work out which secrets, labels and registry logins a device's containers get. */
 export interface ValueSource extends Recipient {
   readonly catalog: SecretCatalog;
   readonly labels: Readonly<Record<string, string>>;
   readonly status: Pick<DeviceStatus, "agentVersion" | "workloads"> | undefined;
 }
 
-/** Collects the sources of a device's values. `groups` are the groups that authorize the device. */
+/**
+ * Collects the data that decides which secrets and labels a device's containers get.
+ *
+ * @param groups The groups that the device is authorized for
+ */
 export function sourceOf({ metadata, status }: Device, groups: readonly string[], catalog: SecretCatalog): ValueSource {
   return { id: metadata.name, groups, labels: metadata.labels ?? {}, status, catalog };
 }
@@ -48,7 +52,7 @@ export function takesSecrets({ status }: Pick<ValueSource, "status">): boolean {
   return (status?.workloads?.schema ?? 0) >= VALUES_ENTRY_SCHEMA;
 }
 
-/** The record that a device gets its value from. */
+/** Finds the stored secret or registry login of this name that applies to the device. */
 function recordFor(type: KnownSecret["type"], name: string, source: ValueSource): KnownSecret | undefined {
   return takesSecrets(source) ? source.catalog.candidates(type, name, source)[0] : undefined;
 }
@@ -81,7 +85,7 @@ interface CurrentEntry {
   readonly logins?: Record<string, string>;
 }
 
-/** The versions of the secrets and logins that an entry names. */
+/** Lists the versions of all secrets and registry logins that a deployment currently uses on a device. */
 export function versionsOf({ logins = {}, values }: CurrentEntry): string[] {
   return [...Object.values(values?.secrets ?? {}), ...Object.values(logins)];
 }
@@ -106,12 +110,15 @@ function keptVersion(name: string, source: ValueSource, current: CurrentEntry | 
 }
 
 /**
- * The secrets and labels that a device gets until its wave starts. It keeps its current values, except that a group's
- * secret is updated to its last stable version. For a secret that is new to the device, it gets the stable version only
- * if other devices still use that, because an unused value may have been revoked. Otherwise it gets the latest value,
- * as it does for a new label.
+ * Chooses the secrets and labels for a device that is still waiting for its wave of a rollout.
  *
- * @param good The stable versions of groups' secrets
+ * The device keeps those that it already has. The exception is a group's secret, which advances to its newest stable
+ * version.
+ *
+ * A secret or label that is new to the device gets its latest value. For a group's secret, the stable version is
+ * preferred as long as other devices use it. Once they stop, that password or key might have been revoked.
+ *
+ * @param good The stable versions of groups' secrets: those that have passed their trial
  */
 export function valuesBeforeWave(
   workload: PodmanV0,
@@ -134,8 +141,9 @@ export function valuesBeforeWave(
 }
 
 /**
- * The versions of the registry logins that a device needs for a workload. Logins do not wait for a wave. A deleted
- * login is removed from the device, but a login whose records are lost is kept.
+ * Returns the latest version of each registry login that a workload needs on a device. Logins reach all devices at
+ * once, without waves. A login that a user has deleted is dropped. If the server has merely lost a login, the device
+ * keeps its current version.
  */
 export function latestLogins(workload: PodmanV0, source: ValueSource, current?: CurrentEntry): CurrentEntry["logins"] {
   return recordOf(
@@ -149,7 +157,7 @@ export function latestLogins(workload: PodmanV0, source: ValueSource, current?: 
 
 type VersionChange = ValueChange & { readonly version?: string };
 
-/** Lists the changes between two sets of a device's values, secrets before labels. */
+/** Lists the secrets, and then the labels, that differ between `from` and `to`. */
 export function changesBetween(
   from: DeviceValues | undefined,
   to: DeviceValues | undefined,
@@ -166,8 +174,9 @@ export function changesBetween(
 }
 
 /**
- * Describes which edit changed a device's secret. If the device's own value was removed and its group's value now
- * applies, the edit is that removal. The group's secret has not changed, so nobody must be advised to undo it.
+ * Describes the edit that changed a device's secret. For example, a user removes the device's own secret, and the
+ * device falls back to its group's. That is reported as a removal. Reporting a change of the group's secret would lead
+ * the user to undo the wrong thing.
  */
 function secretChange(
   name: string,

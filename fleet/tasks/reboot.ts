@@ -39,7 +39,7 @@ export const reboot: TaskWorkload<SystemUpgradeStatus> = {
     const result = systemUpgrade.judge(status, key, isLate);
     // A reboot's result omits its duration, which would otherwise be counted as the duration of a system upgrade.
     if (result.kind === "failed") return { kind: "failed", isLate, reason: result.reason, error: result.error };
-    // The agent reports a success only once the broker has a heartbeat of the new boot.
+    // There is no need to wait for a heartbeat after the reboot: the agent delivers one before it reports success.
     return result.kind !== "ignored" && status.phase === "succeeded" ? { kind: "succeeded", isLate } : result;
   },
 

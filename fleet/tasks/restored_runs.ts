@@ -27,7 +27,7 @@ const REBUILD_MS = 3_600_000;
  */
 const REFUSAL = "not started: ";
 
-/** Whether the operator refused to start a run because the run is a copy. */
+/** Whether the operator refused to start a task run because it is a copy of an old run, such as one from a backup. */
 export function isRefusedCopy({ lastError, reason, refusedCopy }: TaskRunStatus): boolean {
   if (refusedCopy !== undefined) return refusedCopy;
   // Older operator versions do not set `refusedCopy`, so check the error message instead.
@@ -36,22 +36,29 @@ export function isRefusedCopy({ lastError, reason, refusedCopy }: TaskRunStatus)
 
 /** The facts that show whether a run is a restored copy. Each is read only when it is needed. */
 export interface RunOrigins {
-  /** The name of the run that a schedule has open, if the schedule exists and has one. */
+  /**
+   * The name of the run that a schedule is starting or waiting for. Undefined if there is none, or no such schedule.
+   */
   openRunOf(scheduleUid: string): Promise<string | undefined>;
-  /** When the oldest device was created. Undefined outside Kubernetes, where no restore changes a UID. */
+  /**
+   * When the oldest Device was created. In a cluster that was rebuilt from a backup, that is the time of the restore.
+   * Undefined outside Kubernetes, since other stores keep their UIDs in a restore and need no such check.
+   */
   storeFilledAt(): string | undefined;
   /** When the latest other run of this name was created. */
   namesakeCreatedAt(): Promise<string | undefined>;
 }
 
-/** If a run that has not been planned yet is a restored copy of an old run, returns the error to fail it with. */
+/**
+ * Checks whether a seemingly new task run is really an old run restored from a backup. If so, returns an error text.
+ */
 export async function whyNotToStart({ metadata, status }: TaskRun, origins: RunOrigins): Promise<string | undefined> {
   const { creationTimestamp, labels = {}, name } = metadata;
   if (labels[RESTORE_LABEL] !== undefined) {
     return `${REFUSAL}it was restored from a backup, as its label ${RESTORE_LABEL} shows`;
   }
-  // A run with such a status has passed these checks before. Repeating them would wrongly refuse the run if its
-  // schedule has been deleted since.
+  // Any status except `PlanNotWritten` shows that the run has already passed the checks below. Do not repeat them: they
+  // would wrongly reject a run whose schedule has since been deleted.
   if (status !== undefined && status.reason !== "PlanNotWritten") return undefined;
   const scheduleUid = labels[SCHEDULE_UID_LABEL];
   if (scheduleUid !== undefined) {

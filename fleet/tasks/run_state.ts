@@ -23,7 +23,7 @@ export type Wave = "canaries" | "others";
 /** The device counts of one wave. Late results count as neither succeeded nor failed. */
 export interface WaveCounts {
   readonly targets: number;
-  /** Devices that were given an intent, including those that have finished. */
+  /** How many devices have been told to start, including those that have finished. */
   readonly released: number;
   readonly succeeded: number;
   readonly failed: number;
@@ -82,7 +82,7 @@ export interface PlanningFacts {
   /** The number of targets. Null until the targets have been gathered. */
   readonly targets: number | null;
   readonly targetsMax: number;
-  /** Whether a device labelled as a canary had to be left out. */
+  /** Whether a device that is labelled as a canary cannot take part in the run. */
   readonly lacksCanary?: boolean;
   /** Whether some matching devices have yet to report their capabilities. */
   readonly isUnsettled?: boolean;
@@ -109,22 +109,25 @@ export function decidePlanning(
 }
 
 /**
- * Whether a device is still authorized for a run. Labels no longer matter once the plan is frozen.
+ * Whether a device is still in one of a task run's allowed groups. Its labels are not checked again, because they count
+ * only when the run chooses its targets.
  *
- * @param groups Null when the device is gone
+ * @param groups The device's groups, or null if the device no longer exists
  */
 export function isAuthorized(allowedGroups: readonly string[], groups: readonly string[] | null): boolean {
   return groups !== null && allowedGroups.some((group) => groups.includes(group));
 }
 
 /**
- * Steps that have no {@link TaskRunReason}. They appear only in the `Complete` condition, because older operators and
- * `fleetctl` cannot decode a status with an unknown reason.
+ * Extra reasons for a run's `Complete` condition. They cannot be added to {@link TaskRunReason}, because older versions
+ * of the operator and `fleetctl` fail to decode an unknown value in `status.reason`.
  */
 const RUN_STEPS = [
-  /** Planning is waiting for some updaters to report their capabilities. */
+  /**
+   * The run cannot choose its targets yet, because some devices have not reported which tasks their updaters support.
+   */
   "WaitingForUpdaters",
-  /** The current wave's intents are being written. */
+  /** The operator is telling the devices of the current wave to start. */
   "Releasing",
 ] as const;
 type RunStep = (typeof RUN_STEPS)[number];
@@ -138,11 +141,11 @@ export interface RunStatusFacts {
   /** The condition's message during planning. */
   readonly waitsFor?: string;
   readonly expiresAtMs: number;
-  /** The manifest of the run's plan. Absent before the plan is frozen. */
+  /** The summary of the run's stored plan. Absent until the run has chosen its targets. */
   readonly manifest?: TaskPlanManifest | undefined;
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
-  /** How many devices were left out. Used only when there is no manifest. */
+  /** How many matching devices cannot take part in the run. Ignored if `manifest` is set, which has its own count. */
   readonly incapable?: number;
   /** The latest error that is still relevant. */
   readonly lastError?: string | undefined;
@@ -156,7 +159,7 @@ export function nextRunStatus(previous: TaskRunStatus | undefined, facts: RunSta
   const targets = canaries.targets + others.targets;
   const succeeded = canaries.succeeded + others.succeeded;
   const released = canaries.released + others.released;
-  // After a timeout, every device that was told to start and has not succeeded counts as failed.
+  // If the run has timed out, the devices that were told to start but never finished count as failed too.
   const failed = isTimeout(reason) ? released - succeeded : canaries.failed + others.failed;
   return defined({
     phase,
@@ -203,7 +206,10 @@ function completeCondition(facts: RunStatusFacts, counts: Counts): ConditionInpu
   return { type: "Complete", status, reason, message: completeMessage(facts, counts) };
 }
 
-/** Sums up a run. Helm, Flux and Argo CD show only this message, so it must say why devices have not started. */
+/**
+ * Builds the message of a task run's `Complete` condition. Helm, Flux and Argo CD show nothing else about the run, so
+ * the message must also explain why devices have not started.
+ */
 function completeMessage({ awaitedDeployment, lastError, phase, waitsFor }: RunStatusFacts, counts: Counts): string {
   const { failed, released, succeeded, targets } = counts;
   if (phase === "Planning") return waitsFor ?? "the run has no plan yet";

@@ -1,5 +1,6 @@
 /**
- * What `skip-window` exempts from the window: one workload, and the secrets and labels edited before the command ran.
+ * Decides which edits of secrets and labels can reach devices outside a deployment's change window (the hours in which
+ * updates are allowed). The `skip-window` command exempts only the edits that were made before it ran.
  *
  * @module
  */
@@ -10,9 +11,10 @@ import { valuesFor } from "../deployments/values.ts";
 import { changesBetween, memberOf, type ValueSource } from "../secrets/device_values.ts";
 
 /**
- * Whether a device may get these values outside its window, because they were edited before `skip-window` ran.
+ * Whether a device's new secrets and labels are exempt from waiting for the deployment's change window. They are exempt
+ * if every edit was made before the user ran `skip-window`.
  *
- * @param values The digest of the values that the device would switch to
+ * @param values The digest of the new secrets and labels
  */
 export function skipsWindowForValues(
   deployment: StagedDeployment,
@@ -24,17 +26,17 @@ export function skipsWindowForValues(
   const { latest } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   if (valuesDigest(latest) !== values) return false;
   const changes = changesBetween(entry.document.values, latest, source);
-  // The device has already been sent these values. `entry.round` is the time at which their rollout began, so they were
-  // edited no later than that.
+  // If nothing differs, the latest secrets and labels were already sent to the device. The start of their rollout,
+  // `entry.round`, stands in for the time of the edit, which cannot have been later.
   if (changes.length === 0) return (entry.round ?? Infinity) <= Date.parse(before);
-  // Only secrets record when they were set. For other edits, use the start of their rollout, which is `round.id`.
+  // Some edits, such as those of labels, have no timestamp. Use the start time of their rollout (`round.id`) instead.
   const roundMs = deployment.records.values?.round?.id ?? Infinity;
   return changes.every(({ name, version }) => (setAtMs(entry, source, name, version) ?? roundMs) <= Date.parse(before));
 }
 
 /**
- * When a secret was last set. Undefined for a label or a removal, and if the device gets this version because it has
- * joined another group.
+ * When a user last set the secret. Undefined if the change to the device has another cause: a label was edited, the
+ * secret was removed, or the device moved to another group.
  */
 function setAtMs({ document }: DeviceEntry, { catalog }: ValueSource, name: string, version = ""): number | undefined {
   const record = catalog.ofVersion(version);

@@ -45,7 +45,8 @@ function warningsOf(spec: FleetDeploymentSpec, devices: readonly Device[], catal
     const isUnset = (id: string, groups: readonly string[]) =>
       catalog.candidates("secret", name, { id, groups }).length === 0;
     const lacking = targets.filter(({ id, groups }) => isUnset(id, groups));
-    // If the deployment targets no device yet, its groups are checked instead, because devices will join them later.
+    // Find a group that lacks the secret, to name in the warning. If the deployment has no devices yet, check all its
+    // allowed groups, because devices that join them later will need the secret.
     const group = spec.allowedGroups.find((group) =>
       targets.length === 0 ? isUnset("", [group]) : lacking[0]?.groups.includes(group)
     );

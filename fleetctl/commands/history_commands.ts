@@ -86,7 +86,10 @@ async function rolloutHistoryCommand(
   return EXIT.ok;
 }
 
-/** Lists the stable versions that have outlived their history records, because nothing else shows their generations. */
+/**
+ * Prints a note for each version that `undo` can still restore, although the history no longer lists it. The user has
+ * no other way to find the number to pass to `undo --to`.
+ */
 async function noteUnrecorded(
   kind: StagedKind,
   name: string,

@@ -124,8 +124,9 @@ function isReadable(path: string): Promise<boolean> {
 }
 
 /**
- * Finds the file of the only administrator, or of `admin`, on the control plane's machine. Among several people the path
- * has the placeholder `NAME`, because the history must not record a change under somebody else's login.
+ * Finds an administrator's `fleetctl.json` on the control plane's machine. If there are several administrators, it
+ * picks the one named `admin`. Failing that, it returns a path with the placeholder `NAME`: a guess could record the
+ * user's changes under somebody else's login.
  */
 async function adminConfigIn(controlFolder: string): Promise<string | undefined> {
   const fileOf = (name: string) => `${controlFolder}/admins/${name}/fleetctl.json`;
@@ -135,7 +136,7 @@ async function adminConfigIn(controlFolder: string): Promise<string | undefined>
     if (names.length > 1) return fileOf(names.includes("admin") ? "admin" : "NAME");
     return names[0] && fileOf(names[0]);
   } catch (error) {
-    // Only root may list the administrators.
+    // Only root can list the `admins` folder. Other users get a path with a placeholder for the name.
     return error instanceof Deno.errors.PermissionDenied ? fileOf("NAME") : undefined;
   }
 }

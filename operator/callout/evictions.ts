@@ -1,6 +1,8 @@
 /**
- * Disconnects revoked devices, and records in each revocation how that went. Every callout does this for every
- * revocation, because it may itself have admitted the device before it learned of the revocation.
+ * Disconnects revoked devices from NATS, and stores the outcome in the record of each revocation.
+ *
+ * Every instance of the login service (the NATS auth callout) does this for every revoked device. Any instance could
+ * have let the device in just before it learned of the revocation.
  *
  * @module
  */
@@ -23,8 +25,8 @@ import type { Registry } from "./registry.ts";
 /** Pause between checks until the device is disconnected, in ms. */
 const LOOK_GAP_MS = 1_000;
 /**
- * Once the device is disconnected, the pauses grow by this factor, because each check makes the servers go through all
- * their connections.
+ * After a revoked device is disconnected, the interval between checks for new connections grows by this factor. Checks
+ * are costly, because each one makes the NATS servers scan all their connections.
  */
 const GAP_FACTOR = 4;
 const GAP_MAX_MS = 6 * 3_600_000;
@@ -36,8 +38,8 @@ export interface Servers {
 }
 
 /**
- * Disconnects devices as the registry learns of their revocations, so it must be called before the registry runs. Ends
- * when the signal aborts, or the connection is closed for good.
+ * Disconnects each device that `registry` reports as revoked. Call this before starting `registry`, so that no report
+ * is missed. Runs until the signal aborts or the NATS connection closes permanently.
  */
 export async function evict(registry: Registry, system: NatsSettings, log: Logger, signal: AbortSignal): Promise<void> {
   const connecting = connectCallout(system, log, signal, "peers");
@@ -104,10 +106,10 @@ export class Evictions {
   }
 
   /**
-   * Closes the connections of a device id once, after the id was handed over to another key.
+   * Disconnects a device once, after its id has been reassigned to a new login key.
    *
-   * A handover revokes the id only until one callout has acted. A lagging callout never sees that revocation, and may
-   * have admitted the old key meanwhile. The new key may lose its connection too, and then logs in again.
+   * The id is revoked only briefly during the reassignment. A lagging instance of the login service can miss that, and
+   * let the old key in. If the new key's connection is closed too, the device simply logs in again.
    */
   closeOnce(deviceId: string): void {
     this.#handedOver.add(deviceId);
@@ -118,8 +120,8 @@ export class Evictions {
   }
 
   /**
-   * Closes those of a device's connections that a callout admitted. A device with a password is not kicked, because it
-   * would reconnect at once. If it stays connected, it at least learns that it is retired.
+   * Closes a revoked device's connections, except those that logged in with a password. NATS checks passwords itself,
+   * so such a device would reconnect at once. Left connected, it at least learns that it is retired.
    */
   async #kick(deviceId: string, found: readonly ClientConnection[]): Promise<void> {
     const admitted = found.filter(({ isFromCallout }) => isFromCallout);
@@ -148,8 +150,8 @@ export class Evictions {
     }
     const seen: Eviction = found.length > 0 ? "password" : isComplete ? "done" : "partial";
     const record = await REVOCATIONS.change(this.#registry.bucket, deviceId, (stored) => {
-      // `partial` (some servers did not answer) never replaces `done`. Those servers had no connection from the device
-      // when `done` was stored, and cannot accept a new one without asking a callout.
+      // Never overwrite `done` (no server had a connection) with `partial` (some servers did not answer). The device
+      // cannot have reconnected to the silent servers, because the login service now rejects it.
       const isNews = seen !== stored.eviction && !(seen === "partial" && stored.eviction === "done");
       return isNews ? { ...stored, eviction: seen } : stored;
     });

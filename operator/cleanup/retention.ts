@@ -1,9 +1,11 @@
 /**
- * What each bucket must keep. See docs/design/control-plane.md#bounded-growth.
+ * Defines what the cleanup must keep in each NATS bucket. See docs/design/control-plane.md#bounded-growth.
  *
- * Some delete markers are proof, and stay for as long as that proof is needed. The marker of a resource or of a
- * device's groups proves that containers may be removed. That of an agent upgrade's intent proves that the attempt was
- * withdrawn, and that of a system upgrade's intent that the device has had its intent already.
+ * Deleting a key leaves a delete marker. Some markers are kept for as long as they are needed as proof:
+ *
+ * - The marker of a resource, or of a device's groups, proves that it is right to remove the containers.
+ * - The marker of an agent upgrade order proves that the upgrade was withdrawn.
+ * - The marker of a system upgrade order proves that the device has already been told to start.
  *
  * @module
  */
@@ -18,24 +20,27 @@ import type { OperatorContext } from "../controller/context.ts";
 import { trimHistory } from "./trim_history.ts";
 
 /**
- * Minimum age of a delete marker that is swept, in ms. By then every watch has delivered it or has restarted, and a
- * device that missed its notice has reread the bucket several times.
+ * How long a delete marker (the trace of a deleted NATS key) is kept at least, in ms. This gives every reader time to
+ * see the deletion. Even a device that missed the notification rereads the bucket several times in this period.
  */
 export const MARKER_MIN_AGE_MS = 15 * 60_000;
 
 /** Whether the entry of a key must stay. */
 export type IsNeeded = (key: string) => boolean;
 
-/** The rules of one bucket. Each sweep asks anew what is needed. */
+/** What the periodic cleanup must keep in one NATS bucket. The callbacks are called again for each cleanup. */
 export interface Retention {
   readonly bucket: BucketName;
-  /** The keys to sweep. Default all. */
+  /** A pattern for the keys to clean up. Defaults to all keys. */
   readonly filter?: string;
-  /** How long markers stay while the bucket has room; `Infinity` where they expire. Default the minimum. */
+  /**
+   * How long delete markers are kept, unless the bucket is short of space. Defaults to {@link MARKER_MIN_AGE_MS}. Use
+   * `Infinity` for a bucket whose entries NATS expires by itself.
+   */
   readonly markerAgeMs?: number;
   /**
-   * Never purges the bucket's newest entry. Without that entry, a reader that has seen its revision would conclude that
-   * it is reading from a lagging replica.
+   * If set, the bucket's newest entry is never purged. Purging it would make the bucket appear to go back to an older
+   * revision, which readers would mistake for a lagging replica.
    */
   readonly keepsNewest?: true;
   /** Tells which delete markers must be kept as evidence of a deletion. By default, none must. */
@@ -64,8 +69,8 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
       { bucket: statusBucket, markerAgeMs: Infinity, neededOfDevice: (id) => neededResults(context, intentBucket, id) },
       { bucket: intentBucket, markerAgeMs: Infinity, neededMarkers: () => neededIntentMarkers(context) },
     ]),
-    // No delete marker must be kept here: a device also learns of a removed deployment from its generation document,
-    // which says how many entries it should have.
+    // This bucket needs no delete markers. Each device is also told how many deployments it should have, so it notices
+    // a removal without a marker.
     { bucket: BUCKETS.desiredState },
     {
       bucket: BUCKETS.resources,
@@ -73,8 +78,8 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
       keepsNewest: true,
       neededMarkers: () => neededDeletions(deployments),
     },
-    // The marker stays while the device exists, so that a device that was offline for long still finds that its attempt
-    // was withdrawn.
+    // Here, a delete marker tells a device that its agent upgrade was withdrawn. Keep the marker for as long as the
+    // device exists, since the device could be offline for a long time.
     { bucket: BUCKETS.upgradeIntent, neededMarkers: () => (id) => context.fleet.device(id) !== undefined },
     { bucket: BUCKETS.upgradeStatus },
     { bucket: BUCKETS.releaseRollout },
@@ -88,16 +93,21 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     { bucket: BUCKETS.deviceHeartbeat },
     {
       bucket: BUCKETS.deviceGroups,
-      // `BucketGroupSource` watches with the same filter, so `keepsNewest` keeps the newest entry that it has seen.
+      // This must match the filter that `BucketGroupSource` watches. Otherwise `keepsNewest` could protect an entry
+      // that the watch never sees.
       filter: "*",
       keepsNewest: true,
-      // Without its marker, a deleted key looks lost, and the device keeps its containers.
+      // Keep the delete marker while the device has containers. Without it, the deletion of the device's groups would
+      // look like data loss, and the containers would never be removed.
       neededMarkers: () => (id) => deployments.hasWorkloads(id),
     },
   ];
 }
 
-/** Drops old deletions from the caches, by the same rule that lets a sweep purge their delete markers. */
+/**
+ * Makes the operator's caches forget long-deleted deployments and devices, once no workload refers to them. The same
+ * rule applies to their delete markers in NATS.
+ */
 export function expireDeletions({ fleet }: Pick<Context, "fleet">, deployments: DeploymentCache): void {
   const names = deployments.referencedNames();
   deployments.deletions.expire((name) => names.has(name));
@@ -123,8 +133,8 @@ async function purgeOrphanedPackageLists({ bucket, fleet, space }: Context): Pro
 }
 
 /**
- * Tells which delete markers of resources must stay. Workloads are removed only for a deletion that was seen, so the
- * marker must outlive the workloads.
+ * Keeps the delete marker of a deleted deployment or device until its containers are gone. The operator removes
+ * containers only if a marker proves that the resource was deleted rather than lost.
  */
 function neededDeletions(deployments: DeploymentCache): IsNeeded {
   const names = deployments.referencedNames();
@@ -157,8 +167,8 @@ async function neededResults(context: Context, intentBucket: BucketName, id: str
 }
 
 /**
- * Tells which delete markers of intents must stay. Until a run has ended, the marker keeps the run from sending the
- * device a second intent.
+ * Keeps the delete marker of each intent (a task run's order to a device to start) until the run has ended. Without the
+ * marker, the run would tell the device to start a second time.
  */
 async function neededIntentMarkers(context: Context): Promise<IsNeeded> {
   const { ended } = await listRuns(context);
@@ -166,8 +176,9 @@ async function neededIntentMarkers(context: Context): Promise<IsNeeded> {
 }
 
 /**
- * Lists the UIDs of the ended and the running task runs. A run has `ended` once its record is old enough for every
- * operator to know. A missing run may be in neither set.
+ * Lists the UIDs of the ended and the running task runs. A run counts as `ended` only when its history record is
+ * {@link MARKER_MIN_AGE_MS} old, so that every operator process has seen it end. Until then, a finished or deleted run
+ * is in neither set.
  */
 async function listRuns(context: Context): Promise<Record<"ended" | "running", ReadonlySet<string>>> {
   const recorded = await listKeys(context, BUCKETS.taskHistory, "*", context.time.nowMs() - MARKER_MIN_AGE_MS);
@@ -175,13 +186,13 @@ async function listRuns(context: Context): Promise<Record<"ended" | "running", R
   for (const { metadata, status } of await context.store.list("TaskRun")) {
     if (status === undefined || !isTerminalRun(status.phase)) running.add(metadata.uid);
   }
-  // A run that was recorded as deleted comes back when its store is restored.
+  // A run can be in the history and yet be running, if it was deleted and then restored from a backup.
   return { ended: recorded.difference(running), running };
 }
 
 /**
- * Lists the keys that were last written no later than `untilMs`. Reads the bucket, because a cache may lag behind the
- * entries that are being judged.
+ * Lists the keys that were last written at or before `untilMs`. It reads NATS directly, because an outdated cache could
+ * make the cleanup purge something that is still needed.
  */
 async function listKeys(
   { bucket }: Context,

@@ -17,7 +17,7 @@ import type { WatchedTime } from "../runtime/broker_time.ts";
 import type { Interner, MalformedLog } from "../runtime/documents.ts";
 import type { Reconcile, WorkQueue } from "../runtime/work_queue.ts";
 
-/** A controller's end of a work queue. */
+/** The methods with which a controller adds work to its queue. */
 export type Queue = Pick<WorkQueue, "add" | "addAfter">;
 
 /** Shared by all controllers of one operator. In observe mode the store and the buckets refuse every write. */
@@ -26,7 +26,7 @@ export interface OperatorContext {
   readonly bucket: (name: BucketName) => Promise<KvBucket>;
   /** Measures and purges the buckets. Absent in observe mode. */
   readonly space?: BucketSpace | undefined;
-  /** The optional buckets that the server denies. */
+  /** The optional buckets that NATS does not permit the operator to use. */
   readonly unavailable?: ReadonlySet<BucketName> | undefined;
   readonly fleet: FleetCache;
   readonly groups: GroupSource;
@@ -42,8 +42,10 @@ export interface OperatorContext {
   readonly sliceMs?: number;
   readonly clock: Clock;
   readonly log: Logger;
-  /** Registers an informer. Sources are first listed one by one, in the order of registration. */
+  /**
+   * Subscribes `handlers` to the changes of `source`. At startup, sources are loaded in turn, in subscription order.
+   */
   readonly inform: <E extends Entry>(source: Source<E>, handlers: Handlers<E>) => void;
-  /** Registers a queue under a unique name for logs and metrics. It starts once every informer has synced. */
+  /** Creates a work queue, which starts once all caches are loaded. `what` is its unique name in logs and metrics. */
   readonly queue: (what: string, reconcile: Reconcile) => Queue;
 }

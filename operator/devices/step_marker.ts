@@ -31,7 +31,10 @@ export class StepMarker {
     });
   }
 
-  /** Extends the handlers of the heartbeat bucket to cache the mark, which the same watch delivers. */
+  /**
+   * Wraps the handlers that watch the heartbeat bucket. One special key in that bucket records the last jump of the
+   * broker's clock. The wrapper caches that entry, and passes all others on to `heartbeats`.
+   */
   handlersWith(heartbeats: DocumentHandlers): Handlers<BusEntry> {
     const { fleet } = this.#context;
     return {
@@ -48,9 +51,11 @@ export class StepMarker {
   }
 
   /**
-   * Marks a backward step that happened while no operator ran, if this heartbeat or the last mark is dated far in the
-   * future. It does so only once, because in a cluster whose clocks disagree, every heartbeat may be dated in the
-   * future.
+   * Detects that the broker's clock jumped back while the operator was not running, and records the jump. The sign is a
+   * timestamp far in the future, either on this heartbeat or on the record of the previous jump.
+   *
+   * Does nothing once this process has recorded a jump. If the NATS servers' clocks disagree, every heartbeat could
+   * otherwise look like a new jump.
    */
   checkHeartbeat(heartbeat: Position | null, toleranceMs: number): void {
     const { fleet, time } = this.#context;
@@ -60,8 +65,8 @@ export class StepMarker {
   }
 
   /**
-   * Enqueues the write of a mark. The cache gets a provisional mark at once, because the heartbeats from before the
-   * step must not count while the write is pending.
+   * Records that the broker's clock has jumped. The write to NATS is queued, but the cache is updated at once, so that
+   * the operator immediately stops trusting the timestamps of earlier heartbeats.
    */
   #mark(): void {
     const { fleet, time } = this.#context;

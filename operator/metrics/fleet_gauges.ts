@@ -1,6 +1,7 @@
 /**
- * The gauges that describe the fleet. They follow from stored documents alone, so every ready operator reports the same
- * values, however long it has been running. Labels are resource names and words from closed lists, never devices.
+ * The Prometheus gauges that describe the fleet. They are computed only from stored documents, so all ready operator
+ * processes report the same numbers, whatever their uptime. A metric label holds a resource name or one of a fixed set
+ * of words, never a device ID.
  *
  * @module
  */
@@ -209,7 +210,7 @@ function seconds(at: string | number | undefined): number | undefined {
   return at === undefined ? undefined : new Date(at).getTime() / 1_000;
 }
 
-/** The devices and resources that are not known to be healthy, under the codes of the findings that report them. */
+/** Builds the gauges of unhealthy devices and resources, labelled with problem codes such as `DevicesSilent`. */
 function healthGauges({ deployments, fleet, nowMs, schedules, tasks, unreadable }: FleetState): string[] {
   const counts = fleet.fleetCounts;
   const runs = reportedRuns(tasks, nowMs);

@@ -19,7 +19,10 @@ import { redactedJson, withControlsEscaped } from "../../lib/printable.ts";
  * status, its upgrade attempts and a dozen deployments.
  */
 export const OBSERVED_WRITES_PER_DEVICE = 16;
-/** How many more printed writes observe mode remembers for releases, deployments and runs, whatever the fleet size. */
+/**
+ * Observe mode remembers the writes that it has printed, to avoid repeating them. This is the base size of that cache,
+ * which covers releases, deployments and runs. Each device adds {@link OBSERVED_WRITES_PER_DEVICE}.
+ */
 export const OBSERVED_WRITES_BASE = 10_000;
 
 const OBSERVED = { ok: false, why: "conflict" } as const;
@@ -29,7 +32,7 @@ export function wasObserved(result: { readonly ok: boolean }): boolean {
   return result === OBSERVED;
 }
 
-/** One line of output. Scripts select by `write`, so its values and their members are stable. */
+/** One JSON line of output. Scripts parse it, so the field names and the values of `write` must not change. */
 interface Line {
   readonly write: string;
   /** The resource's name, or the key. */
@@ -81,7 +84,8 @@ function readOnlyStore(store: ResourceStore, report: Report): ResourceStore {
     replaceLabels: (kind, name, labels) => report({ write: `label${kind}`, name, labels }),
     changeSpec: (kind, name, spec) => report({ write: `change${kind}`, name, spec }),
     replaceStatus: (kind, name, status) =>
-      // A run whose end is never stored would end again, at a later time, on every reconcile.
+      // Omit `completedAt`. Observe mode stores nothing, so a finished run would get a new completion time on every
+      // reconcile, and be printed again each time.
       report({ write: STATUS_WRITES[kind], name, status: { ...status, completedAt: undefined } }),
     delete: (kind, name) => report({ write: `delete${kind}`, name }),
   };
@@ -158,7 +162,10 @@ const DELETIONS: Readonly<Partial<Record<BucketName, string>>> = {
   [BUCKETS.systemUpgradeIntent]: "removeIntent",
 };
 
-/** Summarizes a document without the ids, nonces and times that are new on each try. Null for one not worth a line. */
+/**
+ * Builds the output line for a write to a bucket, or returns null if the write is not worth printing. Random ids and
+ * timestamps are left out, so that a retry of the write gives the same line.
+ */
 function describePut(bucket: BucketName, name: string, value: Uint8Array, overRevision: number | null): Line | null {
   const document: Record<string, unknown> = JSON.parse(new TextDecoder().decode(value));
   switch (bucket) {
@@ -170,7 +177,7 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
       // A rollout's record is not printed, because the resource's status shows the same progress.
       return null;
     case BUCKETS.deviceHeartbeat:
-      // The mark of a clock step changes nothing in the fleet.
+      // This write only records a jump of the broker's clock. It changes nothing in the fleet, so it is not printed.
       return null;
     case BUCKETS.desiredState:
       return name.endsWith(`.${GENERATION_TOKEN}`)
@@ -182,7 +189,7 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
       const { canaries, documents, expiresAt, incapable, targets } = document;
       const runId = String(document.runId);
       if (name === runId) return { write: "writePlan", name, targets, canaries, incapable, expiresAt };
-      // A list of devices is stored in several chunks. Print only the document that points to them.
+      // The list of devices that a run skips is written as several chunks and an index. Print only the index.
       return name === leftOutKey(runId, null, 0) ? { write: "writeLeftOut", name: runId, documents } : null;
     }
     case BUCKETS.systemUpgradeIntent:

@@ -1,7 +1,7 @@
 /**
- * Follows the canaries of a run, and compares their deployments with the plan's baseline. The baseline, the results and
- * the reports are all stored, so an operator that restarts continues the same check. The rules are in
- * `fleet/tasks/canary_health.ts`.
+ * Checks that a task, such as a system upgrade, has not broken the deployments on its canaries. Each deployment that
+ * was healthy before the task must be healthy again after it. All inputs are stored, so the check survives a restart of
+ * the operator. The rules are in `fleet/tasks/canary_health.ts`.
  *
  * @module
  */
@@ -39,7 +39,7 @@ export function takeBaseline(context: Context, canaries: readonly string[]): Dep
   return [...byId.values()];
 }
 
-/** Finds a deployment's entry and report in the cache. Undefined if the deployment no longer targets the device. */
+/** Looks up a deployment's desired and reported state on a device. Undefined if it no longer targets the device. */
 function deploymentOn(
   { deployments: cache, fleet }: Context,
   deviceId: string,
@@ -47,7 +47,8 @@ function deploymentOn(
 ): CanaryDeployment | undefined {
   if (cache === undefined) return undefined;
   const { entries, generation } = cache.desiredState(deviceId);
-  // After a restore, a device has neither entries nor a generation until the operator has written them again.
+  // A null `generation` means that the device's whole desired state is missing, as after a restore from backup. In that
+  // case, a missing deployment does not prove that it was removed from the device.
   if (generation !== null && !entries.has(uid)) return undefined;
   const status = fleet.device(deviceId)?.device?.status;
   return { status, entry: entries.get(uid)?.content, report: cache.reports(deviceId).get(uid) };
@@ -68,14 +69,17 @@ interface Canary {
   state: "working" | "failed" | "finished";
   effects?: TaskEffects;
   resultAtMs: number;
-  /** When all of its deployments were last seen healthy after the task; 0 if never. */
+  /** When the canary's deployments were last seen all healthy after the task. 0 if that has not happened yet. */
   healthyAtMs: number;
 }
 
 export class CanaryChecks {
   readonly #context: Context;
   readonly #canaries = new Map<string, Canary>();
-  /** The deployment with the earliest limit on each canary, as of the last check. */
+  /**
+   * Maps a canary's ID to a deployment that has yet to recover on it. If there are several, the one with the earliest
+   * deadline is stored.
+   */
   readonly #awaited = new Map<string, AwaitedDeployment>();
   /** The canaries that have finished since the last check. */
   readonly #unchecked = new Map<string, Canary>();
@@ -91,7 +95,10 @@ export class CanaryChecks {
     }
   }
 
-  /** Notes what a device has reported, if it is a canary. A canary with a late result was still working at the deadline. */
+  /**
+   * Records a canary's task result, and ignores other devices. If the result arrived after the run's deadline, the
+   * canary stays in the state `working`.
+   */
   recordResult(deviceId: string, result: TaskResult, receivedAtMs: number, effects: TaskEffects): void {
     const canary = this.#canaries.get(deviceId);
     if (canary?.state !== "working") return;
@@ -123,20 +130,24 @@ export class CanaryChecks {
     this.#awaited.clear();
   }
 
-  /** Whether a canary with deployments has finished. Their reports do not enqueue the run, so it has to poll. */
+  /**
+   * Whether any canary has finished the task and has deployments to monitor. The caller must then poll, because it is
+   * not notified when a deployment's health changes.
+   */
   get isWatching(): boolean {
     return this.#canaries.values().some(({ baseline, state }) => state === "finished" && baseline.length > 0);
   }
 
-  /** The awaited deployment whose time runs out first. */
+  /** Of the deployments that have yet to recover on a canary, the one with the earliest deadline. */
   get awaited(): AwaitedDeployment | undefined {
     return earliest(this.#awaited.values());
   }
 
   /**
-   * Finds a canary whose packages have begun to change, and which has not shown that it works with them.
+   * Finds a canary that the upgrade might have broken: its packages have changed, and it has not proved healthy since.
    *
-   * @param byMs Counts a canary that may still succeed only if its time is up by then. `Infinity` counts them all
+   * @param byMs A canary that is still recovering is returned only if its deadline is at or before this time. Pass
+   *   `Infinity` to include every canary that is still upgrading or recovering
    */
   unprovenCanary(byMs: number): string | undefined {
     for (const [deviceId, { effects, state }] of this.#canaries) {
@@ -150,8 +161,8 @@ export class CanaryChecks {
 
   *#awaitedOn(device: string, canary: Canary, nowMs: number): Generator<AwaitedDeployment> {
     const finished = this.#factsOf(device, canary);
-    // The time to recover counts from when the canary was last healthy, if that is after its result. Otherwise a
-    // container that restarts hours later, while the run waits for a slower canary, would fail the run at once.
+    // Restart the recovery timeout whenever the canary is seen healthy. The run can wait hours for a slower canary, and
+    // one container restart during that wait must not fail the run at once.
     const sinceMs = Math.max(canary.resultAtMs, canary.healthyAtMs);
     for (const { deploymentId, name } of canary.baseline) {
       const found = deploymentOn(this.#context, device, deploymentId);

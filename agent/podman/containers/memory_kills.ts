@@ -1,7 +1,9 @@
 /**
- * Works out whether a container's last failure was a kill for lack of memory. No single source tells. Podman 5 marks
- * such a container, but never clears the mark. Podman 4 loses the mark, and every version resets the exit code at a
- * restart. The code survives in Podman's events, but a system user cannot read those if they go to the journal.
+ * Works out whether the kernel killed a container for lack of memory. This takes several sources, as none is reliable.
+ *
+ * Podman 5 sets the container's `OOMKilled` flag but never clears it, and Podman 4 loses the flag. Every version resets
+ * the exit code when the container restarts. Podman's events keep the exit code, but a system user cannot read events
+ * that go to the journal.
  *
  * @module
  */

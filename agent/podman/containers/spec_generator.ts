@@ -18,9 +18,9 @@ function mountOptions({ readOnly }: ContentVolume): string[] {
 const IMAGE_VOLUME_OPTIONS = ["rprivate", "rw", "nodev", "exec"];
 
 /**
- * Selects the anonymous volumes of a previous container that its replacement mounts: those at a path that the image
- * declares as a `VOLUME` and that has no other mount. Any other volume would hide files of the image, or collide with a
- * mount.
+ * Selects the anonymous volumes that a new container takes over from the container it replaces. The image must declare
+ * the volume's path as a `VOLUME`, or the volume would hide files of the image. The path must also be free of other
+ * mounts.
  */
 export function mountedVolumes(spec: ContainerSpec, declared: readonly string[]): AnonymousVolume[] {
   const clean = (path: string) => join("/", path, ".");
@@ -129,8 +129,8 @@ function mountsOf(spec: ContainerSpec): Record<string, unknown> {
       destination: volume.target,
       options: ["rbind", ...mountOptions(volume)],
     })),
-    // Device nodes are bind-mounted. Podman's own `devices` field follows a link and lists a folder only at creation,
-    // but nodes can get other numbers at the next boot.
+    // Hardware such as `/dev/ttyUSB0` is bind-mounted, so that its path is looked up at every start. Podman's `devices`
+    // field resolves links and folders only when the container is created, but a reboot can renumber the hardware.
     ...devices.map(({ source, target = source }) => ({
       type: "bind",
       source,

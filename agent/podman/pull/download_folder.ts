@@ -55,14 +55,17 @@ const pullRecord = object({
   /** How many of this pull's requests to Podman may still be running, because the agent has not seen them end. */
   openRequests: optional(integer(0)),
   /**
-   * The image ID that the reference had before the pull. Set only when Podman pulls the real image, not the temporary
-   * image that delivers its layers.
+   * The ID of the image that had this name before the pull. Not set for a temporary image, which the agent builds only
+   * to hand downloaded layers to Podman.
    */
   formerId: optional(nullable(anyString)),
   /** When the pull was discarded, in ms since the epoch. */
   discardedAtMs: optional(integer(0)),
 });
-/** The record of an unfinished pull. If a temporary image (a carrier) delivers its layers, `id` is that image's ID. */
+/**
+ * The stored state of an unfinished pull. The agent can hand downloaded layers to Podman by wrapping them in a
+ * temporary image. In that case, `id` is the ID of the temporary image.
+ */
 export type PullRecord = Decoded<typeof pullRecord> & { readonly id: string };
 
 function hexOf(digest: string): string {
@@ -111,7 +114,7 @@ export class DownloadFolder {
     return records;
   }
 
-  /** The records of an image's pull that has not been discarded. */
+  /** Reads the records of an image's unfinished pulls, leaving out discarded pulls. */
   async recordsOf(image: string): Promise<PullRecord[]> {
     return (await this.records()).filter((record) => record.image === image && record.discardedAtMs === undefined);
   }
@@ -146,7 +149,12 @@ export class DownloadFolder {
     );
   }
 
-  /** Removes everything except `records`, and the blobs of the `wanted` records that are not unpacked yet. */
+  /**
+   * Deletes the files that are no longer needed from the download folder.
+   *
+   * @param records The pulls whose record files are kept
+   * @param wanted The pulls whose downloads are kept, unless Podman has already unpacked them
+   */
   async keepOnly(records: readonly PullRecord[], wanted: readonly PullRecord[]): Promise<void> {
     const digests = wanted.flatMap(({ digests, isUnpacked }) => isUnpacked ? [] : digests);
     const kept = new Set([...records.map(({ id }) => id), ...digests.map(hexOf)]);

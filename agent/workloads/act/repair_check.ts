@@ -1,6 +1,8 @@
 /**
- * Checks that a repair can succeed before it removes a container. A damaged layer can be removed only after every
- * container that uses it, so each such container must be under repair too, with a registry that answers.
+ * Checks that a damaged image can be repaired, before the agent removes any container for the repair.
+ *
+ * Podman deletes a damaged layer only when no container uses it. The agent must therefore replace all those containers
+ * together, and must be able to download each of their images again.
  *
  * @module
  */
@@ -13,8 +15,8 @@ import type { SlotPlan } from "../plan/plan_slots.ts";
 /**
  * Whether every container that shares the image's damaged layer can be repaired now.
  *
- * @param key The slot to repair, whose own registry has answered
- * @returns false while another slot's registry has yet to answer
+ * @param key Identifies the container to repair. The caller has already checked that its registry is reachable
+ * @returns false while the registry of another affected container is still being checked
  * @throws `E_ENGINE_*` if the repair cannot succeed now
  */
 export async function canRepair(

@@ -14,9 +14,14 @@ import { KubernetesLogin } from "./login.ts";
 
 /** How long a request may take, retries included, in ms: the API server's own limit. */
 const KUBE_REQUEST_TIMEOUT_MS = 60_000;
-/** Resources per page of a list: about 1 MB of devices, which is all that a listing keeps undecoded. */
+/**
+ * The page size for list requests. 500 devices are about 1 MB of JSON, and only one raw page is in memory at a time.
+ */
 export const KUBE_PAGE_ITEMS = 500;
-/** Silence after which a watch is given up for a new list, in ms. A live watch gets a bookmark every minute. */
+/**
+ * If a watch receives nothing for this long, in ms, it is closed and the resources are listed again. The server sends a
+ * healthy watch an event every minute, even if nothing changes.
+ */
 const KUBE_WATCH_STALL_MS = 150_000;
 /** Shortest lifetime of a watch, in s. Each asks for up to twice this, so that they do not end together. */
 const KUBE_WATCH_MIN_S = 300;
@@ -134,11 +139,13 @@ export class KubeClient {
   }
 
   /**
-   * Yields the changes after `resourceVersion`, until the signal aborts. When the server ends the watch at its regular
-   * timeout, the watch is resumed. After any failure the caller must list again: etcd may have been restored, and a
-   * watch from a version that the server has not reached gets neither events nor an error.
+   * Yields the changes after `resourceVersion`, until the signal aborts. Reconnects when the server ends the watch at
+   * its regular timeout.
    *
-   * @param mayResume Whether to resume a watch that was cut after running for a while, as by a load balancer
+   * If this throws, the caller must list the resources again. A restore of etcd could have set the server back to an
+   * older version, and a resumed watch would then get neither events nor an error.
+   *
+   * @param mayResume Decides whether it is safe to resume after the connection is cut, for example by a load balancer
    */
   async *watch(
     what: string,
@@ -191,8 +198,8 @@ export class KubeClient {
       let rest = "";
       let isCut = false;
       const read = async () => {
-        // A broken connection sets `isCut` instead of throwing, because the watch may be resumed after it. After a
-        // timeout or an invalid response it may not.
+        // A broken connection only sets `isCut`, so that the caller can resume the watch. A timeout or an invalid
+        // response throws, which rules out resuming.
         const bytes = (await chunks.next().catch(() => void (isCut = true)))?.value;
         if (bytes === undefined) return null;
         const lines = decoder.decode(bytes, { stream: true }).split("\n");

@@ -128,15 +128,16 @@ async function* listAndWatch<K extends ResourceKind>(
 }
 
 /**
- * Decides whether a watch that was cut may resume. A load balancer cuts idle connections all day, but so does the
- * restart that follows a restore of etcd, after which a resumed watch would report nothing of what was undone. So this
- * class keeps the last write and the last deletion that one list and its watch have reported: a restore undoes those
- * first.
+ * Decides whether it is safe to resume a watch whose connection was cut.
+ *
+ * Usually a load balancer has just closed an idle connection. But etcd could also have been restored from a backup, and
+ * a resumed watch would not report what the restore undid. A restore undoes the newest changes, so this class remembers
+ * the last write and the last deletion, and checks that the server still reflects them.
  */
 class WatchTrail {
   readonly #client: KubeClient;
   readonly #path: string;
-  /** The most recently written object. Null once that object is deleted, because the write before it is not known. */
+  /** The object that was written last. Becomes null if that object is deleted, as no earlier write is remembered. */
   #written: { readonly name: string; readonly uid: string; readonly resourceVersion: string } | null | undefined;
   /** The name of the most recently deleted object. Undefined if a write has followed. */
   #deleted: string | undefined;
@@ -156,15 +157,16 @@ class WatchTrail {
   }
 
   /**
-   * Checks that the server has reached a version, and still has what was reported last. Each request reads one key.
+   * Checks that etcd has not been restored from a backup. The server must have reached `version`, and must still
+   * reflect the last write and deletion that the watch saw. Each request reads only one object.
    *
-   * @returns the server's version, or undefined if the caller must list again
+   * @returns the server's version, or undefined if the caller must list the resources again
    * @throws {FleetError} if the server does not answer
    */
   async confirm(what: string, version: string, signal: AbortSignal): Promise<string | undefined> {
     if (this.#written === null) return undefined;
     const written = this.#written;
-    // For an empty collection any name will do, because the answer carries the server's version.
+    // If there is no object to check, look up a dummy name. Even an empty response contains the server's version.
     const { items: [stored], metadata } = await this.#lookUp(what, written?.name ?? "none", signal);
     if (!isContinuous({ uid: "", version: Number(version) }, { uid: "", version: Number(metadata.resourceVersion) })) {
       return undefined;

@@ -205,7 +205,7 @@ async function printForScripts(listing: Listing, query: GetQuery, { terminal }: 
   if (printJson === undefined) {
     return await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));
   }
-  // The versions stand beside the items, so that each item is still a valid resource.
+  // Package versions go in a separate top-level field. Adding them to the items would make those invalid resources.
   const versions = packageVersions && { packageVersions: Object.fromEntries(packageVersions) };
   const document = names.length === 1 ? resources[0] : { ...listEnvelope(kind), items: resources, ...versions };
   if (document !== undefined) await terminal.out(printJson(document));

@@ -62,7 +62,7 @@ interface CreateOptions extends ChangeOptions, RegistryOptions {
   readonly print?: boolean;
 }
 
-/** The agents of a folder at the address that devices will download them from. */
+/** A plan for publishing a release's agent builds, including the URLs that devices will download them from. */
 interface Publication {
   readonly version: string;
   readonly artifacts: readonly ReleaseArtifact[];
@@ -149,7 +149,7 @@ function planRegistryPublication({ builds, version }: ReleaseFolder, address: st
 }
 
 function planHostPublication({ builds, path, version }: ReleaseFolder, address: string): Publication {
-  // A token in the query stays at the end.
+  // Split off the query string, which can hold an access token, so that each file's path is inserted before it.
   const [, base, query] = /^([^?]*?)\/*(\?.*|)$/s.exec(address) ?? [];
   const artifacts = builds.flatMap(({ plan }) =>
     plannedArtifacts(plan, (file) => `${base}/${relative(path, file.path)}${query}`)
@@ -190,7 +190,7 @@ async function createCommand(request: CreateRequest, context: CommandContext, wo
     throw inputError(`Cannot create ${qualifiedName("AgentRelease", name)}: a new release needs --group${hint}`);
   }
   const { input } = manifestOf(request, stored);
-  // The review comes before the push, so that a release that is refused or declined does not use up its tag.
+  // Validate and ask for confirmation before pushing. Otherwise a cancelled release would occupy its registry tag.
   if (!dryRun) await review(input, request, context);
   await publish(request, world);
   return await applyCommand({ inputs: [input], dryRun, output: "table" }, context);
@@ -213,7 +213,7 @@ async function review(
   await say(terminal, `${qualifiedName(input.kind, input.name)}\n${indentLines(lines)}`);
   for (const text of misspelledGroups(group, groups)) await note(terminal, `warning: ${text}`);
   if (yes) return;
-  // A downgrade needs confirmation, because one mistyped group hands every device to an older release.
+  // A downgrade needs confirmation, because a typo in `--group` can make every device fall back to an older release.
   if (impact.downgrades !== undefined && !terminal.canAsk) {
     throw inputError(
       `Cannot downgrade ${counted(impact.downgrades, "device")} without confirmation: use a terminal, or pass --yes`,

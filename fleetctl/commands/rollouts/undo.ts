@@ -157,7 +157,8 @@ interface Choice {
 }
 
 /**
- * Returns a deployment's previous groups and labels, if they were edited and devices have yet to lose its containers.
+ * Returns the groups and label selector that a deployment had before its targets were edited. They are returned only
+ * while the dropped devices still have the deployment's containers.
  */
 async function placementToRestore(resource: StagedResource, context: CommandContext) {
   if (resource.kind !== "FleetDeployment") return undefined;
@@ -175,8 +176,8 @@ function targetsText({ allowedGroups, matchLabels }: AppliedPlacement): string {
 }
 
 /**
- * Says which targets a deployment has lost since it got its workload. The user may then want to undo that edit rather
- * than the workload.
+ * Returns a phrase such as "lost 3 devices…" if a deployment has lost targets since its containers were last edited.
+ * The user might want those devices back, rather than the previous containers.
  */
 async function lostTargets(resource: StagedResource, context: CommandContext): Promise<string | undefined> {
   if (resource.kind !== "FleetDeployment") return undefined;
@@ -184,7 +185,7 @@ async function lostTargets(resource: StagedResource, context: CommandContext): P
   if (status?.targets === 0 && status.observedGeneration === metadata.generation) return "targets no device";
   const { uid } = resourceIdentity(metadata);
   const { found } = await context.fleet.deploymentChanges(metadata.name);
-  // The search starts one generation before the containers were last edited, as that edit may have dropped targets too.
+  // Include the generation before the last edit of the containers, because the same edit could have dropped devices.
   const since = workloadGenerationOf(resource) - 1;
   const earlier = found
     .filter((change) => change.uid === uid && change.generation >= since)
@@ -206,8 +207,8 @@ interface Situation {
 }
 
 /**
- * Chooses the version to roll back to. Undefined if only the targets are restored. If the edit of the targets also
- * changed the workload, the workload is rolled back too.
+ * Chooses the version to roll back to. Returns undefined if the undo leaves the containers as they are, and only
+ * restores which devices are targeted. If an edit changed both the targets and the containers, both are undone.
  */
 async function choose(
   resource: StagedResource,
@@ -219,8 +220,8 @@ async function choose(
     return await chooseLastStable(resource, hasLostTargets, fleet);
   }
   if (!hasNewerWorkload(resource)) return undefined;
-  // Only stable versions from before the targets were edited qualify. The containers that came with that edit may have
-  // become stable on the remaining targets since, but must be undone too.
+  // Both the targets and the containers were edited, so go back to a version from before that edit. The new containers
+  // must be undone even if they have since passed their trial on the remaining devices.
   const { stable } = await readRollbackTargets(resource, fleet);
   const newest = stable.find(({ generation }) => generation <= placement.generation);
   if (newest !== undefined) return { ...await withContent(newest, resource, fleet), isGood: true };
@@ -259,7 +260,8 @@ async function chooseLastStable(
     const advice = `choose one from ${historyCommand(resource)} with --to`;
     throw refusal(resource, `no stable ${contentNoun} is left to go back to; ${advice}`);
   }
-  // If the deployment has lost targets, the user may want them back, so this error does not suggest deleting it.
+  // The usual error below suggests deleting the deployment. That is bad advice if an edit has dropped some of its
+  // devices, because the user probably wants them back.
   if (hasLostTargets) throw refusal(resource, `no earlier ${contentNoun} is on record`);
   const deletion = kind === "AgentRelease"
     ? "hands its devices to the next release by priority"
@@ -292,8 +294,8 @@ async function rolloutAt(generation: number, resource: StagedResource, fleet: Fl
 }
 
 /**
- * Looks up the workload or artifacts of a rollback target. Prefers the latest spec with that version, because a
- * release's URLs may have been renewed since its rollout.
+ * Looks up the containers or agent artifacts of the version to roll back to. If several specs have that version, the
+ * newest is used, because a release's download URLs could have been updated after its rollout.
  */
 async function withContent(
   { content: own, generation, isListed, version }: RollbackTarget,
