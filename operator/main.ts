@@ -63,8 +63,8 @@ function failToLoad(error: unknown, log: Logger): never {
 }
 
 /**
- * Gives up the permission to run programs. Only a kubeconfig's exec plugin needs this permission, which would let a
- * compromised process escape all others.
+ * Revokes Deno's permission to start subprocesses, which an attacker could use to escape the sandbox. The permission is
+ * needed only for a kubeconfig's exec plugin.
  */
 function forbidSubprocesses(): void {
   Deno.permissions.revokeSync({ name: "run" });

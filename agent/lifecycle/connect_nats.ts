@@ -33,7 +33,7 @@ interface ConnectOptions {
   readonly clock: Clock;
 }
 
-/** The step that failed. An unset clock is the prime suspect for any failure. */
+/** Returns which step of connecting failed. If the clock was never set, it is blamed as the most likely cause. */
 export function stepOf(error: unknown, clock: Clock): ReadinessStep {
   if (clockProblem(clock.nowMs()) !== null) return "clock";
   if (!(error instanceof BusConnectError)) return "nats";
@@ -76,8 +76,8 @@ export async function connectNats(options: ConnectOptions, signal: AbortSignal):
 }
 
 /**
- * An error if the clock has never been set. That does not prevent READY, since workloads do not need the time, but it
- * explains why no certificate is valid yet.
+ * Returns an error if the device's clock has never been set, which explains why certificates are rejected. An unset
+ * clock alone does not fail the agent's startup, because containers can run without the time.
  */
 export function clockProblem(nowMs: number): FleetError | null {
   if (nowMs >= CLOCK_EARLIEST_MS) return null;
@@ -89,8 +89,8 @@ export function clockProblem(nowMs: number): FleetError | null {
 }
 
 /**
- * The buckets that READY requires. The heartbeat bucket is not one of them: it lives in memory, and a broker restart
- * must not block agents until an operator recreates it.
+ * The NATS buckets that the agent must open to finish starting. The heartbeat bucket is left out: it lives in memory,
+ * so after a NATS restart it is missing until `fleet-operator` recreates it.
  */
 export interface AgentBuckets {
   readonly desiredState: KvBucket;
@@ -100,7 +100,7 @@ export interface AgentBuckets {
 }
 
 /**
- * Opens the buckets that READY requires. A device never creates buckets.
+ * Opens the NATS buckets that the agent needs to finish starting. A device never creates buckets.
  *
  * @throws {FleetError} `E_BUS_NO_BUCKET` if one is missing or forbidden; `E_BUS_*`
  */

@@ -35,8 +35,8 @@ export interface Starts {
   /** Starts since boot, including this one; undefined if the disk does not keep the count. */
   readonly sinceBoot: number | undefined;
   /**
-   * Whether the agent may be in a crash loop. Also true if crashes cannot be counted, because a full disk must not
-   * prevent the replacement of a crashing release.
+   * True if the agent has crashed repeatedly. Also true if the count cannot be saved, so that a crashing agent can
+   * still be replaced when the disk is full.
    */
   readonly mayBeCrashing: boolean;
   /** Records that this run did not crash. */

@@ -36,7 +36,7 @@ import type { LastWords } from "./last_words.ts";
 import type { LogBounds, LogEnd } from "./log_file.ts";
 import { hasTimeRange, pageOf, timeRangeOf } from "./log_page.ts";
 
-/** How long one request may take, in ms: less than `fleetctl` waits. */
+/** Timeout for reading a log, in ms. It is shorter than `fleetctl`'s timeout, so that the client gets the error. */
 const READ_TIMEOUT_MS = 10_000;
 /** Timeout for sending an answer, in ms: twice as long as the largest answer needs at 32 kbit/s. */
 const SEND_TIMEOUT_MS = 130_000;
@@ -123,8 +123,8 @@ export class LogService {
     const { cut, earlier, lines } = pageOf(end, tail, timeRangeOf(request, nowUs));
     // A client that follows the log asks every second and never pages back, so it gets no paging fields.
     const forPaging = after === undefined && { earlier, nowUs };
-    // If the log is empty, the client keeps its old cursor: a rollback may bring back the container whose log it was
-    // following.
+    // An empty log must not reset the client's cursor. A rollback could bring back the previous container, and the
+    // client should then continue where it left off.
     const cursors = { cursorUs: cursorUs || (afterUs ?? 0), hostCursor };
     return defined({ schema: LOGS_SCHEMA, lines, cut, late, origin, ...cursors, ...forPaging });
   }

@@ -136,7 +136,7 @@ async function folderBytes(top: string): Promise<number> {
         if (isFile) bytes += 512 * ((await Deno.lstat(`${folder}/${name}`).catch(() => null))?.blocks ?? 0);
       }
     } catch {
-      // The agent may not read the folder, or the folder has just been removed.
+      // Skip a folder that is unreadable or has just been removed.
     }
   }
   return bytes;

@@ -12,7 +12,7 @@ import { byteSize, joined, partialList } from "../display/format.ts";
 /** The maximum number of file names shown for one container. */
 const FILES_NAMED_MAX = 5;
 
-/** One section for each container that has any of these settings. */
+/** Builds a display section of settings for each container, skipping containers with nothing to show. */
 export function settingsSections({ containers }: PodmanV0): Block[] {
   return containers.flatMap((container) => {
     const fields = settingsOf(container).filter(([, value]) => value !== undefined);

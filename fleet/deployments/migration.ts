@@ -7,7 +7,7 @@ import type { FleetDeployment } from "../../contracts/deployments/fleet_deployme
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { StagedDeployment } from "./staged_deployment.ts";
 
-/** The generation of the last stable workload, for a deployment that has no list of stable versions yet. */
+/** Finds the last generation of a deployment that worked, in an old status that has no list of stable versions. */
 export function rememberedGeneration({ metadata, status }: FleetDeployment): number | undefined {
   if (status?.rollout !== undefined || status?.observedGeneration === undefined) return status?.lastGoodGeneration;
   // This status is from an operator version that predates staged rollouts and sent each spec to all devices at once.
@@ -17,9 +17,11 @@ export function rememberedGeneration({ metadata, status }: FleetDeployment): num
 }
 
 /**
- * Whether the rollout of secrets and labels is blocked by a hold from an older operator version, which rolled them out
- * together with the workload. They stay blocked until that hold ends or somebody edits them. Otherwise upgrading the
- * operator would send them to more devices.
+ * Whether the rollout of a deployment's secrets and labels is still stopped by an older `fleet-operator`.
+ *
+ * Older versions had one rollout for containers, secrets and labels. If it was stopped, upgrading `fleet-operator` must
+ * not send the secrets and labels to more devices. So they wait until the container rollout continues, or until
+ * somebody edits them.
  */
 export function areValuesHeld({ records: { values, version } }: StagedDeployment): boolean {
   if (values?.inheritedHold === undefined || version?.hold === undefined) return false;

@@ -1,6 +1,6 @@
 /**
- * Remembers that an updater found its agent's file damaged. The release installs again within moments and overwrites
- * that report, but the disk is probably wearing out, so a condition keeps the damage visible.
+ * Keeps a warning in a device's status after its updater finds the agent's binary corrupted. The agent is reinstalled
+ * within moments, which overwrites the updater's report. The warning stays because the disk is probably wearing out.
  *
  * @module
  */

@@ -1,5 +1,5 @@
 /**
- * Pure decisions about one device: its release, whether it gets an attempt, and its next status.
+ * Decides which agent release a device should run, whether to tell it to upgrade, and its next status. Does no I/O.
  *
  * @module
  */
@@ -57,7 +57,7 @@ export type InfoReport = InfoMembers & Pick<DeviceInfo, "metered"> & {
 /** The parts of an upgrade status that the decision and the device's status need. */
 export type UpgradeStatusReport = UpgradeReport & UpgradeFacts;
 
-/** The inputs of a plan. Times are the broker's. */
+/** Everything that `planDevice` needs to know about a device. All times are by the NATS server's clock. */
 export interface DeviceFacts {
   readonly nowMs: number;
   readonly watchedSinceMs: number | null;
@@ -68,16 +68,16 @@ export interface DeviceFacts {
   readonly heartbeat: HeartbeatReport | null;
   readonly intent: (IntentFacts & { readonly receivedAtMs?: number }) | null;
   readonly upgrade: UpgradeStatusReport | null;
-  /** When the device was last sent a desired-state entry that it has not answered. */
+  /** When the device was last sent a deployment change that it has not reported on yet. */
   readonly entryAtMs?: number | undefined;
   /** The health of the device's deployments, if it has any. */
   readonly workloadHealth?: WorkloadHealth | undefined;
-  /** When a system upgrade succeeded on the device, if this operator has seen that. */
+  /** When a system upgrade succeeded on the device. Undefined if this process has seen no such report. */
   readonly systemUpgradedAtMs?: number | undefined;
   /** How many packages the upgrade of `systemUpgradedAtMs` kept back. */
   readonly keptPackages?: number | undefined;
   readonly systemChangedAtMs?: number | undefined;
-  /** When the device accepted the order of a reboot task, if this operator has seen that. */
+  /** When the device accepted a request to reboot. Undefined if this process has seen no such report. */
   readonly rebootOrderedAtMs?: number | undefined;
   /** When and with which token the device joined. Absent until the record of its key has been read. */
   readonly joined?: DeviceStatus["joined"];
@@ -85,9 +85,9 @@ export interface DeviceFacts {
   readonly idIsShared: boolean;
   /** How many restarts of the agent this operator has seen in a row. See {@link nextVitals}. */
   readonly restarts?: number | undefined;
-  /** Problems of documents that cannot be read, each with its bucket's name. */
+  /** An error message for each of the device's NATS documents that cannot be decoded. Each names the bucket. */
   readonly malformed: readonly string[];
-  /** The device's groups. Null while the group source fails; no release is then selected. */
+  /** The device's groups, or null if looking them up failed. In that case, no release is selected. */
   readonly groups: readonly string[] | null;
   readonly groupsProblem?: string | undefined;
 }
@@ -97,7 +97,7 @@ export interface ReleaseFacts {
   readonly releases: readonly AgentRelease[];
   /** Names of releases that cannot be read. */
   readonly unreadable: ReadonlySet<string>;
-  /** What a release's rollout allows this device. Default `open`. */
+  /** Tells whether the release's rollout lets this device upgrade now. If omitted, the device is free to upgrade. */
   readonly gate?: (release: AgentRelease, candidate: Candidate) => Gate;
 }
 
@@ -111,11 +111,11 @@ export interface DevicePlan {
   readonly statusFirst: boolean;
   /** The upgrade attempt to send to the device, replacing any previous one. Null when there is nothing to send. */
   readonly attempt: AttemptContent | null;
-  /** Whether to delete an obsolete intent that the device has not picked up. */
+  /** Whether to delete an outdated upgrade request that the device has not started on. */
   readonly withdraw: boolean;
   readonly releaseName: string | undefined;
   readonly gate: Gate;
-  /** When to plan again without an event, in the broker's time. */
+  /** When to re-evaluate the device even if nothing changes, by the NATS server's clock. */
   readonly recheckAtMs: number | null;
 }
 
@@ -207,7 +207,7 @@ export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: L
   };
 }
 
-/** Whether the next status says nothing new except that the device has been sent an attempt. */
+/** Whether the only change to the device's status is that an agent upgrade is now `Pending`. */
 export function onlyAnnouncesAttempt(previous: DeviceStatus | undefined, { attempt, status }: DevicePlan): boolean {
   if (attempt !== null || status.desiredReason !== "Pending") return false;
   if (previous?.desiredReason === "Pending" && previous.desiredRelease === status.desiredRelease) return false;
@@ -215,14 +215,14 @@ export function onlyAnnouncesAttempt(previous: DeviceStatus | undefined, { attem
 }
 
 /**
- * Decides on an attempt, within what the rollout's gate allows. Null if the attempt must wait until the rollout has
- * chosen its canaries. That takes only a moment, so no status is written.
+ * Decides whether to tell the device to upgrade. `gate` says whether the rollout allows that now. Returns null if the
+ * rollout must first choose its canaries, which is too brief a wait to show in the status.
  */
 function decideAtGate(gate: Gate, heartbeat: HeartbeatReport | null, facts: AttemptFacts): AttemptDecision | null {
   const decision = decideAttempt(facts);
   if (gate === "undecided") return decision.write === null ? decision : null;
-  // A device that postpones an upgrade stops counting towards `maxInFlight`, so it may be `Queued` again. Its upgrade
-  // order is not withdrawn, or the device would compete for a slot once more.
+  // A device that postpones its upgrade gives up its place among the `maxInFlight` concurrent upgrades, so it can show
+  // as `Queued` again. Keep its upgrade request, so that it need not wait for a place a second time.
   const isDeferring = gate === "Queued" && decision.write === null && heartbeat?.deferred !== undefined;
   return gate === "open" || isDeferring ? decision : blockAtGate(decision, facts, gate);
 }
@@ -249,7 +249,7 @@ function openPhaseAtMs({ heartbeat, upgrade }: DeviceFacts): number | null {
   return Math.max(upgrade.receivedAtMs, heartbeat?.receivedAtMs ?? 0);
 }
 
-/** Selects the release that a device should run. Null while the device's groups are unknown. */
+/** Selects the agent release for a device. Returns null if the device's groups could not be looked up. */
 function desiredRelease(facts: DeviceFacts, { releases, unreadable }: ReleaseFacts): DesiredRelease | null {
   const { device, groups } = facts;
   if (groups === null) return null;
@@ -265,7 +265,8 @@ function attemptedRevision({ info, intent, upgrade }: DeviceFacts, desired: Desi
   if (intent?.attempt?.attemptId === upgrade.attemptId && intent.attempt.releaseRevision !== undefined) {
     return intent.attempt.releaseRevision;
   }
-  // Older operator versions wrote no revision into the attempt, so use the desired release's if the attempt matches it.
+  // Older versions of `fleet-operator` left the revision out of upgrade requests. If the reported upgrade matches the
+  // desired release, assume that release's revision.
   if (desired?.kind !== "release" || info === null) return undefined;
   const target = releaseTarget(desired.release, info.arch, info.form);
   return target?.identity === upgrade.releaseIdentity ? desired.release.spec.revision : undefined;
@@ -287,7 +288,7 @@ function desiredReport(facts: DeviceFacts, desired: DesiredRelease, { reason }: 
   }
 }
 
-/** Problems that no other field shows. Each condition is present only while it applies. */
+/** Builds the device's `status.conditions`: one for each current problem that no other status field shows. */
 function deviceConditions(
   facts: DeviceFacts,
   desired: DesiredRelease | null,

@@ -46,10 +46,11 @@ function isFetchFailure(reason: string | undefined): boolean {
 }
 
 /**
- * Applies a device's report: a failure is appended, and a success clears the matching failure.
+ * Updates a device's list of failed upgrades from its latest report. A failure is added, and a success removes the
+ * matching failure.
  *
- * @param revision The release revision of the reported attempt, if known
- * @param releases When the list is full, failures that none of these offers are dropped
+ * @param revision The revision of the release that the device tried to install, if known
+ * @param releases The current releases. A full list drops the failures that concern none of them
  */
 export function nextFailures(
   previous: Partial<FailureMemory> | undefined,
@@ -151,10 +152,11 @@ interface RepairFacts {
 }
 
 /**
- * Since when another agent version has been starting instead of the desired version; null if none is. A starting agent
- * reports its version before it reports how it was installed, so an agent that an administrator selected by hand
- * briefly looks like that of a reflashed device. The time is kept in the condition `AgentReplaced`, because the status
- * soon shows the other version.
+ * Returns when the device was first seen starting an unexpected agent version, or null if it is not doing so.
+ *
+ * Either the device was reflashed, or an administrator selected that agent by hand. The report that tells which arrives
+ * later, so the caller waits for a while from this time. The time is saved in the `AgentReplaced` condition, because
+ * the switch is no longer visible once the status shows the new version.
  */
 export function replacedSinceMs({ device, info, nowMs, upgrade }: RepairFacts, version: string): number | null {
   if (info === null || info.step === "ready" || info.agentVersion === version) return null;
@@ -167,10 +169,12 @@ export function replacedSinceMs({ device, info, nowMs, upgrade }: RepairFacts, v
 }
 
 /**
- * Records that an administrator has replaced the agent by hand on the device. That counts as a failure of every release
- * that now offers the replaced binary, because the device may have no release at this moment, and its report may name
- * an earlier revision or none. The failure is recorded only when the report is new, so that `release retry` still
- * works.
+ * Marks an agent binary as failed on a device after an administrator has replaced it by hand.
+ *
+ * The failure applies to every release that offers this binary. No single release can be blamed: the device might have
+ * none assigned, and the revision in its report can be outdated or missing.
+ *
+ * Each report is counted only once. Otherwise the failure would come back after `release retry`.
  */
 export function withReplacedAgent(
   failures: FailureMemory,

@@ -1,5 +1,6 @@
 /**
- * Remembers which agent binaries a device has run well, so that it can go back to one without waiting for a wave.
+ * Remembers which agent binaries have worked on a device. The device can return to one of them immediately, without
+ * waiting for its turn in a rollout.
  *
  * @module
  */

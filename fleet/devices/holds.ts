@@ -1,11 +1,10 @@
 /**
- * Which devices are left alone: for a while by a hold, or for good by retirement.
+ * A hold suspends changes to a device for a limited time. Retirement takes a device out of service permanently.
  *
- * Every hold has an end, which programs compare with the clock. Nothing has to remove an expired hold, so the operator
- * never writes a spec.
+ * Every hold has an end time, after which it is ignored. So `fleet-operator` never has to edit a spec to remove one.
  *
- * Retirement is a field, and not a deletion. A deleted device reappears when its agent reports, and a bucket of groups
- * would authorize it again.
+ * Retiring a device sets a field instead of deleting the Device. A deleted Device would reappear when its agent next
+ * reports, and group memberships stored in NATS would authorize it again.
  *
  * @module
  */
@@ -28,7 +27,10 @@ interface Holdable {
   readonly status?: { readonly localHold?: DeviceHold | undefined };
 }
 
-/** The holds in force, the longest first. A retired device has none: a hold must not let it keep its containers. */
+/**
+ * Returns the device's unexpired maintenance holds, latest end first. Holds on a retired device are ignored, because
+ * they would delay the removal of its containers.
+ */
 export function activeHolds({ spec, status }: Holdable, nowMs: number): ActiveHold[] {
   if (spec.retired !== undefined || (spec.hold ?? status?.localHold) === undefined) return [];
   return [spec.hold, status?.localHold]

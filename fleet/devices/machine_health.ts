@@ -44,8 +44,8 @@ export function diskUseText(use: DiskUse): string | undefined {
 }
 
 /**
- * Combines the machine's health from the status and the heartbeat. The heartbeat's verdicts count too, because the
- * operator may be older than the agent.
+ * Combines the health data in a device's status and its last heartbeat. A warning in either one counts, because an
+ * older `fleet-operator` does not copy a newer agent's warnings into the status.
  */
 function machineOf({ device: { status }, heartbeat }: MachineDetails) {
   const vitals: Heartbeat["vitals"] = heartbeat.kind === "value" ? heartbeat.value.vitals : { freeBytes: {} };

@@ -89,7 +89,10 @@ export function withCause(problem: string, cause: string | undefined): string {
   return cause === undefined ? problem : `${problem}: ${cause}`;
 }
 
-/** Adds a name to the alphabetically first names so far. Sorting a whole fleet to name a few devices would cost too much. */
+/**
+ * Inserts `name` into the sorted list `first`, and keeps only the first `namesMax` names. This lets a message name a
+ * few devices without sorting the whole fleet.
+ */
 export function withFirstName(first: string[], name: string, namesMax: number): string[] {
   const last = first[namesMax - 1];
   return last !== undefined && name > last ? first : [...first, name].sort().slice(0, namesMax);

@@ -15,7 +15,7 @@ export function contentOf(spec: VersionContent): VersionContent {
   return "podmanV0" in spec ? { podmanV0: spec.podmanV0 } : { version: spec.version, artifacts: spec.artifacts };
 }
 
-/** The agent's version or the workload's digest, as the history records it. */
+/** Identifies a version in the history: a version number for an agent release, and a digest for a deployment. */
 export function versionOf(content: VersionContent): string {
   return "podmanV0" in content ? workloadVersion(content.podmanV0) : content.version;
 }

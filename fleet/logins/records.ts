@@ -1,8 +1,9 @@
 /**
- * The records of the `device-logins` bucket: join tokens, their refusals, the keys of devices, and revoked device ids. The
- * callout, the operator and `fleetctl` all write them, each time by compare-and-set.
+ * The records in the NATS bucket `device-logins`: join tokens, refused attempts to join, devices' public keys and
+ * revoked device IDs. Three programs write them, so updates use compare-and-set.
  *
- * The record of a key that has been admitted is never deleted, so that a revoked key stays out.
+ * Once a device has been admitted to the fleet, its key's record is never deleted. Otherwise a revoked key could
+ * rejoin.
  *
  * @module
  */
@@ -46,8 +47,8 @@ const tokenRecord = object({
   uses: integer(1, FLEET_SIZE_MAX),
   used: integer(0),
   /**
-   * The key that used the token most recently. The key's own record may still be missing, because storing it takes a
-   * second write.
+   * The public key of the last device that used this token. That key's record is written separately, so it might not
+   * exist yet.
    */
   lastKey: optional(publicKey),
   requiresApproval: flag,
@@ -64,9 +65,11 @@ const keyRecord = object({
   deviceId,
   tokenId,
   /**
-   * The states `waiting` (a new device) and `returning` (a device that joined before the server lost its key) both need
-   * approval. A `joined` key may log in. It becomes `admitted` once its Device exists, so that a Device that is deleted
-   * later is not created again with its groups.
+   * The device's progress in joining the fleet:
+   * - `waiting`: it is new and needs approval.
+   * - `returning`: it joined earlier, but the server lost its key, so it needs approval.
+   * - `joined`: it is allowed to log in.
+   * - `admitted`: its Device resource was created. If deleted later, that resource does not get its groups back.
    */
   state: oneOf(["waiting", "returning", "joined", "admitted", "revoked"]),
   since: instant,
@@ -75,28 +78,30 @@ const keyRecord = object({
    * claim any address.
    */
   address: optional(shortText),
-  /** What the device says about itself. It is kept only until the approval, because callouts cache every record. */
+  /**
+   * The device's description of itself. It is dropped once the device is approved, because the login service keeps all
+   * these records in memory.
+   */
   inventory: optional(inventory),
   /**
-   * The device id that this key had before it took over another device's id. The device may still present the receipt
-   * that proves that it joined under the former id.
+   * The device's ID before it took over the ID of another device. It is kept because the device can still present a
+   * proof of joining that names the old ID.
    */
   formerId: optional(deviceId),
-  /**
-   * When another key took over this key's name. This key then stays `revoked` permanently, but the name is not revoked.
-   */
+  /** When another key took over this key's device ID. This key is revoked for good, but the ID remains usable. */
   replacedAt: optional(instant),
 });
 export type KeyRecord = Decoded<typeof keyRecord>;
 
-/** Keeps a device out, whether it has a key or an issuer's token. */
+/** Bars a device from logging in, with either its own key or an OpenID token. */
 const revocationRecord = object({
   revokedAt: instant,
   reason: optional(shortText),
   /**
-   * The result of a callout's last attempt to disconnect the device. `done`: the device has no connection on any
-   * server. `partial`: it has none on the servers that answered. `password`: it is connected with a password, which the
-   * server checks without a callout.
+   * The result of the last attempt to disconnect the revoked device from NATS:
+   * - `done`: it is not connected to any server.
+   * - `partial`: some servers did not answer, and it is not connected to the others.
+   * - `password`: it is still connected, because it uses a password, which is not checked against revocations.
    */
   eviction: optional(oneOf(["done", "partial", "password"])),
 });
@@ -108,11 +113,12 @@ export type Eviction = NonNullable<RevocationRecord["eviction"]>;
  * could fill the bucket by generating keys.
  */
 export const REFUSED_KEYS_MAX = 100;
-/** How many characters of a public key tell refused devices apart. */
+/** A device that was refused is recorded under this many characters from the end of its public key. */
 export const REFUSED_KEY_CHARS = 10;
 
 /**
- * When each device was last refused because the token had expired or was used up, by the last characters of its key.
+ * The devices that tried to join with an expired or used-up token. Maps the end of each device's public key to the time
+ * of its last refusal.
  */
 const refusalsRecord = object({ keys: map(shortText, instant, REFUSED_KEYS_MAX) });
 export type RefusalsRecord = Decoded<typeof refusalsRecord>;
@@ -168,7 +174,11 @@ export class Records<T> {
     return found.values().filter((stored) => stored !== null).toArray();
   }
 
-  /** Writes the record if it is still at `revision` or, without one, if there is none. @returns whether it did */
+  /**
+   * Updates the record if it is still at `revision`. If `revision` is omitted, creates a new record.
+   *
+   * @returns false if the write conflicts with what is stored
+   */
   async write(bucket: KvBucket, name: string, record: T, revision?: number): Promise<boolean> {
     const [key, value] = [this.key(name), new TextEncoder().encode(JSON.stringify(this.#decoder(record, "")))];
     return (await (revision === undefined ? bucket.create(key, value) : bucket.update(key, value, revision))).ok;
@@ -199,10 +209,13 @@ export const REVOCATIONS = new Records("revoked", revocationRecord);
 /** The devices that each token has refused, by token id. */
 export const REFUSALS = new Records("refused", refusalsRecord);
 
-/** What a callout watches: all records. Nobody else uses this filter, so such a watch shows that a callout runs. */
+/**
+ * The key filter with which the login service (`fleet-callout`) watches all records. No other program uses it, so a
+ * watch with this filter shows that the service is running.
+ */
 export const CALLOUT_FILTER = "*.*";
 
-/** Every callout that answers logins writes this key again and again. Its value is an empty object. */
+/** The login service (`fleet-callout`) regularly writes `{}` to this key to show that it is working. */
 export const CALLOUT_HEARTBEAT_KEY = "callout.heartbeat";
 export const CALLOUT_HEARTBEAT_MS = 15_000;
 

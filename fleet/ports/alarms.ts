@@ -1,7 +1,9 @@
 /**
- * What operators tell `fleetctl status` about the control plane. Alarms are stored in the heartbeat bucket: a single
- * server keeps it in memory, so it accepts writes when the disk is full, and every viewer may read it. Operators repeat
- * an alarm while its cause lasts, so the alarms of a stopped operator expire (docs/design/monitoring.md).
+ * Alarms report problems of the control plane. `fleet-operator` writes them, and `fleetctl status` shows them. An alarm
+ * is rewritten while its cause lasts, and otherwise expires (docs/design/monitoring.md).
+ *
+ * Alarms are stored in the NATS bucket for heartbeats, because every user can read it. A standalone NATS server also
+ * keeps that bucket in memory, so alarms work when the disk is full.
  *
  * @module
  */
@@ -38,7 +40,7 @@ const refusingToken = object({
   devices: integer(1),
   /** When the token expired, if it has. */
   expiredAt: optional(instant),
-  /** The token's number of uses, if all of them are spent. */
+  /** How many devices the token allowed to join. Present only if that limit has been reached. */
   uses: optional(integer(1)),
 });
 export type RefusingToken = Decoded<typeof refusingToken>;
@@ -95,10 +97,10 @@ export function alarmKey(topic: AlarmTopic): string {
 
 type Store = Pick<ResourceStore, "namespace">;
 
-/** The alarms, and what a client sees for itself. */
+/** The control plane's problems: the alarms from `fleet-operator`, plus the problems that the client detects. */
 export interface ControlPlane extends Alarms {
-  /** Present if the client reads another store than the one that contains the fleet. */
+  /** Set if the client looks for resources in the wrong place, such as in NATS when they are in Kubernetes. */
   readonly wrongStore?: { readonly own: Store; readonly active: Store } | undefined;
-  /** The devices that have reported to NATS, if the store has no device at all. */
+  /** Devices that report to NATS but have no Device resource. Only checked when no Device resource exists at all. */
   readonly unregistered?: Missing | undefined;
 }

@@ -10,11 +10,13 @@ import { counted } from "../display/format.ts";
 import { describeAction, type SuggestedAction } from "../display/suggestions.ts";
 
 /**
- * The command that rolls back a changed secret or label. A label has no such command, so it gets one that shows the
- * device. `secret undo` is offered only for a new value: it refuses a deleted secret, and after an undo it would roll
- * back further, or remove the secret.
+ * Suggests a command for rolling back a changed secret or label:
+ * - For a label, a command that shows the device, because labels have no undo.
+ * - For a secret with a new value, `secret undo`.
+ * - For a deleted secret, `secret set`, because `secret undo` would refuse.
+ * - For a secret that was already undone, `secret set`. Another undo would go further back, or remove the secret.
  *
- * @param problems The deployment's problems with secrets. They show a secret that was deleted after its rollout began
+ * @param problems The deployment's problems with secrets, used to detect that the secret has since been deleted
  */
 export function valueRollbackOf(
   { action, device, group, name, type }: ValueChange,

@@ -1,5 +1,5 @@
 /**
- * How much the soaks add to the time that a rollout's devices still need.
+ * Estimates how long a rollout will still spend soaking, that is, watching updated devices before it continues.
  *
  * @module
  */
@@ -16,8 +16,8 @@ import { isWithCanaries } from "../rollout/conditions.ts";
 import { WAVE_GROWTH } from "../rollout/waves.ts";
 
 /**
- * Estimates how long a rollout's remaining soaks will take, in ms. Undefined if the rollout needs more than time, such
- * as a person, a device that is away, or a window.
+ * Estimates how long a rollout will still spend soaking (watching updated devices before it continues), in ms. Returns
+ * undefined if the rollout also waits for something else, such as a person, an offline device or a maintenance window.
  */
 export function soakingAheadMs(resource: StagedResource, nowMs: number): number | undefined {
   const { status } = resource;
@@ -31,14 +31,14 @@ export function soakingAheadMs(resource: StagedResource, nowMs: number): number 
   const { waiting } = targetCounts(resource);
   const soaks = Math.max(soaking ? 1 : 0, ...waves.map((wave) => wavesToWiden(wave, waiting)));
   if (awaited.length === 0) return soaks * soakMs;
-  // The first of the remaining soaks has already begun.
+  // The current waiting period has already begun, so count only what is left of it.
   const leftMs = Math.max(0, ...awaited.map(({ until = "" }) => Date.parse(until) - nowMs));
   return leftMs + Math.max(0, soaks - 1) * soakMs;
 }
 
 /**
- * How many more times a cohort's wave must widen to admit the waiting devices. The status does not say which cohort the
- * waiting devices belong to, so each is assumed to get them all.
+ * Counts the further waves needed to reach all waiting devices. A rollout can have several series of waves, such as one
+ * per architecture. The status has only a total of waiting devices, so this assumes that all are in this series.
  */
 function wavesToWiden({ number, size, started = 0 }: WaveStatus, waiting: number): number {
   if (size === undefined) return 0;

@@ -55,8 +55,8 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
       const isPartial = isPartialUpgrade(status) && status.firstHeartbeat !== undefined;
       return isPartial ? { ...failure, isPartial } : failure;
     }
-    // A reboot's status must not count as an upgrade, even with a `firstHeartbeat`. An agent that is downgraded after a
-    // reboot task mistakes that task for an upgrade, and adds the field.
+    // Exclude plain reboot tasks explicitly. If the agent is downgraded after one, the older agent mistakes it for an
+    // upgrade and adds `firstHeartbeat`, so the reboot would look like a successful upgrade.
     const isUpgraded = status.phase === "succeeded" && !isReboot(status);
     if (isUpgraded && isBackOnline(status)) return { kind: "succeeded", ...ended };
     return { kind: "accepted", isRebooting: status.phase === "rebooting" };

@@ -15,7 +15,7 @@ import type { InspectedAgent, Inspection } from "./inspect_artifact.ts";
 import type { PushResult } from "./push_artifact.ts";
 import type { PushPlan } from "./push_plan.ts";
 
-/** The agents that a device would accept, as entries of a release. */
+/** Converts inspected agent binaries to a release's `artifacts`, skipping those that a device would reject. */
 export function releaseArtifacts(agents: readonly InspectedAgent[]): ReleaseArtifact[] {
   return agents.flatMap(({ arch, form, url, sha256, sizeBytes, problem }) =>
     problem !== undefined || form === undefined || sha256 === undefined || sizeBytes === undefined

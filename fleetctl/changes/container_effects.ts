@@ -1,6 +1,6 @@
 /**
- * Predicts what an import or a resume does to the containers of one deployment on one device. Like the operator, it
- * compares the digests in the device's report, because a restore reuses generation numbers.
+ * Predicts how importing resources, or resuming after a restore, changes one deployment's containers on one device. It
+ * compares content digests, as `fleet-operator` does, because generation numbers are reused after a restore.
  *
  * @module
  */
@@ -14,13 +14,16 @@ import type { ReportedDeployment } from "../../fleet/ports/fleet_access.ts";
 import { namedBy, type ValueSource } from "../../fleet/secrets/device_values.ts";
 
 export interface ContainerEffect {
-  /** `revert` goes back to what the backup has. `check` may change nothing, because the device has not reported. */
+  /**
+   * What happens to the containers. `revert` means returning to the state in a restored backup. `check` means that the
+   * effect is unknown until the device reports again.
+   */
   readonly verb: "revert" | "remove" | "replace" | "start" | "check";
   /** The text that follows the verb, such as `the containers of deployment/shop`. */
   readonly object: string;
 }
 
-/** A deployment that a device runs, according to its report or to the spec that operators have been rolling out. */
+/** A deployment that a device runs now. The details come from the device's report or from the stored spec. */
 export interface RunningDeployment extends Partial<ReportedDeployment> {
   readonly uid: string;
   readonly spec?: FleetDeployment["spec"];
@@ -30,7 +33,7 @@ interface Situation {
   /** The source of the device's secrets and labels. If undefined, they are not compared. */
   readonly source: ValueSource | undefined;
   readonly restoredAt: string | undefined;
-  /** Whether the device's reports may still be the old ones from the backup. */
+  /** True if the device might not have reported since a backup was restored, so that its known state could be stale. */
   readonly isUnconfirmed: boolean;
 }
 
@@ -89,8 +92,8 @@ function imageChangeText(from: readonly string[], to: readonly string[]): string
 }
 
 /**
- * Predicts the effect of changed secrets and labels. A report has one digest for all secrets and labels, so the effect
- * names each of them that could be the cause.
+ * Predicts how restoring a backup changes the secrets and labels that a device's containers use. The device reports
+ * only one digest for all of them, so the result names every secret or label that might differ.
  */
 function valuesEffect(
   running: RunningDeployment,
@@ -110,7 +113,8 @@ function valuesEffect(
   const hasNewerValues = running.values !== undefined && (running.receivedAtMs ?? 0) >= Date.parse(restoredAt);
   const isSameWorkload = runsWorkload(running, wanted);
   if (hasNewerValues && restored !== "") {
-    // The digests also differ if the device's workload names other secrets, or a secret has been given a new value.
+    // A different digest does not prove that an old value comes back. It can also mean that the device's containers use
+    // other secrets, or that someone set a secret after the restore.
     const isCertain = isSameWorkload && secrets.every(isFromBackup);
     const condition = isCertain ? "" : ", if it has changed since,";
     return [{ verb: "revert", object: `${restored} of deployment/${name} to the backup's value${condition}` }];

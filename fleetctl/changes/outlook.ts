@@ -1,5 +1,5 @@
 /**
- * What the operator would want on each device, before and after a change, if no rollout delayed the device.
+ * Predicts each device's agent release and deployments before and after a change, ignoring the delays of rollouts.
  *
  * @module
  */
@@ -27,7 +27,7 @@ export interface Outlook {
   readonly desired: ReturnType<typeof selectRelease>;
   readonly release: string | undefined;
   readonly reason: DesiredReason;
-  /** The version of the upgrade attempt that the operator would write, if any. */
+  /** The agent version that the device would be told to install now, if any. */
   readonly upgradeTo: string | undefined;
   /** The version that the device would be downgraded to, either now or when its maintenance hold ends. */
   readonly downgradeTo: string | undefined;
@@ -38,10 +38,10 @@ export interface OutlookChange {
   readonly device: Device;
   /** Whether the change creates the Device resource, or edits its spec or labels. */
   readonly isEdited: boolean;
-  /** What the operator would decide for the device before the change. Undefined for a new device. */
+  /** The agent release and deployments that the device is assigned before the change. Undefined for a new device. */
   readonly was: Outlook | undefined;
   readonly will: Outlook;
-  /** The deployments that pass a changed label to their containers. They are among the `changed` ones too. */
+  /** The deployments whose containers use a device label that would change. Also listed in `deployments.changed`. */
   readonly relabeled: readonly string[];
   /** The sorted names of the deployments that the device would gain, lose or change. */
   readonly deployments: Readonly<Record<"gained" | "lost" | "changed", readonly string[]>>;
@@ -123,8 +123,8 @@ function infoOf(status: DeviceStatus | undefined): InfoFacts | null {
 }
 
 /**
- * Returns the agent version that a device would change to. It includes a downgrade that a maintenance hold delays,
- * because nobody is asked again when the hold ends.
+ * Returns the agent version that a device would switch to. A downgrade counts even if the device is on a maintenance
+ * hold, because it will happen without further confirmation when the hold ends.
  */
 export function comingVersion(outlook: Outlook | undefined): string | undefined {
   return outlook?.upgradeTo ?? outlook?.downgradeTo;
@@ -166,7 +166,7 @@ export function obstacle(
   deployment: string,
 ): Unfitness | undefined {
   const { agentVersion, workloads } = device.status ?? {};
-  // An agent that reports its version but not its workload support is an old agent.
+  // Old agents do not report which container features they support (`workloads`), so assume the basic ones.
   const support = agentVersion === undefined ? undefined : workloads ?? { enabled: true, schema: DESIRED_ENTRY_SCHEMA };
   const workload = will.deployments.get(deployment)?.spec.podmanV0 ?? { containers: [] };
   return whyUnfit(support, workload) ?? missingLabel(device.metadata.labels, workload);

@@ -21,7 +21,7 @@ import { note } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 import { byName, type FleetState, isEdited, keyOf, ofKind } from "./plan.ts";
 
-/** Estimated size of a stored deployment without its spec, in bytes: metadata, status and the server's headers. */
+/** Estimated bytes that a stored deployment needs on top of its spec, for metadata, status and NATS headers. */
 const RESOURCE_BYTES = 2_048;
 /** How full a bucket would be with the suggested `fleetSize`, in percent: just below the operator's warning level. */
 const SUGGESTED_PERCENT = 70;
@@ -68,8 +68,8 @@ export async function checkSpace(change: Change, context: CommandContext): Promi
 }
 
 /**
- * Reads how full the buckets are. A fleet in Kubernetes can be changed while NATS has trouble, so a failure only skips
- * the check.
+ * Reads how full the NATS buckets are. A failure only prints a warning, because resources stored in Kubernetes must
+ * stay editable while NATS is down.
  */
 async function readUsage({ fleet, terminal }: CommandContext): Promise<ReadonlyMap<BucketName, BucketUsage>> {
   const isEmbedded = fleet.store.namespace === undefined;
@@ -102,7 +102,10 @@ function forecastBuckets({ after, before }: Change, usage: ReadonlyMap<BucketNam
   });
 }
 
-/** Counts the desired-state entries of a deployment's targets and retaining devices. 0 if no device retains it. */
+/**
+ * Counts the devices that have a deployment while it awaits removal from former targets. Both current and former
+ * targets count, since each takes space in the desired-state bucket. Returns 0 if no removal is pending.
+ */
 function entriesWhileRetained({ status }: FleetDeployment): number {
   return status?.retained === undefined ? 0 : status.targets + status.retained.devices;
 }
@@ -113,7 +116,8 @@ function targetCounter(state: FleetState): (deployment: FleetDeployment) => numb
 }
 
 /**
- * The edited deployments that need more of an overfull bucket than before, unless they roll back to a stable version.
+ * Lists the edited deployments to refuse because they need more space in a bucket that would overflow. A rollback to a
+ * stable version is exempt.
  */
 async function findDeploymentsToRefuse(
   edited: readonly FleetDeployment[],
@@ -130,11 +134,11 @@ async function findDeploymentsToRefuse(
     const former = stored.get(deployment.metadata.name);
     const [targets, formerTargets] = [targetsOf(deployment), former === undefined ? 0 : targetsOf(former)];
     if (bucket === BUCKETS.desiredState && targets === 0) continue;
-    // While the removal of a deployment's containers is pending, its former targets still have their desired state in
-    // the bucket. An edit that targets them again needs no more space, and must not be refused.
+    // More target devices normally need more space. The exception is a deployment that awaits removal from former
+    // targets (`retained`): their data is still in the bucket, so targeting them again must not be refused.
     const isWider = bucket === BUCKETS.desiredState && targets > formerTargets && !former?.status?.retained;
     if (former !== undefined && !isWider && !isLarger(deployment.spec.podmanV0, former.spec.podmanV0)) continue;
-    // Reverting an edit that removed the deployment from every device also counts as an undo.
+    // An edit that adds target devices cannot be an undo, unless the deployment currently targets no device at all.
     const mayBeUndo = former !== undefined && (!isWider || formerTargets === 0);
     if (!mayBeUndo || !await isStable(deployment, fleet)) names.push(keyOf(deployment));
   }

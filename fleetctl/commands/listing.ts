@@ -103,7 +103,7 @@ export function asDevice(resource: ResourceOf[ResourceKind]): Device | undefined
   return resource.kind === "Device" ? resource : undefined;
 }
 
-/** Renders rows that each belong to a device. A terminal also gets host names and sites, and is sorted by them. */
+/** Renders a table whose rows describe devices. On a terminal, it adds site and host columns and sorts by them. */
 export function renderDeviceTable<Row>(
   columns: readonly Column<Row>[],
   rows: readonly Row[],
@@ -121,7 +121,7 @@ export function tableLayout(output: OutputFormat, { paint, width }: Layout): Lay
   return { paint, width: output === "wide" ? null : width };
 }
 
-/** Adds whatever the kind's columns need besides the stored resources. */
+/** Turns resources into table rows, loading any extra data that the columns show. */
 export async function tableRows<K extends ResourceKind>(
   kind: K,
   resources: readonly ResourceOf[K][],
@@ -147,7 +147,7 @@ interface TargetFormat<T> {
   readonly envelope: object;
   /** One item of the JSON or YAML output. */
   readonly item: (target: T) => unknown;
-  /** The columns after `NAME`, which should include the given liveness columns. */
+  /** Builds the columns that follow `NAME`. Include `liveness`, the columns that show whether a device is online. */
   readonly columns: (liveness: Column<T>[], nowMs: number) => Column<T>[];
 }
 
@@ -166,7 +166,7 @@ export async function printTargets<T extends DeviceTarget>(
   else if (targets.length === 0) {
     await note(terminal, `${name} has no matching devices${phase === "targets" ? "" : ` in phase ${phase}`}`);
   } else {
-    // Finding containers requires reading every deployment status, so they are loaded only for the wide columns.
+    // Only `-o wide` loads the devices' containers, because that requires reading every deployment status.
     const loadRows = output === "wide" ? KINDS.Device.loadRows : loadLiveness;
     const devices = byName(await tableRows("Device", targets.flatMap(({ device }) => device ?? []), context, loadRows));
     const nowMs = fleet.nowMs();

@@ -11,7 +11,7 @@ import { accessOf, statIfPresent } from "./local_files.ts";
 import { parseBoolean } from "./units.ts";
 
 const SECRET_NAME_REGEXP = /(?:pass(?:word|wd|phrase)|secret|token|(?:^|[_.-])(?:pass|pwd|psk)|(?:api|[_.-])key)$/i;
-/** A private key, a login in a URL, or a setting such as `password = …` or `--token=…`. */
+/** Matches text that looks secret: a private key, a password in a URL, `password = …` or `--token=…`. */
 const SECRET_TEXT_REGEXP =
   /PRIVATE KEY-----|:\/\/[^\s/:@]*:[^\s/@]+@|^[^#\n]{0,80}(?:password|secret|token)"? ?[=:] ?["']?[^\s"'$]/im;
 
@@ -21,7 +21,7 @@ export function containsPassword(text: string): boolean {
 
 export interface SecretOptions {
   readonly group: readonly string[];
-  /** The secrets that replace variables, by `VARIABLE` or `SERVICE.VARIABLE`. */
+  /** Maps an environment variable (`VARIABLE` or `SERVICE.VARIABLE`) to the secret that should supply its value. */
   readonly secret?: ReadonlyMap<string, string>;
 }
 
@@ -33,7 +33,8 @@ export async function environmentOf(service: Field, root: Field, { group, secret
   const variables = new Map<string, { field: Field; value: () => string | undefined }>();
   const fromFiles = new Map<string, string>();
   const listed = new Map(service.get("environment").pairs().map((field) => [field.key, field]));
-  // Compose reads `env_file`s last, so those of an included project see the variables of the outermost project.
+  // Resolves `${NAME}` inside an `env_file`. It uses the top-level project's variables even for an included project,
+  // because Compose reads these files after merging all projects.
   const known = (name: string) => root.file.variables.get(name) ?? listed.get(name)?.text() ?? fromFiles.get(name);
   for (const field of service.get("env_file").distinctItems((item) => `${item.file.folder}/${envFileName(item)}`)) {
     for (const [name, value] of await envFileOf(field, known)) {
@@ -66,7 +67,7 @@ export async function environmentOf(service: Field, root: Field, { group, secret
   return { env: Object.fromEntries(env), secrets };
 }
 
-/** Returns the project's value for a variable that a service lists without a value. */
+/** Looks up a variable that a service lists without a value, as in `environment: [DEBUG]`. */
 function readProjectVariable(field: Field): string | undefined {
   const { budget, variables } = field.file;
   return budget.spendOnText(variables.get(field.key)) ??

@@ -15,7 +15,10 @@ import { certificatesIn } from "../../lib/http/trusted_authorities.ts";
 const AUTHORITY_VALID_DAYS = 10_950;
 /** Lifetime of a generated server certificate, in days. Its expiry locks out every device. */
 export const CERTIFICATE_VALID_DAYS = 3_650;
-/** A generated certificate is renewed with fewer days left than this, so that a yearly upgrade is enough. */
+/**
+ * A generated certificate is renewed when it has fewer days left than this. The margin is wide, so that upgrading the
+ * control plane once a year renews it in time.
+ */
 export const CERTIFICATE_RENEW_DAYS = 730;
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
@@ -45,7 +48,7 @@ export function generatePrivateKey(): string {
   return String(generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey.export({ type: "pkcs8", format: "pem" }));
 }
 
-/** Certifies a server's key for its names, or without `server` the CA's own key. */
+/** Issues a certificate for `server`. If `server` is omitted, issues the CA's self-signed certificate. */
 export async function certify(
   authorityKey: string,
   nowMs: number,
@@ -168,7 +171,7 @@ function covers({ type, value }: { readonly type: string; readonly value: string
   return type === "ip" && normalizeAddress(value) === normalizeAddress(host);
 }
 
-/** When the first certificate of a chain starts and ends; null if there is none. */
+/** Returns the validity period of a chain's first certificate, or null if the chain is empty. */
 export async function validity(chain: string): Promise<{ readonly startMs: number; readonly endMs: number } | null> {
   const [first] = await parseCertificates(chain);
   return first === undefined ? null : { startMs: first.notBefore.getTime(), endMs: first.notAfter.getTime() };
@@ -221,15 +224,15 @@ export async function anchorsOf(chain: string, authorities: string): Promise<str
   return anchors;
 }
 
-/** Returns the issuer's name and key ID of a chain's last certificate, to compare CAs without their certificates. */
+/** Identifies the CA that signed a chain's last certificate, by name and key ID. The CA's certificate is not needed. */
 export async function lastIssuer(chain: string): Promise<string> {
   const last = (await parseCertificates(chain)).at(-1);
   return `${last?.issuer} ${last?.getExtension((await loadX509Library()).AuthorityKeyIdentifierExtension)?.keyId}`;
 }
 
 /**
- * Why an agent that trusts these CAs would reject a server's certificate; null if it would not. A handshake on loopback
- * applies all the rules of the agent's TLS, and the public CAs that are built into it.
+ * Returns why an agent would reject the server's certificate, or null if it would accept it. The check is a real TLS
+ * handshake on loopback, so it uses the same rules and built-in public CAs as the agent.
  */
 export async function findRejectionReason(
   server: CertifiedKey,

@@ -44,7 +44,10 @@ export function readPlan(folder: Folder): Plan {
   throw folder.unusableError("", `it has no ${PLAN_FILE}; run 'fleetctl nats init', or name its folder with --dir`);
 }
 
-/** The control plane's folder, unless this machine has none or that of another fleet. */
+/**
+ * Opens the local folder with the control plane's configuration files. Returns undefined if the default folder is
+ * missing or belongs to another fleet.
+ */
 export function ownFolder(
   { dir, isDirGiven }: { readonly dir: string; readonly isDirGiven: boolean },
   { servers }: { readonly servers: readonly string[] },
@@ -60,9 +63,12 @@ export function ownFolder(
 }
 
 /**
- * Generates a random password or key. Passwords are not hashed, although nats-server warns about that. Whoever can read
- * `nats.conf` can also read the server's key and data, whereas bcrypt would let anyone use up the server's CPU.
- * Deriving all passwords from one secret would give a revoked id its stolen password back.
+ * Generates a random password or key. Passwords are not derived from a master secret, because reusing a revoked device
+ * ID would then make its stolen password valid again.
+ *
+ * Passwords are stored unhashed, although nats-server warns about that. With bcrypt, anyone could exhaust the server's
+ * CPU by trying to log in. Hashing would also gain little: whoever can read `nats.conf` can read the server's key and
+ * data.
  */
 const generateSecret = () => randomBytes(32).toString("hex");
 
@@ -128,7 +134,7 @@ export function savedSecrets(folder: Folder, plan: Plan): ServerSecrets {
   return secrets;
 }
 
-/** Updates the folder's files to match the plan. The caller saves the folder. */
+/** Generates the control plane's certificates and configuration files in `folder`. The caller saves them to disk. */
 export async function writeControlFiles(folder: Folder, plan: Plan, nowMs: number): Promise<void> {
   folder.write(PLAN_FILE, jsonText(plan));
   const trusted = await writeCertificates(folder, plan, nowMs);
@@ -204,7 +210,7 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
   const merge = (name: string, fields: object) => folder.write(name, jsonText({ ...fieldsOf(name), ...fields }));
   const forService = (role: keyof typeof USERS, fields: object) =>
     merge(`${role}/${role}.json`, { nats: login(role, USERS[role], `${plan.targetDir}/${role}/`), ...fields });
-  // Relative paths, so that a person can keep the folder anywhere.
+  // The empty prefix makes the paths in `fleetctl.json` relative, so that its owner can move the folder.
   const forFleetctl = (owner: string, user: string) => merge(`${owner}/fleetctl.json`, login(owner, user, ""));
 
   forService("operator", { fleetSize: plan.fleetSize, replicas: plan.host.length });
@@ -234,9 +240,10 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
 }
 
 /**
- * Builds the settings with which fleet-callout verifies devices' OpenID tokens. Undefined if no issuer is configured.
+ * Builds the OpenID settings for `fleet-callout`, the service that checks devices' logins. Returns undefined if no
+ * OpenID issuer is configured.
  *
- * @param before The current settings, which a person may have edited
+ * @param before The saved settings, including any manual edits
  */
 function calloutTokens(plan: Plan, before: Partial<TokenSettings> | undefined): object | undefined {
   const tokens = tokenSettingsOf(plan);

@@ -1,6 +1,8 @@
 /**
- * Keeps the buckets from filling up: purges old delete markers and, in a crowded bucket, what a device has beyond its
- * budget. A purge names one revision of one key, so it spares later writes and any number of operators can sweep.
+ * Keeps the NATS buckets from filling up, by purging the old markers that deleted keys leave behind. In a nearly full
+ * bucket, it also purges data of devices that exceed their share of the space.
+ *
+ * Each purge names a key and a revision, so it never removes a later write. Several processes can safely sweep at once.
  *
  * @module
  */
@@ -31,25 +33,28 @@ export const SWEEP_ENTRIES_MAX = 100_000;
  * Each device costs a few listings of its keys.
  */
 const SWEEP_DEVICES_MAX = 1_000;
-/** Growth of a bucket that stayed crowded, in percent of its size, after which it is swept again without a pause. */
+/**
+ * If a cleanup leaves a bucket nearly full, the next cleanup is delayed. The delay ends early when the bucket's usage
+ * grows by this many percentage points.
+ */
 const SWEEP_GROWTH_PERCENT = 5;
 
 export interface SweeperContext
   extends Pick<OperatorContext, "bucket" | "clock" | "fleet" | "log" | "space" | "store" | "time" | "unavailable"> {
   readonly specs: readonly BucketSpec[];
   readonly deployments: DeploymentCache;
-  /** Whether the caches and the broker's time can be relied on. */
+  /** Whether this process has up-to-date caches and knows the NATS server's time. Nothing is purged otherwise. */
   readonly isCurrent: () => boolean;
 }
 
-/** When to sweep a crowded bucket again, by the monotonic clock, and how full the last sweep left it. */
+/** The next cleanup of a bucket that is still `percent` full after the last one. `atMs` is on the monotonic clock. */
 interface Retry {
   readonly atMs: number;
   readonly pauseMs: number;
   readonly percent: number;
 }
 
-/** Decides when each bucket is swept. */
+/** Schedules sweeps, which purge unneeded data from the NATS buckets. */
 export class Sweeper {
   /** Every bucket's size at the last check, including those that are never swept. */
   readonly usage = new Map<BucketName, BucketUsage>();
@@ -99,7 +104,7 @@ export class Sweeper {
         if (!isFleetError(error)) throw error;
         log.state(`sweep ${bucket}`, "cannot sweep a bucket", { bucket, error: errorText(error) }, "warn");
         if (error.code !== "E_BUS_AUTH") continue;
-        // The operator's NATS user lacks a permission. Back off, or every check would read the whole bucket in vain.
+        // NATS denied permission. Retry much later, because each try reads the whole bucket and would fail again.
         this.#due.delete(bucket);
         const pauseMs = MARKER_MIN_AGE_MS;
         this.#retries.set(bucket, { atMs: clock.monotonicMs() + pauseMs, pauseMs, percent: 100 });
@@ -158,7 +163,7 @@ class Sweep {
     this.#watchedSinceMs = context.time.watchedSinceMs;
   }
 
-  /** Whether the sweep must stop. After an outage, however short, other entries may be needed than before. */
+  /** Whether the cleanup must stop. Even a short outage stops it, because its view of what is unused could be stale. */
   get isInterrupted(): boolean {
     const { isCurrent, time } = this.#context;
     return this.#signal.aborted || !isCurrent() || time.watchedSinceMs !== this.#watchedSinceMs;
@@ -185,7 +190,7 @@ class Sweep {
       }
     });
     const purged = await this.#purge(markers.filter(({ revision }) => !keepsNewest || revision < lastRevision));
-    // Values are purged only if purging the markers did not free enough.
+    // More markers of deleted keys might remain. Purge those before any live data, since that could free enough space.
     if (markers.length === SWEEP_ENTRIES_MAX) return { purged, hasMore: true };
     return { purged: purged + await this.#trimLargest(bytesByDevice), hasMore: false };
   }
@@ -209,8 +214,8 @@ class Sweep {
       entries.delete(entry.key);
       if (entries.size < SWEEP_ENTRIES_MAX) entries.set(entry.key, entry);
     });
-    // Ask what is needed only after the listing. Otherwise the report on a deployment or task that was added in between
-    // would look unneeded.
+    // Find out which keys are needed only after listing them. In the opposite order, a deployment or task could be
+    // created in between, and the device's report about it would be purged as unneeded.
     const isNeeded = await neededOfDevice?.(id) ?? (() => true);
     let sizeBytes = entries.values().reduce((sum, entry) => sum + entry.sizeBytes, 0);
     const excess: ListedEntry[] = [];

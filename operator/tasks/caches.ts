@@ -1,5 +1,5 @@
 /**
- * The informers' caches of runs and of intents.
+ * In-memory caches of TaskRuns and their intents. An intent is a request in NATS for one device to run a task.
  *
  * @module
  */
@@ -43,7 +43,7 @@ export class RunCache {
     return new Set([...this.#idByName.keys(), ...this.#malformed]);
   }
 
-  /** Whether the run's deletion was actually seen. */
+  /** Whether the TaskRun is known to have been deleted, as opposed to having gone missing. */
   isDeleted(runId: string): boolean {
     return this.#gone.get(runId)?.isDeleted ?? false;
   }
@@ -57,9 +57,9 @@ export class RunCache {
   }
 
   /**
-   * Caches a run.
+   * Adds or updates a TaskRun in the cache.
    *
-   * @returns the runs to reconcile: this one, and any that had its name before
+   * @returns the run's UID, and the UID of an older run that had the same name. Both need reconciling
    */
   put(run: TaskRun): string[] {
     const { name, uid } = run.metadata;
@@ -71,7 +71,7 @@ export class RunCache {
     return [...replaced, uid];
   }
 
-  /** Caches the result of a read or write. It never revives a run, whose deletion may have been reported meanwhile. */
+  /** Updates a TaskRun only if it is still cached, so that a late response cannot bring back a deleted run. */
   refresh(run: TaskRun): void {
     if (this.#byId.has(run.metadata.uid)) this.put(run);
   }
@@ -82,9 +82,9 @@ export class RunCache {
   }
 
   /**
-   * Removes the run with this name, and keeps its last state for the cleanup.
+   * Removes a TaskRun from the cache. Its last state is set aside until the run has been cleaned up.
    *
-   * @returns the runs to reconcile
+   * @returns the UIDs of the runs that need reconciling
    */
   delete(name: string, how: Deletion): string[] {
     const retired = this.#retire(name, how === "deleted");
@@ -108,7 +108,10 @@ type CachedIntent = Pick<BusEntry, "revision" | "receivedAtMs">;
 
 const NO_INTENTS: ReadonlyMap<string, CachedIntent> = new Map();
 
-/** Intents by run and device. A device may still start any of them. */
+/**
+ * Caches intents by task run and device. An intent is a request in NATS for one device to run a task. The device can
+ * start the task as long as the request exists.
+ */
 export class IntentCache {
   readonly #byRun = new Map<string, { readonly workload: TaskWorkload; readonly devices: Map<string, CachedIntent> }>();
   readonly #intern: (deviceId: string) => string;
@@ -116,7 +119,7 @@ export class IntentCache {
   /**
    * Creates an empty cache.
    *
-   * @param intern Returns an equal string that is already in memory
+   * @param intern Returns a shared copy of a device ID, so that each ID is kept in memory only once
    */
   constructor(intern = (deviceId: string) => deviceId) {
     this.#intern = intern;
@@ -126,14 +129,14 @@ export class IntentCache {
     return this.#byRun.keys();
   }
 
-  /** A run's intents, by device. */
+  /** Returns the requests that a task run has sent to devices, keyed by device ID. */
   of(runId: string): ReadonlyMap<string, CachedIntent> {
     return this.#byRun.get(runId)?.devices ?? NO_INTENTS;
   }
 
   /**
-   * The kind of task that a run's intents ask for, which is known even when the run and its plan are gone. Undefined
-   * for a run without intents.
+   * Returns a run's type of task, such as a reboot. The type comes from the cached requests to devices, so it is known
+   * even after the TaskRun is deleted. Undefined if the run has no such requests.
    */
   workloadOf(runId: string): TaskWorkload | undefined {
     return this.#byRun.get(runId)?.workload;
@@ -151,7 +154,7 @@ export class IntentCache {
     if (devices?.size === 0) this.#byRun.delete(runId);
   }
 
-  /** Drops intents that have aged out of the bucket, which no watch reports. */
+  /** Drops a run's expired task requests from the cache. NATS removes them without notifying watchers. */
   forgetAged(runId: string, nowMs: number): void {
     const run = this.#byRun.get(runId);
     run?.devices.forEach(({ receivedAtMs }, deviceId) => {
@@ -160,9 +163,9 @@ export class IntentCache {
   }
 
   /**
-   * Handlers for the informer of an intent bucket.
+   * Returns the watch callbacks that keep this cache in sync with a NATS bucket of task requests.
    *
-   * @param onIntent Called for each intent, including this operator's own
+   * @param onIntent Called for each request, including those that this process wrote
    */
   handlers(bucket: BucketName, onIntent: (attempt: AttemptKey) => void, log: Logger): Handlers<BusEntry> {
     return {

@@ -1,6 +1,8 @@
 /**
- * Writes and removes intents. Authorization is checked for a whole wave before its first intent, and again for each device
- * just before its own.
+ * Writes and removes intents. An intent is a request in NATS for one device to run a task.
+ *
+ * Before a wave starts, all of its devices must be authorized for the task. Each device is checked again just before
+ * its request is written.
  *
  * @module
  */
@@ -24,26 +26,26 @@ import type { RunProgress } from "./progress.ts";
 export interface ReleasedRun {
   readonly plan: TaskPlan;
   readonly progress: RunProgress;
-  /** The wave whose authorization has been checked as a whole. */
+  /** The last wave whose devices were all found authorized for the task. Saves repeating the check for each batch. */
   checkedWave: Wave | null;
 }
 
 type ReleaseOutcome =
-  /** Intents were written; more may remain. */
+  /** The task was sent to a batch of devices. Others might still be waiting for it. */
   | { readonly kind: "released" }
   | { readonly kind: "revoked"; readonly deviceId: string }
-  /** Only devices on hold remain. */
+  /** All remaining devices of the wave are on a maintenance hold, so the task cannot be sent to them yet. */
   | { readonly kind: "deviceHold"; readonly waitMs: number; readonly why: string }
-  /** The run has ended, is gone or has reached its deadline. */
+  /** Nothing more can be sent, because the TaskRun has finished, was deleted or has passed its deadline. */
   | { readonly kind: "over" }
   | { readonly kind: "observed" };
 
 type ReleaseContext = Pick<TaskContext, "bucket" | "fleet" | "groups" | "intents" | "runs" | "store" | "time">;
 
 /**
- * Writes the next batch of a wave's intents.
+ * Sends the task to the next batch of devices in a wave.
  *
- * @throws {FleetError} when authorization is unknown or a write fails; it is safe to retry
+ * @throws {FleetError} if a device's authorization cannot be checked or a write fails. Retrying is safe
  */
 export async function releaseWave(
   context: ReleaseContext,
@@ -60,7 +62,7 @@ export async function releaseWave(
   // Bypass the cache: another operator may have ended the run.
   const newest = await store.get("TaskRun", run.metadata.name);
   if (newest !== null) runs.refresh(newest);
-  // A lagging replica may still have a run whose deletion the informer has reported.
+  // The read above can come from a lagging replica and return a deleted run, so check the known deletions too.
   if (runs.isDeleted(run.metadata.uid)) return { kind: "over" };
   const phase = newest?.metadata.uid === run.metadata.uid ? newest.status?.phase : undefined;
   if (phase === undefined || isTerminalRun(phase)) return { kind: "over" };
@@ -86,7 +88,7 @@ async function findFirstRevoked(context: ReleaseContext, run: TaskRun, ids: Iter
   const slice = new EventLoopSlice(RECONCILE_SLICE_MS);
   for (const id of ids) {
     if (slice.isOver) await slice.renew();
-    // Ending a run is irreversible, so a cached "no" is confirmed first.
+    // An unauthorized device ends the run for good. So if the cache says "unauthorized", confirm with a fresh lookup.
     if (!await seemsAuthorized(context, run, id) && !await isAuthorizedNow(context, run, id)) return id;
   }
   return null;
@@ -107,8 +109,8 @@ async function releaseOne(
   // The device was put on hold after this batch was chosen. The next batch skips the device.
   if (isOnHold(context.fleet.device(deviceId)?.device, time.nowMs())) return { kind: "released" };
   const attempt = documentBytes(workload.attempt(manifest, deviceId, bootId));
-  // Expecting revision 0 makes the write fail if this intent was ever written, even if it has been removed since. A
-  // conflict therefore means that the device has already been sent the task.
+  // With an expected revision of 0, the write fails if the key exists or has been deleted. A conflict therefore means
+  // that the device has already been sent the task.
   const written = await (await bucket(workload.intentBucket)).update(attemptKey(deviceId, runId), attempt, 0);
   if (wasObserved(written)) return { kind: "observed" };
   if (written.ok) {
@@ -127,7 +129,10 @@ async function readBootId({ bucket }: ReleaseContext, deviceId: string): Promise
   return reportedValue(decodeEntry(entry, deviceInfo, documentMaxBytes(BUCKETS.deviceInfo)))?.bootId;
 }
 
-/** Deletes the cached revision of an intent. A conflict needs no retry: the informer reports what replaced it. */
+/**
+ * Deletes a device's task request from NATS, unless the request has changed since it was cached. A conflict needs no
+ * retry, because the watch will report the newer value.
+ */
 export async function removeIntent({ bucket, intents }: ReleaseContext, attempt: AttemptKey): Promise<WriteResult> {
   const { deviceId, runId } = attempt;
   const workload = intents.workloadOf(runId);

@@ -1,5 +1,6 @@
 /**
- * The task controller: informers on runs, intents and plans feed one queue of runs to reconcile.
+ * The controller for tasks, such as reboots and system upgrades. It watches TaskRuns and their documents in NATS, and
+ * reconciles a run whenever either changes.
  *
  * @module
  */
@@ -35,7 +36,7 @@ export class Tasks {
     this.#queue = options.queue("run", (runId) => this.#reconciler.reconcile(runId));
     const { bucket, inform, log, store } = options;
     const { enqueue, intents, runs } = this.#context;
-    // Runs first, so that a run is known before its intents and its plan.
+    // Watch TaskRuns first, so that each run is cached before the NATS documents that refer to it.
     inform(storeSource(store, "TaskRun"), {
       cachedKeys: () => runs.names(),
       onPut: ({ key, resource }) => {
@@ -48,7 +49,7 @@ export class Tasks {
     for (const name of new Set(TASK_WORKLOADS.map(({ intentBucket }) => intentBucket))) {
       inform(bucketSource(name, () => bucket(name), "*.*"), intents.handlers(name, onIntent, log));
     }
-    // `*` matches only each plan's main document (its manifest), because the keys of its other parts contain dots.
+    // Watch only the main document of each task plan. The other documents have dots in their keys, so `*` skips them.
     const manifests = bucketSource(BUCKETS.taskPlan, () => bucket(BUCKETS.taskPlan), "*");
     inform(manifests, { onPut: ({ key }) => this.#reconciler.onPlan(key) });
   }
@@ -68,7 +69,8 @@ export class Tasks {
   }
 
   /**
-   * How many canaries an active run waits for that cannot answer. A canary that is rebooting is expected to be offline.
+   * Counts the unavailable canary devices that a task run is waiting for. Rebooting devices do not count, because they
+   * are expected to be offline.
    */
   absentCanaries(runId: string, nowMs: number): number {
     const progress = this.#reconciler.progressOf(runId);
@@ -76,13 +78,13 @@ export class Tasks {
     return progress?.missingCanaries.filter((id) => !progress.isRebooting(id) && isAbsent(id)).length ?? 0;
   }
 
-  /** Enqueues every run after an outage. */
+  /** Queues every task run for reconciliation, to catch up after an outage. */
   resync(): void {
     const { enqueue, intents, runs } = this.#context;
     for (const runId of [...runs.runIds, ...intents.runIds]) enqueue(runId);
   }
 
-  /** Stops the informers of individual runs. Call it once the queue has stopped. */
+  /** Stops the watches that were opened for individual task runs. Call it after the work queue has stopped. */
   close(): Promise<void> {
     return this.#reconciler.close();
   }

@@ -20,18 +20,15 @@ export interface ResolvConf {
   readonly writtenMs: number;
 }
 
-/**
- * The device's `resolv.conf`, with only the name servers that Podman hands to every container: those that are not on
- * loopback.
- */
+/** The device's `resolv.conf`. Loopback name servers are left out, because not every container can reach them. */
 export interface DeviceResolvConf extends ResolvConf {
-  /** Whether the device first asks a resolver of its own, such as systemd-resolved, which follows changes by itself. */
+  /** Whether the first name server is local, such as systemd-resolved. A local one adapts to network changes itself. */
   readonly hasLocalResolver: boolean;
 }
 
 /**
- * Reads a `resolv.conf`, or returns undefined if it is unreadable. Every pass of the workload loop calls this, so it
- * reads synchronously: each asynchronous call would wake two threads of the runtime.
+ * Reads a `resolv.conf`, or returns undefined if it is unreadable. The agent calls this often, so the read is
+ * synchronous: each asynchronous call would wake two runtime threads.
  */
 export function readResolvConf(path: string): ResolvConf | undefined {
   try {
@@ -83,9 +80,9 @@ export function isStaleCopy(file: ResolvConf, startedMs: number, device: DeviceR
 }
 
 /**
- * Whether the name servers in a container's file are out of date.
+ * Whether a container's `resolv.conf` lists outdated name servers.
  *
- * @param copied The servers that Podman has copied from the device, if the file is such a copy
+ * @param copied The servers that Podman copied from the device. Undefined if the file's servers came from elsewhere
  */
 function isStale({ text }: ResolvConf, copied: readonly string[] | undefined, device: DeviceResolvConf): boolean {
   if (text.startsWith(HEADING)) return !text.startsWith(headingFor(device));

@@ -19,14 +19,18 @@ import type { DesiredState } from "../desired_state.ts";
 import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
 import { belongsTo, workloadOf } from "../plan/deployment_record.ts";
 
-/** Reads the device's document of that version from `device-secrets`; null if there is none. @throws `E_BUS_*` */
+/**
+ * Reads one version of a secret or registry login from the `device-secrets` bucket. Returns null if it is missing.
+ *
+ * @throws `E_BUS_*`
+ */
 export type ReadDelivered = (version: string) => Promise<Uint8Array | null>;
 
 interface DeliveredSecretsOptions {
   readonly deviceId: string;
   readonly formerIds?: { readonly ids: readonly string[] } | undefined;
   readonly engine: { readonly secretStore: SecretStore };
-  /** Fetches a delivered secret or login. Absent without NATS. */
+  /** Fetches a secret or a registry login from NATS. Absent if the agent runs without NATS. */
   readonly readDelivered?: ReadDelivered;
   readonly desiredState: () => DesiredState;
   readonly log: Logger;
@@ -36,8 +40,8 @@ interface DeliveredSecretsOptions {
 export class DeliveredSecrets {
   readonly #options: DeliveredSecretsOptions;
   /**
-   * The names of the delivered secrets in Podman, cached so that a pass with nothing to remove sends no request.
-   * Undefined until first listed.
+   * The names of the secrets that the agent has stored in Podman, or undefined until they are first listed. The cache
+   * avoids asking Podman at every check for unused secrets.
    */
   #stored: Set<string> | undefined;
   /** The fetched registry logins, keyed by version. */
@@ -49,9 +53,9 @@ export class DeliveredSecrets {
   }
 
   /**
-   * Finds the changes since the last call that may fix a failure even though the containers stay the same.
+   * Finds changes since the last call that make a failed deployment worth retrying, such as a corrected secret.
    *
-   * @returns the IDs of the deployments with new values or a new revision, and whether any login is new
+   * @returns the IDs of deployments whose secrets, labels or revision changed, and whether a registry login changed
    */
   takeChanges({ entries }: DesiredState): { readonly renewed: string[]; readonly hasNewLogin: boolean } {
     const before = this.#seen;
@@ -65,7 +69,11 @@ export class DeliveredSecrets {
     };
   }
 
-  /** Gives Podman the container's delivered secrets that it lacks. @throws `E_ENGINE_*` */
+  /**
+   * Fetches the container's secrets from NATS and stores them in Podman, unless they are already there.
+   *
+   * @throws `E_ENGINE_*`
+   */
   async provide({ secrets = [] }: WorkloadContainer): Promise<void> {
     const { deviceId, engine, onProgress } = this.#options;
     let stored: Set<string> | undefined;
@@ -74,7 +82,7 @@ export class DeliveredSecrets {
       if (version === undefined || (stored ??= await this.#list()).has(name)) continue;
       onProgress();
       const value = await this.#fetch(version, name);
-      // Some runtimes would quote the value in their refusal.
+      // Reject a NUL byte here, because some container runtimes would print the secret in their own error message.
       if (env !== undefined && value.includes(0)) {
         throw engineError("E_ENGINE_REFUSED", `Cannot set ${env}: the secret has a NUL byte; mount it as a file`);
       }
@@ -133,8 +141,8 @@ export class DeliveredSecrets {
   }
 
   /**
-   * Removes the delivered secrets that no desired, running or retained workload names. A failed removal is retried in
-   * the next call.
+   * Removes from Podman the secrets that the agent stored and no longer needs. Secrets of a deployment's desired,
+   * current and previous versions are kept. A failed removal is retried in the next call.
    */
   async prune(desiredState: DesiredState, records: Iterable<DeploymentRecord>, containers: readonly EngineContainer[]) {
     const { deviceId, engine, log } = this.#options;
@@ -162,9 +170,10 @@ export class DeliveredSecrets {
 }
 
 /**
- * The names of the secrets that known workloads use. Undefined while a container belongs to no known workload, as after
- * the loss of `workloads.json`: Podman would remove a secret that such a container uses, and looks up a variable's
- * secret at every start.
+ * Returns the names of the secrets that must stay in Podman.
+ *
+ * Returns undefined if any container's spec is unknown, for example because `workloads.json` was lost. No secret is
+ * safe to remove then: Podman allows removing a secret that is in use, and the container could fail at its next start.
  */
 function neededSecrets(
   deviceId: string,

@@ -1,10 +1,10 @@
 /**
- * Keeps the device's containers as desired, by running the pass of `pass.ts` again and again. This file decides when a
- * pass runs, and carries the loop's memory from one agent process to the next in `workloads.json`.
+ * The loop that keeps the device's containers in the desired state. `pass.ts` implements one iteration. This file
+ * schedules the iterations, and saves the loop's state in `workloads.json` so that it survives a restart of the agent.
  *
- * The loop is level-triggered: a pass runs when the desired state changes, after the loop's own changes, when a backoff
- * ends, and periodically. Pulls and trials run beside it, and wake it when they end. A failing workload never delays
- * another or stops the agent.
+ * An iteration runs periodically, when the desired state changes, after the loop changes something, and when a retry is
+ * due. Pulling images and watching new containers happen in the background, and wake the loop when they finish. A
+ * failing deployment never delays another or stops the agent.
  *
  * @module
  */
@@ -19,16 +19,17 @@ import { runPass } from "./pass.ts";
 export class WorkloadLoop {
   readonly #parts: LoopParts;
   readonly #wakeUp: WakeUp;
-  /** When the next pass begins, on the monotonic clock. */
+  /** When the loop next checks the containers, on the monotonic clock. */
   #dueMs = 0;
-  /** The time of the pass that `lookAgainIn` last requested, on the monotonic clock. */
+  /** When the extra check requested by `lookAgainIn` is due, on the monotonic clock. */
   #recheckMs = Number.POSITIVE_INFINITY;
   #saved = Promise.resolve(true);
   /**
-   * The restart counts to save. They are updated only when the loop ends, so that a crash loop does not wear the disk.
+   * The containers' restart counts for `workloads.json`. They are updated only when the agent stops, so that a crashing
+   * container does not cause constant disk writes.
    */
   #keptRestarts: KeptRestarts[] = [];
-  /** A bug that a trial has met in the background. The loop throws it, so that the agent exits. */
+  /** An unexpected error from watching new containers in the background. The loop rethrows it to end the agent. */
   #defect: { readonly error: unknown } | null = null;
 
   constructor(options: WorkloadLoopOptions) {
@@ -42,7 +43,8 @@ export class WorkloadLoop {
   }
 
   /**
-   * Restarts containers in the next pass. Refuses if that does not begin within the time, or the signal aborts first.
+   * Asks the loop to restart containers. The request is refused if the loop does not get to it within `withinMs`, or if
+   * the signal aborts first.
    */
   restart(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
     const answer = this.#parts.requestedRestarts.ask(target, withinMs, signal);
@@ -51,20 +53,21 @@ export class WorkloadLoop {
     return answer.finally(() => this.wake());
   }
 
-  /** Runs the next pass immediately. */
+  /** Makes the loop check the containers immediately. */
   wake(): void {
     this.#dueMs = 0;
     this.#wakeUp.wake();
   }
 
   /**
-   * Runs the workload loop. When the signal aborts, mutations in progress finish or roll back, and no new ones start.
+   * Runs the loop until the signal aborts. Container changes in progress then finish or roll back, and no new ones
+   * start.
    */
   async run(signal: AbortSignal): Promise<void> {
     const { changes, kept, puller, restarts } = this.#parts;
     this.#restore(await kept.read());
-    // Schedule a second pass soon, because detecting a crash loop takes two lists of the containers, and an agent that
-    // cannot reach NATS exits after three minutes.
+    // Check the containers a second time soon. It takes two checks to detect a crash loop, and time can be short: an
+    // agent that cannot reach NATS exits after three minutes.
     this.#lookAgainIn(WORKLOAD_SETTLE_MS);
     signal.addEventListener("abort", () => this.#noteStop(), { once: true });
     await Promise.all([puller.run(signal), this.#runPasses(signal)]);
@@ -88,9 +91,9 @@ export class WorkloadLoop {
       const startedMs = clock.monotonicMs();
       this.#dueMs = Number.POSITIVE_INFINITY;
       const next = await runPass(this.#parts, signal);
-      // However the pass has ended, its records are saved before the next pass acts on them.
+      // Save the state even after a failed iteration, so that it is on disk before the next iteration acts on it.
       await this.#save();
-      // A wake-up during the pass has set `#dueMs` to 0, which must not be overwritten.
+      // If `wake()` was called during this iteration, `#dueMs` is 0. Keep that, so that the loop runs again at once.
       if (this.#dueMs > 0) this.#dueMs = next === "at-once" ? 0 : this.#nextPassMs(startedMs);
     }
   }
@@ -120,7 +123,10 @@ export class WorkloadLoop {
     this.wake();
   }
 
-  /** Saves the time of the stop at once, because a shutdown may not wait for a mutation to end. */
+  /**
+   * Records that the agent is stopping, and saves the time immediately. A shutdown might kill the agent before it
+   * finishes its current container operation.
+   */
   #noteStop(): void {
     const { changes, clock, interrupted } = this.#parts;
     // A device without containers need not save when the agent stopped. This checks the deployments' records, because
@@ -141,8 +147,8 @@ export class WorkloadLoop {
   }
 
   /**
-   * Saves `workloads.json`, one write at a time, since trials save too. Unlike a `Mutex`, the promise chain keeps an
-   * unexpected error, so that `run` throws it even if nobody waited for that write.
+   * Saves `workloads.json`. Writes are queued, because background work also calls this. The queue is a promise chain
+   * rather than a `Mutex`, so that an unexpected error reaches `run` even if nobody awaited the failed write.
    *
    * @returns whether the state is on disk
    */

@@ -17,14 +17,14 @@ import { hasEnded, isAwaitedJob, isUnstoppable, type SlotPlan } from "./plan_slo
 export interface Restarted {
   readonly name: string;
   readonly container: EngineContainer;
-  /** The container's slot, pinned to the container's current image, because the tag may have moved. */
+  /** The container's spec and state. It names the image by ID, because the tag might now point to another image. */
   readonly slot: SlotPlan;
   /**
    * Whether to kill the container instead of stopping it gracefully. Set for a job that other containers wait for: if
    * it exited with 0 on the stop signal, it would look complete, and they would start too early.
    */
   readonly isKilled: boolean;
-  /** Whether the container depends on another restarted container. The upkeep then starts it, in the usual order. */
+  /** True if a dependency of this container is restarted too. The agent then starts this one later, in order. */
   readonly waits: boolean;
 }
 
@@ -40,9 +40,7 @@ export function refusal(reason: NonNullable<RestartAnswer["problem"]>["reason"],
   return { schema: RESTART_SCHEMA, restarted: [], waiting: [], problem: { reason, message: bounded(message) } };
 }
 
-/**
- * Returns a refusal if the deployment is switching workloads, because a restart would fail the new workload's trial.
- */
+/** Refuses a restart while the deployment is being updated, because it would make the new containers look unstable. */
 export function switchRefusal(deployment: string, records: Iterable<DeploymentRecord>): RestartAnswer | undefined {
   const isSwitching = [...records].some(({ name, switching }) => name === deployment && switching?.next !== undefined);
   return isSwitching
@@ -53,7 +51,7 @@ export function switchRefusal(deployment: string, records: Iterable<DeploymentRe
 /**
  * Plans a requested restart, or returns a refusal if no container can be restarted.
  *
- * @param slots The slots of the workloads in service
+ * @param slots The spec and current state of each container of the active deployments
  */
 export function planRestart(
   target: RestartTarget,
@@ -91,7 +89,7 @@ export function planRestart(
 
 /** Why a container cannot be restarted now, if so. */
 function obstacleOf({ awaitsOthers, owner, state, wanted }: SlotPlan, target: RestartTarget): string | undefined {
-  // A job that a repair has removed is listed without an ID.
+  // An empty ID stands for a run-once container (a job) that the agent removed during a repair.
   if (state.kind !== "present" || wanted === undefined || state.container.id === "") {
     return "is missing or under repair";
   }
@@ -101,7 +99,7 @@ function obstacleOf({ awaitsOthers, owner, state, wanted }: SlotPlan, target: Re
   // A migration must not run twice only because someone has restarted the application.
   const isNamed = target.container !== undefined;
   if (!isNamed && hasEnded(container, wanted)) return "is a job that has ended; name it to run it again";
-  // If an earlier agent has left a container without a record of its workload, `wanted` is only a guess.
+  // Recreating a container needs its exact spec. If an earlier agent did not save that spec, `wanted` is only a guess.
   const isRecorded = matchesSpec(owner, specDigests(wanted), owner.generation);
   return target.recreate && !isRecorded ? "cannot be created again, because its workload was not recorded" : undefined;
 }

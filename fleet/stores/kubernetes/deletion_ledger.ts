@@ -1,8 +1,9 @@
 /**
- * Tells a deletion from a loss. Kubernetes keeps no delete markers, so the operator records in NATS which resources it has
- * seen. One that is absent from a complete list was deleted, provided that its namespace, its CRD and etcd's history
- * are still the same. The record then becomes a NATS delete marker, like those of the embedded store.
- * See docs/design/kubernetes.md#telling-a-deletion-from-a-loss.
+ * Tells whether a resource that is missing from Kubernetes was deleted on purpose or lost, as in a restore of etcd.
+ *
+ * Kubernetes keeps no trace of deleted resources, so `fleet-operator` records in NATS each resource that it sees. A
+ * missing resource counts as deleted only if its namespace, its CRD and etcd's history are unchanged. Its record is
+ * then deleted too, which leaves a marker in NATS. See docs/design/kubernetes.md#telling-a-deletion-from-a-loss.
  *
  * Resource versions are compared as numbers, which works for custom resources in etcd.
  *
@@ -22,8 +23,8 @@ import { collectionPath, definitionPath, pluralOf } from "./objects.ts";
 export const KUBE_RESTORE_JUMP_REVISIONS = 500_000_000;
 
 /**
- * The prefix of the ledger's keys. The rest of a key is the resource's key in the embedded store, whose bucket the
- * ledger shares.
+ * The prefix of the NATS keys that track Kubernetes resources. Without Kubernetes, the same bucket stores the resources
+ * themselves, under the same keys without this prefix.
  */
 export const LEDGER_PREFIX = "kubernetes.";
 
@@ -33,20 +34,21 @@ export const LEDGER_PREFIX = "kubernetes.";
  */
 export const LEDGER_KINDS: readonly ResourceKind[] = ["Device", "AgentRelease", "FleetDeployment"];
 
-/** The key of the latest {@link Sighting} of a kind's collection. */
+/** The NATS key that stores the last Kubernetes resource version seen while listing or watching this kind. */
 export function positionKey(kind: ResourceKind): string {
   return LEDGER_PREFIX + kind.toLowerCase();
 }
 
 /**
- * The key of the *witness*: a sighting of the most recently written device, with its name in place of the UID. A
- * restore of etcd undoes that write, so the witness reveals a restore even after etcd has compacted its history.
+ * The NATS key that stores the name (in `uid`) and resource version of the most recently written Device. If Kubernetes
+ * later has an older version of that Device, etcd was restored from a backup. This check works even after etcd has
+ * compacted its history.
  */
 export const WITNESS_KEY = `${LEDGER_PREFIX}witness`;
 
 /**
- * A record that a resource or a collection existed at a resource version. A collection's `uid` joins those of its
- * namespace and its CRD.
+ * Records that something existed in Kubernetes at a given resource version. It describes either one resource or the
+ * list of all resources of a kind. For a list, `uid` is `<namespace UID>/<CRD UID>`.
  */
 export interface Sighting {
   readonly uid: string;
@@ -70,7 +72,7 @@ export function isContinuous(before: Sighting | undefined, now: Sighting): boole
 
 export interface LedgerOptions {
   readonly bucket: KvBucket;
-  /** If true, the ledger still tells deletions from losses, but writes nothing. */
+  /** If true, nothing is written to NATS. Missing resources are still classified as deleted or lost. */
   readonly readOnly: boolean;
 }
 
@@ -82,7 +84,10 @@ export class DeletionLedger {
   readonly #bucket: KvBucket;
   readonly #writer: KvBucket | undefined;
   readonly #prefix: string;
-  /** The recorded resources that Kubernetes has not listed so far, by name. Null means recorded as deleted. */
+  /**
+   * The resources recorded in NATS, by name. Each is removed from this map when Kubernetes lists it, which leaves the
+   * missing ones. Null stands for a resource that is already known to be deleted.
+   */
   readonly #unlisted = new Map<string, Sighting & { readonly revision: number } | null>();
   #position: Sighting | undefined;
   #collectionUid = "";
@@ -106,8 +111,8 @@ export class DeletionLedger {
     this.#collectionUid = await this.#readCollectionUid();
     const position = await this.#bucket.get(positionKey(this.#kind));
     if (position !== null) this.#position = decode(position);
-    // Reading from revision 1 also returns deleted keys, but fails on a bucket that has never been written to. A stored
-    // position shows that the bucket has been written to.
+    // Read from revision 1 to include deleted keys. That would fail on a bucket that was never written to, so do it
+    // only if the read of `position` found a value.
     await this.#bucket.snapshot(`${this.#prefix}>`, (entry) => {
       const record = entry.deleted ? null : { ...decode(entry), revision: entry.revision };
       this.#unlisted.set(entry.key.slice(this.#prefix.length), record);
@@ -154,9 +159,9 @@ export class DeletionLedger {
   }
 
   /**
-   * Records a deletion that the watch has reported.
+   * Records in NATS that Kubernetes has reported a resource as deleted.
    *
-   * @throws if the CRD or the namespace is being deleted, for which a watch reports each resource as deleted
+   * @throws if the whole CRD or namespace is being deleted. That must not count as deleting each resource on purpose
    */
   async recordDeleted(name: string): Promise<void> {
     await this.requireSameCollection();
@@ -175,8 +180,11 @@ export class DeletionLedger {
   }
 
   /**
-   * Stores the version that the watch has reached, and updates {@link WITNESS_KEY}. That key is not updated right after
-   * a list, because the lists of the other kinds still need its old value to detect a restore of etcd.
+   * Handles a bookmark event of a Kubernetes watch. Saves its resource version, and saves the most recently written
+   * Device under {@link WITNESS_KEY}.
+   *
+   * That key must not be saved earlier, when the Devices are listed. Other kinds could still be loading, and they need
+   * its old value to detect a restore of etcd.
    */
   async recordBookmark(version: string): Promise<void> {
     await this.#recordPosition(version);
@@ -188,8 +196,8 @@ export class DeletionLedger {
   }
 
   /**
-   * Whether etcd's history agrees that a resource existed as recorded. This check detects a restored etcd that has
-   * caught up with the old revision.
+   * Asks Kubernetes whether the resource existed at the recorded resource version. If not, etcd was restored from a
+   * backup. This detects a restore even after etcd's revision counter has caught up again.
    */
   async #mayHaveExisted(name: string, { uid, version }: Sighting): Promise<boolean> {
     try {

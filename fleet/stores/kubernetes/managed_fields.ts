@@ -1,12 +1,12 @@
 /**
- * Which fields `fleetctl` keeps as its own after a write.
+ * Limits which fields of a Kubernetes resource `fleetctl` owns.
  *
- * The API server makes a writer the owner of every field that it adds, defaults included, and refuses a later server-side
- * apply that changes one. That is welcome only where a command overrides a manifest, as `release pause` does.
- * Helm and Flux use server-side apply, so `fleetctl` gives up all other fields in a second write.
+ * Kubernetes makes a client the owner of every field that it adds, including defaults. Helm and Flux use server-side
+ * apply, so they get a conflict when they change such a field. We want that only for deliberate overrides such as
+ * `release pause`. So `fleetctl` gives up the other fields in a second write.
  *
- * If `fleetctl` used server-side apply itself, it would own the same fields, and leaving out `groups` would make a held
- * device unreadable to 0.1.0.
+ * Using server-side apply in `fleetctl` would not help, because it would own the same fields. It cannot omit them: for
+ * example, version 0.1.0 cannot read a Device that has `hold` but no `groups`.
  *
  * @module
  */
@@ -26,7 +26,7 @@ interface ManagedFields {
   readonly fieldsV1?: FieldSet;
 }
 
-/** The labels and the members of the spec that a manager means to own. */
+/** The labels and `spec` fields that a Kubernetes field manager, such as `fleetctl`, wants to own. */
 export interface Claim {
   readonly labels: readonly string[];
   readonly spec: readonly string[];

@@ -267,9 +267,7 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
   }
 }
 
-/**
- * Returns warnings of unused groups. Returns none if the resources cannot be read, since a token works without them.
- */
+/** Warns about groups that nothing in the fleet uses. Read errors are ignored, because the token works anyway. */
 async function groupWarnings(core: BusCore, groups: readonly string[], runner: CommandRunner): Promise<string[]> {
   if (groups.length === 0) return [];
   try {
