@@ -36,8 +36,8 @@ import { Tasks } from "./tasks/tasks.ts";
 import { UpgradeTimes } from "./tasks/upgrade_times.ts";
 
 /**
- * How many reconciles each queue runs at once if the store is on NATS too. Concurrent reconciles share freshness checks
- * and system calls.
+ * How many items each work queue processes at once when resources are stored in NATS rather than Kubernetes. A high
+ * number is efficient, because concurrent items share system calls and the checks that their data is up to date.
  */
 const NATS_CONCURRENCY = 128;
 
@@ -45,14 +45,20 @@ const NATS_CONCURRENCY = 128;
 export interface OperatorOptions
   extends Pick<OperatorContext, "store" | "groups" | "statusWriteIntervalMs" | "foreignWriteSettleMs" | "log"> {
   readonly bus: Bus;
-  /** Creates and sweeps the buckets. Absent in observe mode. */
+  /** Used to create and clean up the NATS buckets. Absent when the operator runs read-only. */
   readonly admin?: BusAdmin;
   readonly buckets: { readonly specs: readonly BucketSpec[]; readonly fleetSize: number; readonly replicas: number };
   readonly bounds: LivenessBounds;
   readonly joins?: Joins | undefined;
-  /** How long to wait for a missing part of a task run, which may merely be late. Default {@link ORPHAN_SETTLE_MS}. */
+  /**
+   * How long to wait before treating a task run's missing data as lost rather than delayed, in ms. Default
+   * {@link ORPHAN_SETTLE_MS}.
+   */
   readonly taskSettleMs?: number;
-  /** The broker's clock, passed in when the store needs it too. The operator keeps measuring that clock. */
+  /**
+   * Tracks the NATS server's clock. Pass it in to share one instance with the store. The operator keeps it
+   * synchronized.
+   */
   readonly time?: BrokerTime;
   readonly clock?: Clock;
   /** How long work may block the event loop, in real ms. A simulation sets `Infinity` to stay deterministic. */
@@ -101,7 +107,7 @@ export class Operator {
     };
     this.#unreadable = new UnreadableResources(context);
     const deployments = this.#deploymentCache = new DeploymentCache(clock);
-    // The controllers' sources are first listed in the order in which the controllers are created here.
+    // The order of construction matters: at startup, the controllers load their caches in this order.
     const releases = new Releases(context, () => this.#devices, (id) => deployments.changesOn(id));
     const onPlacement = (id: string) => {
       this.#deployments.enqueueDevice(id);
@@ -256,7 +262,8 @@ export class Operator {
     const { clock, log } = this.#context;
     const onError = (key: string, error: unknown) => {
       const { code, retry } = isFleetError(error) ? error : {};
-      // Unlike an outage, a full bucket needs a person. Its message names the bucket but no key, so it is logged once.
+      // A full bucket does not fix itself, so log it as an error. The message is the same for every queued item, so log
+      // it once per queue.
       if (code === "E_BUS_FULL") {
         return log.state(`full ${what}`, "cannot reconcile", { what, code, error: errorText(error) }, "error");
       }

@@ -1,5 +1,5 @@
 /**
- * Runs the operator, with a new connection whenever the client gives one up.
+ * The operator's main loop. It opens a new NATS connection whenever the NATS client closes the old one for good.
  *
  * @module
  */
@@ -42,7 +42,10 @@ import { BrokerTime } from "./runtime/broker_time.ts";
 import { makeReadOnly } from "./runtime/observe.ts";
 import { PACING } from "./runtime/work_queue.ts";
 
-/** How often an operator checks which store is active, in ms. It bounds how long operators on two stores overlap. */
+/**
+ * How often the operator checks whether the fleet has moved its resources between NATS and Kubernetes, in ms. After a
+ * move, the old and the new operator can both be active for this long.
+ */
 const ACTIVE_STORE_POLL_MS = 2_000;
 
 /** The program's dependencies and settings. */
@@ -50,11 +53,17 @@ export interface RunOptions {
   readonly config: Pick<OperatorConfig, "bounds" | "fleetSize" | "groups" | "metrics" | "replicas">;
   /** Selects the Kubernetes store. */
   readonly cluster?: ClusterAccess | undefined;
-  /** Turns on observe mode, and receives each write instead of NATS. */
+  /**
+   * If set, the operator runs read-only. It passes a description of each write to this callback instead of performing
+   * it.
+   */
   readonly observe?: ((line: string) => void) | undefined;
-  /** Receives each write while a restore keeps the operator in observe mode. */
+  /**
+   * After a backup is restored, the operator runs read-only. This callback gets a description of each write that it
+   * skips.
+   */
   readonly observeOnRestoreHold?: (line: string) => void;
-  /** The file that each backup touches. */
+  /** The path of a file whose modification time shows when the last backup was taken. */
   readonly backupStamp?: string | undefined;
   /** Connects, however long that takes. Rejects with the signal's reason when it aborts. */
   readonly connect: (signal: AbortSignal) => Promise<Bus & BusAdmin>;
@@ -69,7 +78,8 @@ export interface RunOptions {
 export async function runOperator(options: RunOptions, signal: AbortSignal): Promise<void> {
   const monitor = new Monitor();
   const claim = new SettingsClaim(options.config);
-  // Observe mode runs beside a real operator, usually with the same configuration, and must not pass for one.
+  // A read-only operator (`observe`) serves no metrics or health probes. It usually shares its configuration with a
+  // real operator, and monitoring must not mistake it for that one.
   const metrics = options.observe === undefined ? options.config.metrics : undefined;
   await using _listener = metrics && listen(metrics, monitor, options.log);
   while (!signal.aborted) {
@@ -101,8 +111,8 @@ function alarmContextOf(bus: Bus, { monitor }: Process): AlarmContext {
 }
 
 /**
- * Runs the duties of the operator's role. Starts over whenever a restore's hold begins or ends, or the fleet's store or
- * settings change.
+ * Runs the operator in its current role: active, on standby, or read-only after a backup was restored. Chooses the role
+ * again when read-only mode begins or ends, or when the fleet's resource store or settings change.
  */
 async function serveInRole(bus: Bus & BusAdmin, process: Process, signal: AbortSignal): Promise<void> {
   if (process.observe !== undefined) return await serve(bus, bus, process, signal);
@@ -121,8 +131,10 @@ async function serveInRole(bus: Bus & BusAdmin, process: Process, signal: AbortS
 }
 
 /**
- * Starts the duties of the operator's role: on hold, standing by or working. The first duty ends when that role is
- * outdated.
+ * Determines the operator's role and starts that role's background jobs. The operator is either active, on standby, or
+ * read-only after a backup was restored.
+ *
+ * @returns one promise per job. The first promise resolves when the role must be determined again
  */
 async function startDuties(
   bus: Bus & BusAdmin,
@@ -136,7 +148,8 @@ async function startDuties(
   monitor.bus = hold === "none" ? undefined : bus;
   if (hold !== "none") {
     log.warn("NATS was restored from a backup: only observing until 'fleetctl nats resume'", { hold });
-    // The observer gets a monitor of its own, so that an operator on hold does not report itself ready.
+    // After a restore the operator runs read-only, and must not pass its readiness probe. So it reports to a throwaway
+    // `Monitor`, which the probe does not read.
     const observer = { ...process, observe: observeOnRestoreHold, monitor: new Monitor() };
     return [
       waitOutRestoreHold(bus, hold, () => bus.ensureBuckets(BUCKET_SPECS, fleetSize, replicas), signal),
@@ -198,7 +211,8 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
     );
   }
   monitor.bus = bus;
-  // A scheduled run's deadline counts from its creation time, which must not depend on this machine's clock.
+  // The store timestamps new resources with the NATS server's clock. A scheduled task's deadline is computed from that
+  // timestamp, so a wrong local clock must not affect it.
   const time = new BrokerTime(bus, systemClock, bounds.staleAfterMs);
   const store = await retryUntilDone(
     "open the resource store",
@@ -284,7 +298,10 @@ function openOperatorStore(
   });
 }
 
-/** Retries work that needs the broker. Rejects with the signal's reason if it aborts. */
+/**
+ * Retries `work` with backoff, for example while NATS is unreachable. Rejects with the signal's reason if the signal
+ * aborts.
+ */
 async function retryUntilDone<T>(what: string, work: () => Promise<T>, log: Logger, signal: AbortSignal): Promise<T> {
   for (let failures = 0;; failures++) {
     try {

@@ -1,6 +1,6 @@
 /**
- * The pure rules of a system upgrade, in the order in which they apply: read the intent, decide about it, interpret the
- * updater's response, and work out the status to publish.
+ * The agent's decisions about a system upgrade request (an "intent"), as pure functions. In order, they decode the
+ * request, decide whether to pass it to the updater, interpret the updater's response, and build the status to publish.
  *
  * @module
  */
@@ -33,15 +33,17 @@ import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Decision, Intent, Rejection, ValidIntent } from "./intent_loop.ts";
 import { clockDeferral, defer, type Deferral, DEFERRALS, type DeviceTime } from "./updater_client.ts";
 
-/** An intent for a system upgrade or a reboot. Its identity is the run's UID, which is the last token of its key. */
+/**
+ * A request for a system upgrade or a reboot. It is identified by the task run's UID, the last part of its NATS key.
+ */
 export type SystemIntent = Intent<TaskAttempt, SystemUpgradeReason>;
 export type ValidSystemIntent = ValidIntent<TaskAttempt>;
 export type SystemRejection = Rejection<SystemUpgradeReason>;
 export type SystemIntentDecision = Decision<TaskAttempt, SystemUpgradeReason>;
 
 /**
- * Decodes an intent for a system upgrade or a reboot. Never throws: an unreadable value becomes an invalid intent.
- * Returns null if the key names no run, because there is then no status key to answer at.
+ * Decodes a request for a system upgrade or a reboot. A malformed request is returned with `kind: "invalid"` instead of
+ * throwing. Returns null if the NATS key has no run id, because the agent needs that id to publish a reply.
  */
 export function readSystemIntent({ key, value, revision }: BusEntry): SystemIntent | null {
   const runId = splitSystemUpgradeKey(key)?.runId;
@@ -84,8 +86,8 @@ function reject(rejection: SystemRejection): SystemIntentDecision {
 }
 
 /**
- * Whether the updater accepted this attempt but has since lost its ledger, so that sending it again could run it twice.
- * A ledger that shows a later attempt is intact.
+ * Whether the updater has lost its record of an upgrade that it had accepted. Sending the request again could then run
+ * the upgrade twice. If the updater knows of a later upgrade, it has merely moved on and has lost nothing.
  */
 function isLost(published: SystemUpgradeStatus | null, updater: UpdaterState): boolean {
   if (published === null) return false;
@@ -94,8 +96,8 @@ function isLost(published: SystemUpgradeStatus | null, updater: UpdaterState): b
 }
 
 /**
- * Decides whether to forward, defer or reject an intent. The first check that applies decides. An intent that cannot
- * run yet is deferred until it expires.
+ * Decides whether to pass an upgrade or reboot request to the updater, postpone it or reject it. The first matching
+ * check wins. A request that cannot run yet is postponed, and is rejected once it expires.
  */
 export function decideSystemIntent(intent: SystemIntent, facts: SystemIntentFacts): SystemIntentDecision {
   const { deviceId, published, updater } = facts;
@@ -113,7 +115,7 @@ export function decideSystemIntent(intent: SystemIntent, facts: SystemIntentFact
     const error = `the updater no longer knows this attempt, which was ${published?.phase ?? "accepted"}`;
     return reject({ reason: "LedgerLost", failureClass: "internal", error });
   }
-  // An accepted attempt does not expire: its outcome is up to the updater.
+  // A published status means that the updater has already accepted the request, so it can no longer expire.
   const expired = published === null ? expiry(intent, facts) : undefined;
   return expired ?? decideByUpdater(intent, facts);
 }
@@ -123,7 +125,8 @@ function expiry(
   facts: SystemIntentFacts,
 ): SystemIntentDecision | undefined {
   const { nowMs, clockSkewMs, lastDeferral } = facts;
-  // Go by the server's clock if it is known, and never by a clock that is obviously wrong.
+  // Expiry is judged by the server's time. If that is unknown and the device's clock is obviously wrong, skip the
+  // check.
   if (clockSkewMs === null && clockDeferral(nowMs) !== undefined) return undefined;
   if (Date.parse(expiresAt) > nowMs - (clockSkewMs ?? 0)) return undefined;
   return reject({
@@ -145,8 +148,8 @@ function decideByUpdater(intent: ValidSystemIntent, facts: SystemIntentFacts): S
   if (updater.busy) return DEFERRALS.busy;
   if (updater.quarantined) return DEFERRALS.quarantined;
   if (updater.hold !== undefined) return DEFERRALS.onHold;
-  // Only a clock that was never set defers the upgrade here. A clock that has drifted does not, because `expiry` uses
-  // the server's time, and the updater checks the clock itself before it accepts an upgrade.
+  // Postpone the upgrade if the device's clock was never set. Mere drift needs no check here: `expiry` uses the
+  // server's time, and the updater checks the clock again before it upgrades.
   const clock = clockDeferral(facts.nowMs);
   if (clock !== undefined) return clock;
   const low = ([
@@ -158,7 +161,7 @@ function decideByUpdater(intent: ValidSystemIntent, facts: SystemIntentFacts): S
 }
 
 export type SystemAnswer =
-  /** The attempt's status, as recorded in the updater's ledger. */
+  /** The updater has accepted the request, and returned the status that it has recorded for it. */
   | { readonly kind: "status"; readonly status: SystemUpgradeStatus }
   | { readonly kind: "reject"; readonly rejection: SystemRejection }
   | Deferral;
@@ -183,9 +186,9 @@ const DEFER_REASONS: Readonly<Partial<Record<UpdaterErrorCode, DeferReason>>> = 
 };
 
 /**
- * Interprets the updater's response to a forwarded attempt.
+ * Interprets the updater's response to an upgrade or reboot request.
  *
- * @param isValid Whether the attempt is known not to have expired by the server's clock
+ * @param isValid True if the server's clock confirms that the request has not expired
  */
 export function judgeSystemAnswer(runId: string, response: UpdaterResponse, isValid: boolean): SystemAnswer {
   if (response.ok) {
@@ -194,8 +197,8 @@ export function judgeSystemAnswer(runId: string, response: UpdaterResponse, isVa
     return DEFERRALS.wrongAnswer;
   }
   const { code, message, failureClass, retryable } = response.error;
-  // The updater calls the attempt expired by the device's clock, but the server's clock says that it is valid. So it is
-  // deferred.
+  // The updater judges expiry by the device's clock, which can be fast. If the request is still valid by the server's
+  // clock, retry later instead of rejecting it.
   const isEarly = code === "E_EXPIRED" && isValid;
   if (retryable || isEarly) return defer(DEFER_REASONS[code] ?? "UpdaterRefused", message);
   return {
@@ -204,7 +207,7 @@ export function judgeSystemAnswer(runId: string, response: UpdaterResponse, isVa
   };
 }
 
-/** The status of an intent that the updater never accepted. */
+/** Builds the `failed` status for an upgrade or reboot request that was rejected. */
 export function rejectedSystemStatus(
   intent: SystemIntent,
   { reason, failureClass, error, detail }: SystemRejection,
@@ -236,7 +239,7 @@ interface SystemMirrorFacts {
   /** The updater's status. */
   readonly status: SystemUpgradeStatus;
   readonly published: SystemUpgradeStatus | null;
-  /** A heartbeat that the broker acknowledged after the agent saw the success. */
+  /** A heartbeat that NATS acknowledged after the upgrade, which proves that the device is online. Null until then. */
   readonly heartbeat: FirstHeartbeat | null;
   readonly nowMs: number;
 }
@@ -245,7 +248,10 @@ function isSameAttempt(one: SystemUpgradeStatus, other: SystemUpgradeStatus): bo
   return one.attemptId === other.attemptId && one.attemptDigest === other.attemptDigest;
 }
 
-/** Whether the other devices of a run may start once a heartbeat has confirmed this status. */
+/**
+ * Whether the upgrade succeeded, fully or with some apt sources skipped. The device must then send a heartbeat to prove
+ * that it is still online, before the upgrade spreads to other devices.
+ */
 export function needsHeartbeat(status: SystemUpgradeStatus): boolean {
   return status.phase === "succeeded" || isPartialUpgrade(status);
 }
@@ -261,8 +267,8 @@ export function mirroredSystemStatus(
   }
   const kept = published !== null && isSameAttempt(published, status) ? published.firstHeartbeat : undefined;
   const first = needsHeartbeat(status) ? kept ?? heartbeat ?? undefined : undefined;
-  // The operator takes the first failure that it sees as final, so a partial upgrade is published only together with
-  // its heartbeat.
+  // An upgrade that skipped apt sources is reported as failed, but is tolerated if a heartbeat proves that the device
+  // is online. Wait for that heartbeat before publishing, because the operator never reconsiders a failure.
   if (first === undefined && isPartialUpgrade(status)) return null;
   const wanted = first === undefined ? status : { ...status, firstHeartbeat: first };
   return published !== null && canonicalJson(published) === canonicalJson(wanted) ? null : wanted;

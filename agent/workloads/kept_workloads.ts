@@ -47,11 +47,11 @@ export const KEPT_WORKLOADS_SCHEMA = 1;
 
 const slotText = text({ what: "text", maxChars: PLACE_TEXT_MAX_CHARS });
 
-/** A replacement that was rolled back. */
+/** A container update that failed and was rolled back. */
 const keptRollback = object({
-  /** Identifies the container, as `<deployment UUID>/<container>`. */
+  /** Which container was rolled back, as `<deployment UUID>/<container name>`. */
   place: slotText,
-  /** Digests of the container that was tried. */
+  /** Hashes of the container configuration that failed, by which the agent recognizes that configuration again. */
   wish: slotText,
   /** The deployment's generation. */
   generation: integer(1),
@@ -68,7 +68,10 @@ const fetchedImage = object({
 });
 export type FetchedImage = Decoded<typeof fetchedImage>;
 
-/** An image that Podman had no room to unpack. A restart or a reboot must not download it again. */
+/**
+ * An image that did not fit on the disk. It is recorded so that the agent does not download it again after each
+ * restart.
+ */
 const unfitImage = object({
   image: text({ what: "an image", maxChars: IMAGE_MAX_CHARS }),
   /** The deployment's generation. */
@@ -87,8 +90,8 @@ export const keptVolume = object({
   name: text({ what: "the name of a volume", maxChars: 128 }),
   target: text({ what: "a path", maxChars: 512 }),
   /**
-   * Set once the volume's deployment has left the device. An older agent remembers such a volume too, but never deletes
-   * it.
+   * Set when the volume's deployment has been removed from the device, but the volume is still kept. Older agent
+   * versions keep such a volume forever.
    */
   isSpared: optional(flag),
   /**
@@ -104,12 +107,12 @@ export type KeptVolume = Decoded<typeof keptVolume>;
 export const KEPT_VOLUMES_MAX = 2_048;
 
 /**
- * A damaged container that has exited. For a job, this record preserves the result after a repair has removed the
- * container.
+ * The exit status of a container that a power failure has damaged. The agent removes damaged containers, so without
+ * this record a one-off job that had already finished would run again.
  */
 export const endedJob = object({
   name: slotText,
-  /** The agent's own labels. */
+  /** The labels that the agent put on the container to mark it as its own. */
   labels: map(slotText, slotText, 32),
   startedAtS: integer(0),
   exitedAtS: integer(0),
@@ -117,19 +120,23 @@ export const endedJob = object({
 });
 export type EndedJob = Decoded<typeof endedJob>;
 
-/** A container's restarts when the last agent process ended. Podman forgets its own count at every stop and boot. */
+/**
+ * A container's restart count, saved when the agent exits. Podman's own count is not enough, because it resets when the
+ * container is stopped or the device reboots.
+ */
 const keptRestarts = object({
   id: slotText,
   total: integer(1),
-  /**
-   * Podman's own restart count when the agent stopped. `startedAtS` is the container's last start time at that moment.
-   */
+  /** The container's restart count according to Podman, saved when the agent stopped. */
   restarts: integer(0),
   startedAtS: integer(0),
 });
 export type KeptRestarts = Decoded<typeof keptRestarts>;
 
-/** When the last agent process stopped, which may have been for a shutdown. */
+/**
+ * Records when the agent last stopped. It helps to tell containers that a system shutdown stopped from those that
+ * finished by themselves.
+ */
 const lastStop = object({
   bootId: slotText,
   /** The time of the stop, in s since the epoch. */
@@ -141,16 +148,17 @@ export type LastStop = Decoded<typeof lastStop>;
 
 const keptWorkload = object({
   /**
-   * The schema of the workload's entry. An agent that does not know this schema would drop fields of the containers.
+   * The schema version in which this deployment was received. An older agent must reject a newer version, because it
+   * would silently drop the container fields that it does not know.
    */
   schema: integer(1, DESIRED_ENTRY_SCHEMA_NEWEST),
   generation: integer(1),
   revision: integer(1),
   rollBack: flag,
   /**
-   * Whether the workload's trial waits for a data migration to finish. Set only if the manifest explicitly says
-   * `rollBack: false`. Inferring it from a writable volume would let a bad version keep most applications down for an
-   * hour.
+   * Whether the agent gives the new containers extra time to migrate their data before it declares them failed. Only an
+   * explicit `rollBack: false` enables this. If any writable volume enabled it, a bad version could keep most
+   * applications down for an hour.
    */
   awaitsMigration: optional(flag),
   containers: list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1),
@@ -162,29 +170,42 @@ const keptWorkload = object({
 export type Workload = Decoded<typeof keptWorkload>;
 
 /**
- * Maximum number of stopped runs in a switch's record: the old containers, plus the new ones of each interrupted try.
+ * The maximum number of stopped containers that are remembered during one update. It allows for the old containers,
+ * plus new ones left by several interrupted attempts.
  */
 export const STOPPED_MAX = 4 * DEPLOYMENT_CONTAINERS_MAX;
 
 const deploymentRecord = object({
   deploymentId: uuid,
   name: resourceName,
-  /** The workload in service. Unknown if its containers were made without a record and are no longer desired. */
+  /**
+   * The version of the deployment that is running. Absent if the agent found outdated containers of which it had no
+   * record.
+   */
   current: optional(keptWorkload),
-  /** The last healthy workload before `current`. */
+  /** The last healthy version of the deployment before `current`. A rollback returns to it. */
   previous: optional(keptWorkload),
-  /** Set from the start of a switch until only one workload has containers. */
+  /**
+   * Set while the agent replaces one version of the deployment with another, until only one version's containers
+   * remain.
+   */
   switching: optional(object({
-    /** The workload being switched to. Absent once the switch has been committed or abandoned. */
+    /**
+     * The version of the deployment that is being installed. Absent once the update has been completed or abandoned.
+     */
     next: optional(keptWorkload),
     /**
-     * The runs that the switch has stopped. If the switch is undone, they start again, whatever their restart policy.
+     * The containers that were stopped for this update, as `<id>@<start time>`. If the update is undone, the agent
+     * starts them again regardless of their restart policy.
      */
     stopped: list(slotText, STOPPED_MAX),
   })),
   /** Set during the period after a change in which the agent rolls `current` back if it crashes repeatedly. */
   watch: optional(object({
-    /** When the watch ends, on the monotonic clock. The file stores the remaining time instead. */
+    /**
+     * When the agent stops watching for crashes, on the monotonic clock. On disk, this field holds the remaining time
+     * instead.
+     */
     endsMs: integer(0),
     containers: map(
       containerName,
@@ -192,13 +213,16 @@ const deploymentRecord = object({
       DEPLOYMENT_CONTAINERS_MAX,
     ),
   })),
-  /** The content and revision that the device has rolled back, or is rolling back while `watch` is set. */
+  /**
+   * Records the version that the device rolled back after it crashed, and the error. If `watch` is also set, the
+   * rollback is still in progress.
+   */
   takenBack: optional(object({
     revision: slotText,
     error: detail,
     /**
-     * Identifies a newer workload that had arrived, but not been applied, when the agent decided to roll back. That
-     * workload waits until the rollback is done. A workload that arrives after the decision does not wait.
+     * Identifies an update that was already waiting when the agent decided to roll back. The agent finishes the
+     * rollback before it applies this update. Updates that arrive later do not wait for the rollback.
      */
     pending: optional(slotText),
   })),
@@ -213,14 +237,18 @@ const deploymentRecords: Decoder<DeploymentRecord[]> = (value, path) =>
   (Array.isArray(value) ? value : []).filter((one) => accepts(deploymentRecord, one))
     .map((one) => deploymentRecord(one, path));
 
-/** Room for the records in `workloads.json`, in bytes. */
+/** The maximum total size of the deployment records in `workloads.json`, in bytes. */
 const RECORDS_MAX_BYTES = KEPT_WORKLOADS_MAX_BYTES / 2;
 /**
- * The time left in which crashes cause a rollback is saved as a multiple of this many ms, to limit writes to the disk.
+ * After an update, the agent watches for crashes for a limited time. It rounds the remaining time up to this step, in
+ * ms, before saving it, so that the countdown rarely causes a disk write.
  */
 const WATCH_STEP_MS = 60_000;
 
-/** The records as they are saved: as many as fit. */
+/**
+ * Prepares deployment records for saving: converts their deadlines to remaining times, and drops the records that
+ * exceed the size limit.
+ */
 export function recordsToKeep(records: readonly DeploymentRecord[], nowMs: number): DeploymentRecord[] {
   let bytes = 0;
   return records.map((record) =>
@@ -249,7 +277,7 @@ export const keptWorkloads = object({
   deployments: optional(deploymentRecords),
   restarts: optional(list(keptRestarts, DEVICE_CONTAINERS_MAX)),
   lastStop: optional(lastStop),
-  /** The runs that a shutdown has ended, until their containers start again. */
+  /** The containers that a system shutdown stopped, as `<id>@<start time>`. Each is listed until it starts again. */
   interruptedRuns: optional(list(slotText, DEVICE_CONTAINERS_MAX)),
 });
 export type KeptWorkloads = Decoded<typeof keptWorkloads>;

@@ -30,7 +30,8 @@ export interface ControlPlaneSources {
   readonly store: ResourceStore;
   readonly nowMs: () => number;
   /**
-   * Asks the server whether a restore has put the operators on hold. Resolves to undefined if the login may not ask.
+   * Asks NATS whether the operator is suspended because a backup was restored. Resolves to undefined if this user lacks
+   * permission to ask.
    */
   readonly readRestoreHold?: (() => Promise<RestoreHold | undefined>) | undefined;
 }
@@ -45,7 +46,8 @@ const REGISTRATION_MS = 5_000;
  */
 export async function readControlPlane(sources: ControlPlaneSources, hasDevices: boolean): Promise<ControlPlane> {
   const { bus, nowMs, store } = sources;
-  // A restarted server has no heartbeat bucket until an operator creates it. Then there are no alarms either.
+  // Alarms are stored in the heartbeat bucket, which can be missing after NATS restarts, until the operator recreates
+  // it. Treat that as no alarms.
   const alarms = await readAlarms(bus, nowMs()).catch(ifNoBucket<Alarms>({}));
   const hold = await sources.readRestoreHold?.() ?? alarms.hold?.hold ?? "none";
   const active = await readStoreOfFleet(bus, store).catch(ifNoBucket(store));
@@ -70,7 +72,8 @@ export async function readAlarm<T extends AlarmTopic>(
   const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
   const alarm = decodeEntry(await bucket.get(alarmKey(topic)), ALARM_DECODERS[topic], documentMaxBytes(bucket.name));
   if (alarm.kind !== "value") return undefined;
-  // An alarm is dated in the future if the broker's clock was set back and no operator has repeated the alarm since.
+  // `Math.abs` also expires alarms dated far in the future, which are left over when the NATS server's clock is set
+  // back.
   return Math.abs(brokerNowMs - alarm.receivedAtMs) < ALARM_VALID_MS ? alarm.value : undefined;
 }
 
@@ -80,7 +83,10 @@ async function readAlarms(bus: Pick<Bus, "bucket">, brokerNowMs: number): Promis
   return Object.fromEntries(alarms);
 }
 
-/** Asks the server whether a restore holds the operators, which works without an operator. Viewers may not ask. */
+/**
+ * Returns a function that asks NATS whether the operator is suspended because a backup was restored. It works even if
+ * no operator is running. Read-only users lack permission to ask, and get undefined.
+ */
 export function restoreHoldReader(core: BusCore): () => Promise<RestoreHold | undefined> {
   // Stop asking once permission is denied. The NATS server logs every denied request, and a dashboard would send one
   // every few seconds.
@@ -107,8 +113,8 @@ async function isStillLost(store: ResourceStore, { deployments, devices }: NonNu
 }
 
 /**
- * Whether the store has lost a resource: it is absent, or is a Device without groups, which is how the operator
- * recreates a missing Device. A resource that exists but cannot be read is not lost.
+ * Whether a resource has disappeared from the store. A Device without groups counts too, because the operator recreates
+ * a missing Device without its groups. A malformed resource does not count.
  */
 export function isLost(store: ResourceStore, kind: "Device" | "FleetDeployment", name: string): Promise<boolean> {
   return isAbsent(store, kind, name, (resource) => resource.kind === "Device" && resource.spec.groups.length === 0);

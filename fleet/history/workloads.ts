@@ -1,8 +1,9 @@
 /**
- * The history stores each workload once, under its digest, and its records refer to that.
+ * Stores workloads (the container specs of deployments) for the history. Each is stored once, and history records refer
+ * to it by digest.
  *
- * A writer stores a record first, and then stores its workloads again. Entries expire and are dropped oldest first, so
- * a workload outlives every record that names it.
+ * The bucket drops its oldest data first. So after writing a record, callers must rewrite the workloads that it refers
+ * to. That makes them newer than the record, and they cannot expire before it.
  *
  * @module
  */
@@ -25,8 +26,8 @@ import { decodeEntry, reportedValue } from "../ports/fleet_access.ts";
 const READ_CONCURRENCY = 16;
 
 /**
- * Stores a workload under its digest. The value is the bare workload, because the largest one leaves no room for
- * anything else.
+ * Stores a deployment's container specs under their digest. No metadata is added, because the specs alone can reach the
+ * bucket's size limit for one value.
  */
 export async function storeWorkload(history: KvBucket, workload: PodmanV0): Promise<void> {
   await history.put(workloadKey(workloadVersion(workload)), new TextEncoder().encode(JSON.stringify(workload)));
@@ -45,7 +46,10 @@ export async function readWorkloads(history: KvBucket, digests: readonly string[
   return found;
 }
 
-/** A rollout's record as it is stored. Its `version` names the workload. */
+/**
+ * Strips the container specs from a rollout record before it is stored. They can be looked up by the record's
+ * `version`.
+ */
 export function withoutWorkload({ podmanV0: _workload, ...record }: RolloutHistoryRecord): RolloutHistoryRecord {
   return record;
 }
@@ -63,8 +67,8 @@ export function specReference({ podmanV0, ...settings }: FleetDeploymentSpec): S
 }
 
 /**
- * Restores the full specs of stored changes by reading their workloads. A change whose workload is missing keeps
- * `tooLarge`, and is shown without its details.
+ * Expands change records into full specs, by loading the container definitions that they refer to by digest. If a
+ * definition is missing, the record keeps its `tooLarge` flag and is shown without details.
  */
 export async function changesWithWorkloads(
   history: KvBucket,

@@ -1,12 +1,15 @@
 /**
- * Transfers a device's id to the new key of a reflashed machine.
+ * Lets a reflashed machine keep its device id. The machine has joined again with a new key and a new id, and this
+ * module assigns the old id to the new key.
  *
- * Both the old and the new id are revoked briefly, because that makes the auth callout close their connections, which
- * no other program may do. The old key's record stays revoked. The new key's record keeps its former id. Otherwise a
- * device that presents proof of having joined under that id would suggest that the server was restored from a backup.
+ * Both ids are revoked briefly to close their connections. Only the login service (the NATS auth callout) is allowed to
+ * close connections, and it does so when an id is revoked. The old key stays revoked for good.
  *
- * `device approve --as` cannot do this, because it knows only devices that wait for approval, and a mistyped `--as`
- * must lock nobody out.
+ * The new key's record remembers the id under which the machine joined. The machine can still present proof of that
+ * join. If no record matched the proof, the server would appear to have been restored from a backup.
+ *
+ * This is separate from `device approve --as`, which handles only devices that await approval, and in which a typo must
+ * never lock a device out.
  *
  * @module
  */
@@ -27,9 +30,9 @@ export interface DeviceRecords {
 
 export interface Handover {
   readonly successor: Stored<KeyRecord>;
-  /** The other keys that have had the device's name. */
+  /** The device's previous login keys, which the new key replaces. */
   readonly replaced: readonly Stored<KeyRecord>[];
-  /** Whether the successor has the name already, so that only its former id is left to remove. */
+  /** True if the new key already has the old device's id. All that remains is to remove the id that it joined under. */
   readonly isDone: boolean;
   /** When the name was revoked, if it is revoked. */
   readonly revokedAt: string | undefined;
@@ -37,11 +40,14 @@ export interface Handover {
 
 const isOnline = ({ device }: DeviceRecords) => device?.status?.liveness === "Online";
 
-/** The key that will get the name, or that got it in an earlier run of the same command. */
+/**
+ * Finds the login keys of the new machine (`fresh`) that could take over the id of the `old` device. If the command is
+ * being repeated, returns the key that has already taken over the id.
+ */
 export function successorKeys(old: DeviceRecords, fresh: DeviceRecords): Stored<KeyRecord>[] {
   const usableKeys = ({ keys }: DeviceRecords) => keys.filter(({ record }) => record.replacedAt === undefined);
-  // The two ids are equal if restoring a backup has undone an earlier transfer of the id. The new machine's key then
-  // waits for approval under the id that it had taken over.
+  // The ids are equal if the server was restored from a backup taken before the device was replaced. The new machine
+  // already uses the old id, but its key needs approval again.
   if (old.id === fresh.id) return usableKeys(fresh).filter(({ record }) => needsApproval(record));
   return fresh.keys.length > 0
     ? usableKeys(fresh)
@@ -49,11 +55,13 @@ export function successorKeys(old: DeviceRecords, fresh: DeviceRecords): Stored<
 }
 
 /**
- * Checks that the new machine may take the old device's name, and plans the handover.
+ * Checks that the new machine (`fresh`) is allowed to take over the id of the `old` device, and works out which login
+ * keys to replace.
  *
- * @param successor One of {@link successorKeys}
- * @param tokenGroups The groups that the successor got by joining
- * @throws {FleetError} `E_CONFLICT` if the names look mistaken, or the old login could not be kept out
+ * @param successor The new machine's key, from {@link successorKeys}
+ * @param tokenGroups The groups that the new machine got from its join token
+ * @throws {FleetError} `E_CONFLICT` if the user seems to have named the wrong devices, or if the old machine could
+ *   still log in afterwards
  */
 export function planHandover(
   old: DeviceRecords,
@@ -94,9 +102,9 @@ export async function invalidateKeys(bucket: KvBucket, { replaced }: Handover, a
 }
 
 /**
- * Admits the successor's key under the old device's name.
+ * Assigns `deviceId` to the new machine's key, and allows that key to log in.
  *
- * @throws {FleetError} `E_CONFLICT` if somebody has approved, revoked or renamed the successor meanwhile
+ * @throws {FleetError} `E_CONFLICT` if somebody has approved, revoked or renamed the new machine in the meantime
  */
 export async function giveName(bucket: KvBucket, { successor }: Handover, deviceId: string): Promise<void> {
   const before = successor.record;

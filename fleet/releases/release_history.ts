@@ -1,5 +1,5 @@
 /**
- * Which results of a release's devices belong to its present rollout.
+ * Counts the devices' results for each agent release, ignoring results from before the release was last edited.
  *
  * @module
  */
@@ -31,7 +31,7 @@ export function releaseRolloutCounts(
   return snapshots.filter(({ tally }) => tally.size > 0);
 }
 
-/** Whether a device's result belongs to the previous version or revision, as it does just after a release is edited. */
+/** Whether the success or failure in a device's status is left over from before the release was last edited. */
 function isOfEarlierSpec(status: DeviceStatus, { spec }: AgentRelease, target: ReleaseTarget | undefined): boolean {
   const { agentVersion, desiredReason, failedIdentities, notRetried = [], upgrade } = status;
   if (targetState(status) === "current") return agentVersion !== spec.version;

@@ -40,7 +40,7 @@ interface Resource {
 export type ResourceRow<R> = R & {
   /** For a device: when the broker received its latest heartbeat. */
   readonly heartbeatAtMs?: number | undefined;
-  /** For a device: what it last reported about its deployments. */
+  /** For a device: its latest status report for each of its deployments. */
   readonly deployments?: readonly ReceivedStatus[] | undefined;
   /** For a release that no longer targets any device: the history record that shows how far its rollout got. */
   readonly replaced?: RolloutHistoryRecord | undefined;
@@ -197,7 +197,10 @@ export function phaseTone(phase: AgentUpgradeStatus["phase"] | SystemUpgradeStat
 /** The actions that help with several problems of one rollout. */
 const SHARED_REMEDIES: readonly SuggestedAction["verb"][] = ["describe", "retry", "undo"];
 
-/** The advice for one rollout, in which only the first problem that needs a shared remedy offers that remedy. */
+/**
+ * Removes repeated `describe`, `retry` and `undo` suggestions. Each stays only under the first problem that suggests
+ * it.
+ */
 export function withoutRepeats(advice: readonly Advice[]): Advice[] {
   const offered = new Set<string>();
   const isNew = (step: Step) => {

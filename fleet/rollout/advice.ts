@@ -1,5 +1,5 @@
 /**
- * What releases and deployments show and advise about their rollouts, in the same words.
+ * The rollout fields and troubleshooting advice shown to users. Agent releases and deployments share this wording.
  *
  * @module
  */
@@ -34,8 +34,8 @@ export function rolloutFields(
 ): Field[] {
   const { rule, canaries, canariesPassed, waves = [] } = rollout ?? {};
   const soak = `soak: ${soakSeconds === undefined ? defaultSoak : `${soakSeconds} s`}`;
-  // Hide the waves in which no device has started, because they may stay empty forever: an undo needs no waves, and
-  // devices of unknown architecture move to another wave once they report their architecture.
+  // Hide waves that no device has started, because some never start. For example, an undo skips the waves, and the wave
+  // for "unknown architecture" empties as its devices report their architecture.
   const begun = waves.filter(({ started }) => started !== 0);
   const texts = {
     Undecided: "not chosen yet",
@@ -106,7 +106,8 @@ export function holdAdvice(
     WaveFailed: [errors, undo, retry],
     WaveStuck: [look, `bring the wave's devices back online, or fix what delays them, ${byItself}`, undo],
   } satisfies Record<HoldReason, Step[]>;
-  // If no device waits, `proceed` helps only with a hold that keeps the change from counting as a success.
+  // Suggest `proceed`, which overrides a stopped rollout, only where it helps: either devices are still waiting for the
+  // change, or the stop keeps the rollout from being marked successful.
   const accept = commandStep(`or accept the risk and ${isAnyWaiting ? "continue" : "end the hold"}`, action("proceed"));
   const proceed = isAnyWaiting || holdRule(hold)?.outlastsTargets ? [accept] : [];
   if (hasSucceeded(rollout)) {

@@ -12,8 +12,8 @@ import type { Change, RolloutFacts } from "./change.ts";
 import { wentWell } from "./rollout_history.ts";
 
 /**
- * The rollout summary in a resource's status. Returns `unguarded` if there is none because this spec was applied by an
- * operator version that predates staged rollouts.
+ * Returns the rollout summary from a resource's status. Old operator versions deployed to all devices at once and wrote
+ * no summary. If such a version handled the current spec, returns `"unguarded"`.
  */
 export function summaryIn(
   { metadata, status }: { readonly metadata: StagedResource["metadata"]; readonly status: StagedResource["status"] },
@@ -47,10 +47,10 @@ export function withPhase(
 }
 
 /**
- * Derives the stable versions from the history, because older operator versions kept no list of them. Returns the
- * latest good rollout of each version that is still a rollback target, newest first.
+ * Reconstructs the versions that are safe to roll back to, because older operators did not store that list. Returns the
+ * latest successful rollout of each version, newest first.
  *
- * Returning to a version abandons the versions that came after it, however well they seemed to go.
+ * A version that the user backed out of is excluded, even if its rollout succeeded. After A, B, A, only A remains.
  *
  * @param records The history of one resource, in any order
  * @param present The version in the resource's spec, which may have no record yet
@@ -69,9 +69,9 @@ export function stableFromHistory(records: readonly RolloutHistoryRecord[], pres
 }
 
 /**
- * Whether the current hold was raised by an operator version that predates rollout phases. That version did not replace
- * a wave's devices whose results were inconclusive. Replacing them now would let the held change spread without
- * anybody's approval.
+ * Whether the rollout is still stopped by a decision of an old operator version, from before rollouts had phases. Newer
+ * versions replace a wave's inconclusive devices with other devices. They must not do that here, or upgrading the
+ * operator would spread a stopped change without anybody's approval.
  */
 export function isHoldInherited({ hold, inheritedHold }: RolloutRecord): boolean {
   return hold !== undefined && hold.id === inheritedHold;

@@ -32,7 +32,10 @@ export class SecretStore {
   readonly #bus: Bus;
   readonly #room: BucketRoom;
 
-  /** Creates the store. With `space`, a secret can be changed, undone and deleted even when the bucket is full. */
+  /**
+   * If `space` is given, the store uses it to make room in a full bucket, so that secrets can still be changed or
+   * deleted.
+   */
   constructor(bus: Bus, space?: BucketSpace) {
     this.#bus = bus;
     this.#room = new BucketRoom(space);
@@ -53,8 +56,8 @@ export class SecretStore {
   }
 
   /**
-   * Reads a secret for editing. A record that is missing or unreadable has no versions. `replace` fails if somebody
-   * else has written since.
+   * Reads a secret, and returns it with a `replace` function that saves an edit. `replace` fails if somebody else has
+   * written in the meantime. A missing or malformed secret is returned as one without versions.
    */
   async open(ref: SecretRef): Promise<{ secret: StoredSecret; replace(next: StoredSecret): Promise<void> }> {
     const [bucket, key] = [await this.#openBucket(), secretKey(ref)];
@@ -77,7 +80,7 @@ export class SecretStore {
     await bucket.snapshot(`${VALUES_ROLLOUT_PREFIX}>`, ({ value }) => {
       lists.push(stableSecrets(tryDecode(rolloutRecord, value, BUCKETS.releaseRollout)));
     });
-    // Older operator versions store the stable versions of secrets in their list of stable workloads, so read that too.
+    // Older operators recorded the known-good secret versions under a different key prefix, so read that too.
     await bucket.snapshot(`${GOOD_WORKLOADS_PREFIX}>`, ({ value }) => {
       const { round } = tryDecode(goodWorkloads, value, BUCKETS.releaseRollout) ?? {};
       if (round !== undefined) lists.push(round.isGood ? round.versions : round.earlier);
@@ -111,10 +114,10 @@ function tryDecode<T>(decoder: Decoder<T>, bytes: Uint8Array, bucket: BucketName
 type Version = StoredSecret["versions"][number];
 
 /**
- * The record with a new value; the same record if it has that value already. A value that was set before gets its old
- * version back, so that devices which still have it restart nothing.
+ * Returns the secret with `fresh` as its current value, or the same object if nothing changes. A value that was used
+ * before gets its old version id back, so devices that still have it do not restart their containers.
  *
- * @param good The stable versions. They are dropped last, however many mistyped values follow them
+ * @param good The versions known to work. When the history is full, other versions are dropped first
  */
 export function withValue(secret: StoredSecret, fresh: Version, good: ReadonlySet<string>): StoredSecret {
   const same = secret.versions.find(({ value }) => canonicalJson(value) === canonicalJson(fresh.value));
@@ -128,14 +131,15 @@ export function withValue(secret: StoredSecret, fresh: Version, good: ReadonlySe
 }
 
 /**
- * Returns the record of a secret after its deletion. `versionKey` is dropped along with the values, so that no later
- * value gets a version that counts as removed.
+ * Returns the record that remains of a deleted secret: no values, only a list of the deleted version ids. `versionKey`,
+ * from which version ids are derived, is dropped too. Otherwise a value that is set again would get an id that is
+ * listed as deleted.
  */
 export function markDeleted({ versionKey: _key, ...secret }: StoredSecret, stamp: SecretStamp): StoredSecret {
   return { ...secret, versions: [], removal: { ...stamp, versions: secret.versions.map(({ version }) => version) } };
 }
 
-/** Rolls back to the last stable value, or else to the previous value. Later values are forgotten. */
+/** Rolls a secret back to its last value known to work, or else to its previous value. Discards all newer values. */
 export function rollBackSecret(
   secret: StoredSecret,
   good: ReadonlySet<string>,

@@ -109,18 +109,27 @@ export interface Finding {
   readonly since: string | undefined;
   /** What happens if nobody acts. */
   readonly next: string;
-  /** The command to run first. Set it with {@link suggest} if the dashboard has a button or a page for it. */
+  /**
+   * The first command that the user should run. Set it with {@link suggest}, so that the dashboard can offer an
+   * equivalent button or link where it has one.
+   */
   readonly command: ShellCommand;
-  /** Those commands in `command`, `next` and `why` for which the dashboard has a button or a page. */
+  /** The dashboard buttons and links that are equivalent to the shell commands in this finding's text. */
   readonly actions?: readonly SuggestedAction[];
 }
 
-/** A finding's `command`, together with its action. */
+/**
+ * Builds the fields that suggest a fix: the shell `command`, and the equivalent dashboard button or link if there is
+ * one.
+ */
 export function suggest(first: SuggestedAction | ShellCommand): Required<Pick<Finding, "actions" | "command">> {
   return typeof first === "string" ? { actions: [], command: first } : { actions: [first], command: first.command };
 }
 
-/** A finding's `next` and `command`, together with the actions of both. */
+/**
+ * Like {@link suggest}, but also fills in `next` (what happens if nobody acts), and adds the dashboard buttons for any
+ * commands mentioned in that text.
+ */
 export function suggestWithNext(
   first: SuggestedAction | ShellCommand,
   next: Hint,
@@ -159,10 +168,13 @@ export function silenceLines(silence: Tally): string[] {
   return traitLines(silence, "are online");
 }
 
-/** Lets a tally compare silent devices with online ones, as it compares failures with successes. */
+/**
+ * Classifies a silent device as "failed" and an online device as "succeeded". That way, the code that finds what failed
+ * devices have in common works for silent devices too.
+ */
 export function silenceStanding(device: Device): Standing {
   const { spec, status } = device;
-  // A device on hold may have been switched off on purpose.
+  // Also ignore a device that a user has put on hold (no updates), because it might be switched off on purpose.
   if (status === undefined || spec.retired !== undefined || hasDeviceHoldCondition(device)) return {};
   if (timedState(device).excuse !== undefined) return {};
   if (isSilent(status)) return { device, outcome: { kind: "failed", atMs: 0 } };

@@ -1,5 +1,5 @@
 /**
- * Fills a {@link FleetView} by reading the fleet once.
+ * Reads a one-time snapshot of the fleet into a {@link FleetView}, from which the status report is built.
  *
  * @module
  */
@@ -30,10 +30,13 @@ import { reportedRuns } from "./task_findings.ts";
 
 const OFFLINE_ONE_BY_ONE_MAX = 50;
 
-/** Each reader below returns the problem that kept it from reading, if there was one. */
+/** The result of the `read…` functions below: an error message if the read failed, otherwise undefined. */
 type Problem = Promise<string | undefined>;
 
-/** Reads everything that a status report needs. `unchecked` lists what could not be read, and so may hide a finding. */
+/**
+ * Reads all the data for a status report. `unchecked` describes the reads that failed, so the report can warn that it
+ * is incomplete.
+ */
 export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetView; unchecked: string[] }> {
   const { store } = fleet;
   const view = new FleetView();
@@ -71,8 +74,8 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
 }
 
 /**
- * Counts the offline devices that each deployment waits for, by UID. If a deployment waits only for offline devices, no
- * device is stuck, and its reports need not be read. Counts nothing if too many devices are offline to ask about each.
+ * Counts, for each deployment UID, the offline devices that have yet to apply it. The caller can then skip deployments
+ * that wait only for offline devices. Each offline device costs a request, so the map is empty if there are too many.
  */
 async function readOfflinePending({ devices }: FleetView, fleet: FleetAccess): Promise<Map<string, number>> {
   const offline = [...devices].filter(([, { status }]) => status?.liveness !== "Online");
@@ -89,8 +92,8 @@ async function readOfflinePending({ devices }: FleetView, fleet: FleetAccess): P
 }
 
 /**
- * Finds the releases and deployments for which to offer an undo. A history that cannot be read hides no finding, so
- * there is no problem to return.
+ * Finds the releases and deployments for which the status report should suggest an undo. Failures to read the history
+ * are not reported, because they affect only that suggestion.
  */
 export async function readUndoable(view: FleetView, fleet: FleetAccess): Promise<undefined> {
   const undoable = new Set<string>();
@@ -141,8 +144,12 @@ export async function readControlPlaneState(view: FleetView, fleet: FleetAccess)
 }
 
 /**
- * Compares the stored liveness with the heartbeats, dates the edits of releases that no operator has handled, and finds
- * the reboots that the operator is too old to handle.
+ * Looks for signs that the operator is not doing its job, and records them in `view`:
+ *
+ * - a device is still marked online although its heartbeats have stopped;
+ * - an edit to a release has not taken effect;
+ * - a reboot task is ignored because the operator is too old;
+ * - the operator's own heartbeats have stopped.
  */
 export async function readOverdueWork(view: FleetView, fleet: FleetAccess, listedAtMs: number): Problem {
   const { found, problem } = await fleet.heartbeatTimes([...view.devices.keys()]);
@@ -215,7 +222,7 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
       tally.unhealthy.add(deviceId, { outcome: { kind: "failed", atMs, reason, error, serving } });
     }
     if (entry.identity !== identity) {
-      // The device is waiting for its wave. Its report is about another workload, and says nothing about this workload.
+      // The rollout has not reached this device yet. Its report describes an earlier version, so record no outcome.
       tally.add(deviceId, { device });
       continue;
     }
@@ -224,7 +231,8 @@ export async function readDeploymentTally(view: FleetView, fleet: FleetAccess, d
     tally.add(deviceId, { device, outcome });
     const isWaiting = outcome === undefined && desired.kind === "value" && device !== undefined;
     if (!isWaiting || report?.missed !== undefined) continue;
-    // A device reports a pull's progress only when more bytes have arrived, so such a report shows activity.
+    // A device that is still downloading an image is not stuck. It reports download progress only when new bytes
+    // arrive, so the time of that report counts as its last activity.
     const pulledAtMs = report?.containers.some(({ pull }) => pull !== undefined) ? report.receivedAtMs : 0;
     if (isStuck(device, Math.max(desired.receivedAtMs, pulledAtMs), fleet.nowMs())) tally.stuck.push(deviceId);
   }

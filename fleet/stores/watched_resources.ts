@@ -1,6 +1,6 @@
 /**
- * Caches the resources that a watch of the embedded store delivered last. A status can then be written without reading
- * the document first, and that write need not be decoded when the watch delivers it.
+ * Caches the latest version of each watched resource in NATS. This saves work on a status update: the resource need not
+ * be read first, and need not be decoded again when the watch echoes the update.
  *
  * @module
  */
@@ -12,7 +12,10 @@ import { sameJson } from "../resources/same_json.ts";
 import { decodeDocument, encodeDocument } from "./resource_document.ts";
 import type { DocumentParts } from "./unreadable.ts";
 
-/** A document with a new status, and the resource that it becomes once it has a revision. */
+/**
+ * A prepared status update. `bytes` is the document to write, and `at` builds the updated resource from the revision
+ * that NATS assigns.
+ */
 interface StatusWrite<K extends ResourceKind> {
   readonly bytes: Uint8Array;
   readonly at: (revision: number) => ResourceOf[K];
@@ -46,9 +49,10 @@ export class WatchedResources {
   }
 
   /**
-   * Prepares a status write from the cached resource. Undefined unless the watch has delivered this version last.
+   * Encodes the cached resource with a new status, ready for writing. Returns undefined if the cache does not hold
+   * exactly `resourceVersion`.
    *
-   * @param status Already validated
+   * @param status The new status, which the caller must have validated
    */
   withStatus<K extends ResourceKind>(
     key: string,

@@ -1,6 +1,9 @@
 /**
- * Encodes and loads a frozen plan: size-limited chunks, a manifest that lists their digests, the devices left out, and
- * the *baseline*, which says which deployments were healthy on the canaries.
+ * Encodes and loads the plan of a task run: the fixed list of devices to upgrade or reboot. The list is stored in
+ * size-limited chunks, with a manifest that holds each chunk's digest.
+ *
+ * Two more lists are stored with it: the devices that were excluded, and the deployments that were healthy on the
+ * canaries beforehand (the "baseline").
  *
  * @module
  */
@@ -48,7 +51,10 @@ export interface PlanChunkDocument {
   readonly bytes: Uint8Array;
 }
 
-/** The documents that store a plan. The chunks may be written in any order; the manifest must come last. */
+/**
+ * A task's device list, encoded for storage. Write the chunks first, in any order, and then the manifest that lists
+ * them.
+ */
 export interface PlanDocuments {
   readonly chunks: readonly PlanChunkDocument[];
   readonly manifest: TaskPlanManifest;
@@ -126,11 +132,11 @@ export class PlanReader {
   }
 
   /**
-   * Adds the next chunk.
+   * Verifies the next chunk of the device list, and appends its devices to the plan.
    *
    * @param bytes Null if the chunk is missing
-   * @param intern Returns an equal string that is already in memory
-   * @throws {FleetError} `E_TASK_PLAN_LOST` when it is not the chunk that the manifest names
+   * @param intern Deduplicates device id strings, to save memory
+   * @throws {FleetError} `E_TASK_PLAN_LOST` if the chunk is missing, is malformed or has the wrong digest
    */
   add(bytes: Uint8Array | null, intern: (id: string) => string = (id) => id): void {
     const index = this.#read;
@@ -164,8 +170,8 @@ interface LeftOutList {
 }
 
 /**
- * Encodes the list of the devices that a run left out. Returns the documents in writing order, index 0 last, so that a
- * reader who finds it finds them all.
+ * Encodes the devices excluded from a task run as numbered documents. Write them in the returned order. Document 0
+ * comes last, so its presence tells readers that the list is complete.
  */
 export function leftOutDocuments(
   { isPlanned, nonce, runId }: LeftOutList,
@@ -215,10 +221,10 @@ export async function loadManifest(plans: KvBucket, runId: string): Promise<Task
 }
 
 /**
- * Reads the plan of a run; null when there is none.
+ * Reads the plan that lists a task run's devices. Returns null if there is none.
  *
- * @param intern Returns an equal string that is already in memory
- * @throws {FleetError} `E_TASK_PLAN_LOST` when it is incomplete or malformed, or the bucket's error
+ * @param intern Deduplicates device id strings, to save memory
+ * @throws {FleetError} `E_TASK_PLAN_LOST` if the plan is incomplete or malformed, or the bucket's error
  */
 export async function loadPlan(
   plans: KvBucket,
@@ -250,7 +256,8 @@ async function loadBaseline(plans: KvBucket, manifest: TaskPlanManifest): Promis
 }
 
 /**
- * Reads the devices that a run left out. Null when there is no list, which older operators do not write.
+ * Reads the list of devices that were excluded from a task run. Returns null if there is no list, as with runs from
+ * older operator versions.
  *
  * @param manifest Null for a run that failed during planning
  * @throws {FleetError} `E_TASK_PLAN_LOST` when the list is incomplete or malformed, or the bucket's error

@@ -1,6 +1,6 @@
 /**
- * What a run does on a device. Planning, canaries, release and history are the same for every workload, and reach it only
- * through {@link TaskWorkload}.
+ * Defines {@link TaskWorkload}, the interface that each type of task (system upgrade or reboot) implements. The code
+ * that plans, runs and records tasks is generic, and uses only this interface.
  *
  * @module
  */
@@ -12,7 +12,7 @@ import { DOCUMENT_PROBLEM_MAX_CHARS } from "../../contracts/core/limits.ts";
 import type { LeftOutReason, TaskPlanManifest, TaskRunSpec } from "../../contracts/tasks/task_run.ts";
 import type { BusEntry } from "../../lib/bus/port.ts";
 
-// Every workload keys its intents and statuses the way system upgrades do: `<device>.<run>`.
+// All task types use the same NATS key format for requests and statuses as system upgrades: `<device>.<run>`.
 export { splitSystemUpgradeKey as splitAttemptKey, systemUpgradeKey as attemptKey } from "../../contracts/buckets.ts";
 
 export interface AttemptKey {
@@ -26,28 +26,31 @@ interface EndedAttempt {
   readonly durationMs?: number;
 }
 
-/** What a device's status means for its run. */
+/** The progress or outcome of a task on one device, derived from the status that the device reported. */
 export type TaskResult =
   /** The status is malformed or belongs to another attempt. */
   | { readonly kind: "ignored"; readonly problem: string }
-  /** The device is working on the attempt, so its intent must stay. */
+  /** The device is working on the task, so its request must not be deleted from NATS yet. */
   | { readonly kind: "accepted"; readonly isRebooting?: boolean }
   | EndedAttempt & { readonly kind: "succeeded" }
   | EndedAttempt & {
     readonly kind: "failed";
     readonly reason?: string | undefined;
     readonly error: string;
-    /** The device has completed a partial upgrade and is back online, so as a canary it does not stop the run. */
+    /**
+     * Set if the device upgraded and is back online, but had to skip some apt sources. This kind of failure on a canary
+     * does not stop the other devices from upgrading.
+     */
     readonly isPartial?: true;
   };
 
-/** What an attempt has done to its device so far, whatever its result. */
+/** The side effects that a task, such as a system upgrade, has had on one device. Even a failed task can have some. */
 export interface TaskEffects {
-  /** The boot in which the device finished. */
+  /** The device's Linux boot id at the time when it finished the task. */
   readonly bootId?: string | undefined;
-  /** Whether packages have begun to change, or the device has begun to boot into changed ones. */
+  /** True once apt has started changing packages, or the device has started the reboot that follows such changes. */
   readonly hasChangedPackages?: boolean;
-  /** Whether the attempt has failed for no other reason than that it skipped apt sources. */
+  /** True if the upgrade's only failure was that it had to skip some apt sources. */
   readonly hasOnlySkippedSources?: boolean;
   /** Whether the device has no apt source at all. */
   readonly lacksSources?: boolean;
@@ -55,7 +58,7 @@ export interface TaskEffects {
   readonly keptPackages?: number;
 }
 
-/** How previews, descriptions and advice speak of a workload. */
+/** The words that user-facing messages use for one type of task, such as an upgrade or a reboot. */
 interface WorkloadWords {
   readonly summary: string;
   /** The workload as a noun, as in "The upgrade failed". */
@@ -71,25 +74,28 @@ interface WorkloadWords {
 export interface TaskWorkload<Status = unknown> {
   /** The member of a run's spec that selects this workload. */
   readonly specMember: keyof TaskRunSpec;
-  /** What an updater must report for its device to be a target. Also the plan's `operation`. */
+  /**
+   * The capability that a device's updater must advertise to receive this type of task. It is also stored as
+   * `operation` in the task's plan.
+   */
   readonly capability: string;
-  /** Why a device without the capability is left out. */
+  /** The reason to report when a device is excluded because its updater lacks `capability`. */
   readonly incapable: LeftOutReason;
-  /** Whether the workload's intent names the device's present boot. */
+  /** Set if the request to the device must include the device's current Linux boot id. */
   readonly needsBootId?: true;
   readonly words: WorkloadWords;
   /**
-   * The bucket of the intents. Workloads share their buckets, so a device needs only one watch. The intent's
-   * `operation` tells them apart.
+   * The NATS bucket through which devices receive task requests. Upgrades and reboots use the same bucket, so a device
+   * needs only one watch. A request's `operation` field says which of the two it is.
    */
   readonly intentBucket: BucketName;
   readonly statusBucket: BucketName;
-  /** The intent bucket's maximum age. */
+  /** How long NATS keeps a request in `intentBucket` before it expires, in ms. */
   readonly intentMaxAgeMs: number;
   readonly status: Decoder<Status>;
   /**
-   * Builds a device's intent. The result depends only on the arguments, so that every operator writes a document with
-   * the same digest.
+   * Builds the request that tells one device to run the task. It must be deterministic, so that all operator instances
+   * write a request with the same digest.
    */
   attempt(manifest: TaskPlanManifest, deviceId: string, bootId?: string): unknown;
   judge(status: Status, key: AttemptKey, isLate: boolean): TaskResult;

@@ -15,7 +15,7 @@ import { WAVE_GROWTH } from "../rollout/waves.ts";
 import { SPREAD_MAX_MS } from "./entry.ts";
 import type { Wait } from "./waiting.ts";
 
-/** How long a forecast allows for a device to switch and to report, in ms. */
+/** The estimated time that a device needs to replace its containers and report the result, in ms. */
 const SWITCH_MS = 60_000;
 
 type Waits = ReadonlyMap<string, Wait>;
@@ -64,7 +64,10 @@ export function nextDownloads(waits: Waits, maxInFlight: number, nowMs: number):
 }
 
 export interface Forecast {
-  /** How many windows pass until the last device starts, in the time zone where that takes the most. */
+  /**
+   * The number of maintenance windows needed to reach every device. With several time zones, this is the highest
+   * number.
+   */
   readonly windows: number;
   readonly lastStartAt: string;
 }
@@ -86,8 +89,8 @@ interface WaveSimulation {
 }
 
 /**
- * Simulates the canaries and the waves, assuming that all online devices succeed. Undefined if no device would start,
- * as when no canary is online during its window.
+ * Estimates when a rollout will reach its last device, by simulating the canaries and waves without failures. Returns
+ * undefined if the rollout cannot start, for example because all canaries are offline during their maintenance window.
  */
 export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: ForecastFacts): Forecast | undefined {
   const { maxInFlight = Infinity, window } = spec;
@@ -136,7 +139,7 @@ export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: Forecast
     ? nowMs
     : Math.max(...simulations.map(({ simulation }) => simulation.atMs)) + soakMs;
   for (const { simulation, members } of simulations) {
-    // If the canaries fill the first wave, their soak also counts as that wave's soak.
+    // If the canaries make up the whole first wave, the trial period (`soakMs`) must be counted only once.
     const isSoaked = canaries.length > 0 && simulation.started === FIRST_WAVE_SIZE;
     simulation.atMs = isSoaked ? openedMs - soakMs : openedMs;
     simulate(simulation, members.filter((wait) => !isFirst(wait)));

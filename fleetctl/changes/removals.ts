@@ -1,6 +1,6 @@
 /**
- * Counts the devices from which a change removes containers. It reads as little of the fleet as it can, because it also
- * runs for scripts.
+ * Predicts how many devices will lose containers through a change. Even non-interactive commands run this check, so it
+ * reads as few resources as possible.
  *
  * @module
  */
@@ -52,8 +52,8 @@ export async function readPlacement(
 }
 
 /**
- * Returns placeholders for the deployments that this command has skipped as unreadable. Devices still run those
- * deployments, so predictions must include them.
+ * Returns a placeholder for each malformed deployment that the command skipped. Devices still run those deployments, so
+ * they matter when predicting the effect of a change.
  */
 export async function readSkippedDeployments(context: CommandContext): Promise<FleetDeployment[]> {
   const prefix = qualifiedName("FleetDeployment", "");

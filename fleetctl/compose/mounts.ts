@@ -1,11 +1,11 @@
 /**
- * Converts what a service mounts: volumes, paths, configs, tmpfs and devices.
+ * Converts a Compose service's mounts: volumes, paths, configs, tmpfs and devices.
  *
- * An absolute path means the device. A relative one means the project's folder, which no device has: its files travel
- * in the manifest, and a named volume keeps what containers write there.
+ * An absolute path becomes a bind mount on the device. A relative path points into the Compose project, which does not
+ * exist on the device, so its files are embedded in the manifest.
  *
- * A writable folder needs both. Authors rarely write `:ro`, so configuration and data look alike, and files alone would
- * lose the data with each new container.
+ * A writable project folder also gets a named volume, so that data written there survives a new container. It gets both
+ * because authors rarely write `:ro`, which makes it impossible to tell a configuration folder from a data folder.
  *
  * @module
  */
@@ -41,7 +41,7 @@ interface MountContext {
   readonly root: Field;
   /** The mounts of all services. */
   readonly mounts: readonly Mount[];
-  /** The folders that have become volumes so far, by the volume's name. */
+  /** Maps a volume's name to the project folder that it replaces. Used to detect two folders that get the same name. */
   readonly folders: Map<string, string>;
 }
 
@@ -51,8 +51,8 @@ type ConvertedMounts = Pick<WorkloadContainer, "volumes" | "files" | "tmpfs" | "
 const STANDARD_PATH_REGEXP = /^\/(?:(?:etc\/localtime|etc\/timezone|tmp)$|(?:proc|sys)(?:\/|$))/;
 const ENGINE_SOCKET_REGEXP = /\/(?:docker|balena(?:-engine)?)\.sock$/;
 /**
- * Mount options that lose nothing in the conversion: `ro`, the defaults, and SELinux labels and macOS caching, which
- * change nothing on a Debian device.
+ * The mount options that convert without a warning. `ro` is supported, and `rw` and `rprivate` are defaults. The rest
+ * concern SELinux or macOS, and have no effect on Debian.
  */
 const PLAIN_OPTIONS = ["ro", "rw", "z", "Z", "cached", "delegated", "consistent", "rprivate"];
 
@@ -121,8 +121,8 @@ export async function convertMounts(
   });
   parts.push({ devices: service.get("devices").items().flatMap(deviceOf) });
   const devices = lastByTarget(parts.flatMap(({ devices = [] }) => devices));
-  // `device_cgroup_rules` is harmless to drop only if the service mounts devices. Otherwise it is left unread here, so
-  // that `reportUnread` reports it as unsupported.
+  // If the service mounts hardware devices, `device_cgroup_rules` is redundant and only gets a note. Otherwise the key
+  // is not touched here, and `reportUnread` later reports it as unsupported.
   if (devices.length > 0 && service.get("device_cgroup_rules").isSet) {
     service.get("device_cgroup_rules").note("is not needed: root's grant opens the devices that the service mounts");
   }
@@ -205,8 +205,8 @@ async function convertLocalMount(
   { deployment, folders, mounts, root }: MountContext,
 ): Promise<ConvertedMounts> {
   const { field, source, target } = mount;
-  // `~` is a home folder on the machine that runs the stack. Files from this user's home must not be copied into a
-  // manifest.
+  // Never read files under `~`. In a Compose file it means a home folder on the target machine, but here it would copy
+  // the local user's private files into the manifest.
   const isHome = source.startsWith("~");
   const shown = isHome ? source : `./${relative(root.file.folder, source)}`.replace("./../", "../");
   const info = isHome ? undefined : await statIfPresent(source);
@@ -273,7 +273,8 @@ function checkFiles(field: Field, files: ContainerFile[]): ContainerFile[] {
           "mount it under the service's secrets instead; see docs/guides/compose.md#variables-and-passwords",
       );
     }
-    // Linux finds no interpreter after a byte order mark, and takes a carriage return for a part of its name.
+    // Linux cannot run a script that has a byte order mark before `#!`. A CRLF line ending breaks it too, because the
+    // CR becomes part of the interpreter's name.
     if (/^(?:\uFEFF#!|#![^\n]*\r\n)/.test(text)) {
       field.note(
         `${file.target} is a script with Windows line endings or a byte order mark, so it may not run; ` +
@@ -330,7 +331,8 @@ function parseShortTmpfs(item: Field) {
 }
 
 /**
- * Matches the colon before a device's target or permissions. Other colons belong to the path, as in `by-path` links.
+ * Splits a Compose `devices` item such as `/dev/ttyUSB0:/dev/modem:rw`. It skips colons inside a path, which are common
+ * under `/dev/serial/by-path`.
  */
 const DEVICE_SEPARATOR_REGEXP = /:(?=\/|[rwm]+$)/;
 

@@ -24,12 +24,12 @@ const DATED_NAME = /^\d{4}-\d\d-\d\dT\d{6}\.\d{3}Z$/;
 const MIB = 1_024 ** 2;
 
 /**
- * Takes a backup in a new subfolder, and then deletes all but the newest `keep` backups. A backup that fails leaves
- * nothing behind, and costs no earlier backup. A backup with a CA that the new backup lacks is neither counted nor
- * deleted, because it may be the last copy of a fleet's keys.
+ * Takes a backup in a new subfolder, and then deletes all but the newest `keep` backups. If the backup fails, only its
+ * own subfolder is deleted. Backups that contain a different CA key are always kept, in addition to `keep`, because
+ * they might hold the last copy of that key.
  *
  * @returns the new subfolder
- * @throws {FleetError} `E_STATE` if the server has lost its data, so that the last good backup stays the newest
+ * @throws {FleetError} `E_STATE` if the server has lost its data since the previous backup. The new backup is discarded
  */
 export async function rotateBackups(
   parent: Folder,
@@ -71,7 +71,10 @@ async function remove({ path }: Folder, names: readonly string[]): Promise<void>
   await parent.save();
 }
 
-/** Returns how many bytes the buckets may still add to the disk of a folder: none if NATS stores its data elsewhere. */
+/**
+ * Returns the bytes that NATS has reserved but not yet used on the disk that holds `folder`. Returns 0 if NATS uses
+ * another disk.
+ */
 export async function bytesReservedOn(folder: Folder, dataDir: string | undefined, core: BusCore): Promise<number> {
   if (dataDir === undefined || !existsSync(dataDir)) return 0;
   // The data of one server may be on a disk of its own, below the data folder.

@@ -18,9 +18,9 @@ export type MovingDevice =
   | "never reported";
 
 /**
- * Reads what each device has reported about server moves, keyed by device id. Retired devices are left out.
+ * Reads each device's progress in moving to new NATS servers, keyed by device id. Omits retired devices.
  *
- * @param enrolled Devices that have a login, of which the server may never have heard
+ * @param enrolled The ids of devices that were given credentials. They are included even if they have never connected
  */
 export async function readMovingDevices(
   bus: Bus,

@@ -20,11 +20,15 @@ const TRIAL_PREFIX = "FLEET_RESTORE_TRIAL_";
 const api = (verb: string, stream: unknown) => `${API_PREFIX}.STREAM.${verb}.${stream}`;
 
 /**
- * Generates a new name for each trial stream: after refusing an archive, a cluster takes some time to free its name.
+ * Generates a unique name for a temporary stream. Names are not reused, because a NATS cluster keeps a name occupied
+ * for a while after a failed restore.
  */
 const trialName = () => TRIAL_PREFIX + randomBytes(4).toString("hex");
 
-/** The first bytes of an archive of nats-server 2.15 or newer. Compression leaves such a short text readable. */
+/**
+ * The magic string that starts a stream archive from nats-server 2.15 or newer. Archives are compressed, but this
+ * string still appears verbatim in their first bytes.
+ */
 const NEWER_FORMAT = "NATSARC1";
 
 /** A stream as the restore will create it. */
@@ -35,11 +39,13 @@ export interface RestoredStream extends StreamFacts {
 }
 
 /**
- * Tries a restore on temporary streams, to check permissions, space and the archives.
+ * Rehearses a restore on temporary streams, to check the permissions, the free space and the archives.
  *
- * @param current The streams that the restore will delete first
- * @returns a disposable that deletes the temporary streams; dispose of it after the real restore. Null if the login may
- *   not create such streams, in which case only its permissions and the archives' format were checked
+ * If the NATS user is not allowed to create temporary streams, checks only the permissions and the archive format, and
+ * returns null.
+ *
+ * @param current The existing streams, which the real restore will delete
+ * @returns a disposable that deletes the temporary streams; dispose of it after the real restore
  * @throws {FleetError} with the code of the step that failed
  */
 export async function rehearse(
@@ -70,7 +76,8 @@ export async function rehearse(
   } catch (error) {
     await cleanUp();
     if (!isFleetError(error)) throw error;
-    // The usual advice for a full bucket, to raise the operator's fleetSize, would not help.
+    // `E_BUS_FULL` normally tells the user to raise `fleetSize`, which enlarges the buckets. Here the server itself is
+    // out of space, so give different advice and a different code.
     const isFull = error.code === "E_BUS_FULL";
     const advice = isFull
       ? "; raise JetStream's limits, as 'fleetctl nats init --fleet-size' does, or free the disk"
@@ -105,9 +112,10 @@ async function removeLeftovers(core: BusCore): Promise<void> {
 }
 
 /**
- * Checks that the backup fits, by reserving and filling the space that it needs beyond what the current buckets free.
+ * Checks that the server has room for the backup. Deleting the current buckets will free some space, so only the
+ * remainder is tested: first by reserving it, then by writing filler data.
  *
- * @returns the stream that reserves the disk space, to be kept while the archives are tried
+ * @returns the name of the stream with the filler data, if any. Keep it until the archives have been tested
  */
 async function tryRoom(
   core: BusCore,
@@ -118,16 +126,16 @@ async function tryRoom(
   const mib = (bytes: number) => `${Math.ceil(bytes / 2 ** 20)} MiB`;
   const sum = (sizes: readonly number[]) => sizes.reduce((total, size) => total + Math.max(0, size), 0);
   const stored = ({ state }: StreamFacts) => Number(state.bytes);
-  // The restore frees space by deleting the current buckets. A bucket with fewer replicas than the restored ones does
-  // not count, because it frees nothing on some of the servers.
+  // The restore deletes the current buckets, which frees their space. Count only the buckets with at least `replicas`
+  // copies, because the others do not free space on every server.
   const freed = current.filter(({ config }) => Number(config.num_replicas) >= replicas);
   const filled = streams.filter(({ archive }) => archive !== undefined).map(stored);
 
   for (const storage of ["file", "memory"]) {
     const reserved = (some: readonly StreamFacts[]) =>
       sum(some.filter(({ config }) => config.storage === storage).map(({ config }) => Number(config.max_bytes)));
-    // The largest archive's data is added, because while the server unpacks an archive, it counts that data on top of
-    // the space reserved for the bucket.
+    // Allow extra room for the largest archive. While NATS unpacks an archive, it charges both the archive's data and
+    // the bucket's reservation against the storage limit.
     const more = reserved(streams) - reserved(freed) + (storage === "file" ? Math.max(0, ...filled) : 0);
     const what = `reserve ${mib(Math.max(1, more))} more of ${storage} storage${where(replicas)} for the backup`;
     await remove(core, await create(core, { storage, num_replicas: replicas, max_bytes: Math.max(1, more) }, what));
@@ -147,7 +155,10 @@ async function tryRoom(
   return name;
 }
 
-/** Restores a stream under a trial name, without its subjects, republishing and size limit, and deletes it again. */
+/**
+ * Tests one stream of the backup by restoring a temporary copy and then deleting it. The copy has its own name and
+ * subject, does not republish messages, and has no size limit.
+ */
 async function tryStream(core: BusCore, stream: RestoredStream): Promise<void> {
   const { archive, bucket, config: real, state } = stream;
   const name = trialName();
@@ -188,8 +199,8 @@ function restoreSubjects(streams: readonly RestoredStream[], current: readonly S
 }
 
 /**
- * Whether the login may use trial streams. A hand-written login may be limited to the fleet's own streams, and must
- * still be able to restore them.
+ * Whether this NATS user is allowed to create temporary streams for testing the restore. A manually configured user
+ * might have access only to the fleet's own streams, and that must not prevent the restore.
  */
 async function mayUseTrials(core: BusCore): Promise<boolean> {
   const name = trialName();

@@ -29,21 +29,26 @@ const SERVER_STORAGE_FACTOR = 2;
 /** Time between disk syncs in a cluster, in s. It bounds what is lost if all servers lose power together. */
 const CLUSTER_SYNC_INTERVAL_S = 10;
 /**
- * How long the server waits for a client to take what it sends, in s. After the default of 10 s it hangs up on a device
- * that is still downloading a large deployment. The largest takes 35 s at 32 kbit/s, and longer beside an image pull. A
- * test through a relay on loopback hides this, because the relay's buffers take the whole message.
+ * How long NATS waits on a write to a slow client before disconnecting it, in s. The default of 10 s is too short: the
+ * largest deployment takes 35 s to send at 32 kbit/s, and longer during an image pull. Tests through a local proxy do
+ * not show this, because the proxy buffers the whole message.
  */
 const WRITE_DEADLINE_S = 300;
 
 export interface ServerSecrets {
   readonly passwords: Readonly<Record<keyof typeof USERS, string>>;
-  /** The passwords of the callout's additional logins. Undefined without a callout. */
+  /**
+   * `registry` and `evictor` are the passwords of two extra NATS users that the login service (auth callout) needs.
+   * Both are undefined if the fleet does not use that service.
+   */
   readonly registry: string | undefined;
   readonly evictor: string | undefined;
   readonly admins: readonly ServerUser[];
   readonly viewers?: readonly ServerUser[];
   readonly devices: FleetUsers["devices"];
-  /** The public halves of the callout's signing and encryption keys. */
+  /**
+   * The public signing key (`issuer`) and public encryption key (`xkey`) of the service that checks logins for NATS.
+   */
   readonly callout: { readonly issuer: string; readonly xkey: string };
 }
 
@@ -62,12 +67,13 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
   const timeout = LOGIN_TIMEOUT_MS / 1_000;
   const tls = { cert_file: file("cert.pem"), key_file: file("key.pem"), timeout };
   const accounts = allAccounts(secrets);
-  // These users bypass the callout. The callout decides on every other user, even one that has the right password.
+  // NATS checks the passwords of these users itself. It passes every other login to the external login service (auth
+  // callout), even if the password is correct.
   const auth_users = Object.values(accounts).flatMap(({ users }) => namedUsers(users).map(({ user }) => user));
   return {
     server_name: name,
     listen: address(listen, plan.port),
-    // A device opens a second connection for an upgrade's self-test.
+    // Allow two connections per device: during an agent upgrade, the new agent opens a second one to test itself.
     max_connections: Math.max(SERVER_CONNECTIONS_MIN, 2 * plan.fleetSize),
     max_control_line: NATS_CONTROL_LINE_BYTES,
     // `ping_interval` keeps its default of two minutes. The ping is about half of a metered device's traffic at rest,
@@ -93,8 +99,8 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
         listen: address(listen, plan.routePort),
         advertise: address(host, plan.routePort),
         routes: plan.host.toSpliced(index, 1).map((other) => `nats://${address(other, plan.routePort)}`),
-        // Servers authenticate each other by certificate alone, because the generated CA certifies only this cluster's
-        // servers.
+        // Any peer with a certificate from the cluster's CA is accepted without a password. That is safe because this
+        // CA signs certificates only for the cluster's own servers.
         tls: {
           cert_file: file("node-cert.pem"),
           key_file: file("node-key.pem"),

@@ -1,6 +1,6 @@
 /**
- * Where a device's groups come from: its resource, or a bucket. Groups authorize, so whoever can write them decides
- * which devices get which release.
+ * Looks up a device's groups, either in its Device resource or in a NATS bucket. This is security-sensitive: whoever
+ * can edit the groups controls which devices get which release.
  *
  * @module
  */
@@ -20,17 +20,19 @@ import { Interner, MalformedLog, tryDecode } from "../runtime/documents.ts";
 import { bindOnce } from "../runtime/recent_reads.ts";
 import { PACING } from "../runtime/work_queue.ts";
 
-/** Maximum wait for the groups bucket to sync after a start or an outage, in ms. Planning waits that long too. */
+/**
+ * How long group lookups wait for the cache to load after a start or an outage, in ms. Reconciling a device blocks
+ * meanwhile.
+ */
 const GROUPS_CATCH_UP_MS = 10_000;
 
 /** Looks up the groups of devices. */
 export interface GroupAnswers {
   /**
-   * Returns a device's groups. A failure is always an error, never an empty list, which would take the device away from
-   * its release.
+   * Returns a device's groups. A failed lookup throws, because an empty list would remove the device from its release.
    *
-   * @throws {FleetError} `transient` if the source is unavailable, `permanent` if its data must be fixed. Either way
-   * planning is retried and changes nothing meanwhile
+   * @throws {FleetError} `transient` if the source is unavailable, `permanent` if its data is malformed. In both cases
+   *   the caller leaves the device unchanged and retries
    */
   groupsOf(device: Device): Promise<readonly string[]>;
 }
@@ -38,17 +40,25 @@ export interface GroupAnswers {
 /** A source of groups. `groupsOf` answers from a cache, which costs no request but may lag. */
 export interface GroupSource extends GroupAnswers {
   /**
-   * Reads groups without the cache, for irreversible decisions: a group revoked before the call authorizes nothing.
+   * Reads the groups afresh, bypassing the cache. Use it before an irreversible action, so that a device that has just
+   * left a group is not treated as a member.
    *
    * @param deviceIds The devices that will be looked up. Default the whole fleet
    * @throws {FleetError} as {@link GroupAnswers.groupsOf}
    */
   read(deviceIds?: readonly string[]): Promise<GroupAnswers>;
-  /** Whether the cache has neither the device's groups nor their deletion. `groupsOf` then answers with no groups. */
+  /**
+   * True if the cache knows nothing about the device, not even that its groups were deleted. `groupsOf` returns an
+   * empty list for such a device.
+   */
   isMissing(deviceId: string): boolean;
   /** Keeps the cache current until the signal aborts. Until it has synced, `groupsOf` waits or fails. */
   run(signal: AbortSignal): Promise<void>;
-  /** Reports devices whose groups may have changed outside their resource. @returns a function that unsubscribes */
+  /**
+   * Calls `listener` when a device's groups might have changed. Edits to the Device resource itself are not reported.
+   *
+   * @returns a function that unsubscribes
+   */
   onChange(listener: (deviceId: string) => void): () => void;
 }
 
@@ -69,7 +79,7 @@ interface BucketGroupSourceOptions {
   readonly bus: Pick<Bus, "bucket" | "onStatus">;
   readonly log: Logger;
   readonly clock?: Clock;
-  /** Sizes the caches. */
+  /** The expected number of devices, which determines the size of the caches. */
   readonly fleetSize?: number;
   /** Longest wait for the bucket to be read, in ms. Default {@link GROUPS_CATCH_UP_MS}. */
   readonly catchUpMs?: number;
@@ -79,8 +89,8 @@ interface BucketGroupSourceOptions {
 type GroupsEntry = readonly string[] | { readonly problem: string };
 
 /**
- * Groups from the `device-groups` bucket, which an external system writes. It never guesses: while the informer is not
- * current, or a document is malformed, lookups fail.
+ * Reads each device's groups from the `device-groups` bucket, which an external system writes. A lookup fails instead
+ * of guessing if the cache is out of sync or the device's document is malformed.
  */
 export class BucketGroupSource implements GroupSource {
   readonly #options: BucketGroupSourceOptions;
@@ -92,12 +102,15 @@ export class BucketGroupSource implements GroupSource {
   readonly #malformed: MalformedLog;
   readonly #interner: Interner;
   readonly #listeners = new Set<(deviceId: string) => void>();
-  /** Devices to report once the informer is current: their groups changed, or a lookup failed. */
+  /**
+   * The ids of devices whose groups changed or could not be looked up. The listeners get these ids once the cache is in
+   * sync.
+   */
   readonly #due = new Set<string>();
   /** The newest revision that the informer has reported. */
   #watchedRevision = 0;
   #waitUntilMs = 0;
-  /** Aborts when lookups need no longer wait for the informer to sync. */
+  /** Aborted to wake the waiting group lookups, once the cache has loaded or the operator is stopping. */
   #waiting = new AbortController();
 
   constructor(options: BucketGroupSourceOptions) {
@@ -174,8 +187,8 @@ export class BucketGroupSource implements GroupSource {
   }
 
   /**
-   * Starts the period in which lookups wait for the informer to sync. If they failed at once, the error would end up in
-   * every device's status.
+   * Starts a grace period in which group lookups wait for the cache to load instead of failing. Without it, each start
+   * or reconnect would put an error into every device's status.
    */
   #beginWait(): void {
     this.#waitUntilMs = this.#clock.monotonicMs() + (this.#options.catchUpMs ?? GROUPS_CATCH_UP_MS);
@@ -188,11 +201,11 @@ export class BucketGroupSource implements GroupSource {
   }
 
   /**
-   * Watches the bucket. Notes the revision of every entry, deletions included, so that {@link read} can detect a
-   * lagging replica.
+   * Watches the bucket and records the latest revision seen, including deletions. {@link read} compares against that
+   * revision to detect an outdated answer from a NATS replica.
    */
   async *#watch(signal: AbortSignal, onLoss: () => void): AsyncIterable<WatchEvent> {
-    // Each listing starts from zero: the bucket may have been recreated with lower revisions.
+    // Forget the last revision, because revision numbers start over if the bucket was recreated.
     this.#watchedRevision = 0;
     for await (const event of (await this.#options.bus.bucket(BUCKETS.deviceGroups)).watch("*", signal, onLoss)) {
       if (event.kind !== "current") this.#watchedRevision = event.kind === "entry" ? event.entry.revision : 0;

@@ -9,7 +9,10 @@ import { deviceId as deviceIdFormat } from "../../contracts/core/formats.ts";
 import { ACCESS_TOKEN_MAX_CHARS } from "../../contracts/core/limits.ts";
 import type { TokenSettings } from "../../fleet/logins/callout_settings.ts";
 
-/** How far a token's `nbf` may lie ahead, in ms: the issuer's clock may differ from the callout's. */
+/**
+ * How far in the future a token's "not before" time (`nbf`) is allowed to be, in ms. The issuer's clock can be ahead of
+ * ours.
+ */
 const TOKEN_CLOCK_TOLERANCE_MS = 60_000;
 
 /** The reasons for refusing an access token. `docs/troubleshooting/reasons.md` says what to do about each. */
@@ -98,7 +101,7 @@ function claimOf(claims: JWTPayload, name: string): unknown {
   return keys.reduce(member, claims);
 }
 
-/** What the callout knows that may change while it runs. */
+/** Looks up signing keys and revoked devices. These are functions because both can change at run time. */
 interface Trust {
   readonly findKey: JWTVerifyGetKey;
   readonly isRevoked: (deviceId: string) => boolean;
@@ -121,7 +124,7 @@ export async function verifyToken(
   } catch (error) {
     return refusalOf(error);
   }
-  // The expiry gets no tolerance, because the server has none.
+  // Allow no clock tolerance on `exp`, because the NATS server enforces the expiry time exactly.
   const expiresS = Math.floor(claims.exp ?? 0);
   if (!Number.isSafeInteger(expiresS) || expiresS * 1_000 <= nowMs) return refuse("Expired", claims);
   if (!grants(claimOf(claims, requiredClaim.name), requiredClaim.value)) return refuse("NotAuthorized", claims);

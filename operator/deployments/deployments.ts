@@ -1,6 +1,7 @@
 /**
- * The deployment controller: watches deployments, desired state and the devices' reports, enqueues the devices that a
- * change affects, advances each rollout and writes the status.
+ * The controller for FleetDeployment resources. It watches the deployments, what each device should run, and what each
+ * device reports. After a change it updates the affected devices, advances the rollout and writes the deployment's
+ * status.
  *
  * @module
  */
@@ -34,15 +35,15 @@ import { DesiredStateReconciler } from "./desired_state_reconciler.ts";
 import { Staging } from "./staging.ts";
 
 export interface DeploymentsContext extends Omit<RolloutContext, "enqueue" | "enqueueDevice"> {
-  /** An entry of a device's desired state was written. */
+  /** Called with a device's id when a deployment is added to or updated in that device's desired state. */
   readonly onEntry?: (id: string) => void;
-  /** The health of a device's deployments has changed. */
+  /** Called with a device's id when the health of its deployments changes. */
   readonly onHealth?: (id: string) => void;
 }
 
 /**
- * How often a deployment is rechecked while none of its devices is up and some are `excused`, in ms. No event announces
- * that a device is no longer excused.
+ * How often to recheck a deployment while none of its devices is up and some are `excused`, in ms. A device is excused
+ * while it is expected to be offline, such as overnight. No event marks the end of that period, so it takes polling.
  */
 const EXCUSE_POLL_MS = 60_000;
 
@@ -124,8 +125,8 @@ export class Deployments {
   }
 
   /**
-   * Enqueues a device whose liveness or abilities have changed. If its desired state is lost, the device first gets a
-   * moment to report what it runs.
+   * Queues a device for reconciling after its online state or capabilities change. If its desired state is missing from
+   * NATS, waits a moment first, so that the device can report what it is running.
    */
   onPresence(id: string): void {
     if (this.#cache.desiredState(id).generation === null && this.#cache.reports(id).size > 0) {
@@ -133,13 +134,18 @@ export class Deployments {
     } else this.enqueueDevice(id);
   }
 
-  /** Enqueues every device after an outage, including those known only by their entries. */
+  /**
+   * Queues every device for reconciling after an outage, including those that have data in NATS but no Device resource.
+   */
   resync(): void {
     for (const id of this.#context.fleet.deviceIds) this.enqueueDevice(id);
     for (const id of this.#cache.deviceIds) this.enqueueDevice(id);
   }
 
-  /** Advances a deployment's rollout and writes its status; see {@link Reconcile}. */
+  /**
+   * Advances a deployment's rollout and writes its status. Returns the ms until it should run again, or null if no
+   * timer is needed.
+   */
   async reconcile(name: string): Promise<number | null> {
     const deployment = this.#cache.named(name);
     if (deployment === undefined) return await this.#cleanUp(name);
@@ -149,8 +155,8 @@ export class Deployments {
 
   async #writeStatus(name: string): Promise<number | null> {
     const [known, survey] = [this.#cache.named(name), this.#cache.surveys.get(name)];
-    // Write no status until this spec has a rollout. Clients would take a status without one for that of an older
-    // version of the operator, which deploys without waves.
+    // Wait until the rollout of the current spec has begun. A status without `rollout` would make clients think that an
+    // old operator version is deploying to all devices at once.
     if (known === undefined || survey === undefined || !this.#staging.isCurrent(known.resource)) return null;
     const { identity, resource, workloadGeneration } = known;
     // The status says `Placing` while the set of targets may still change, for example because some devices' groups
@@ -162,8 +168,8 @@ export class Deployments {
     const { shown = "version" } = survey;
     const record = deployment.records[shown];
     if (record === undefined) return null;
-    // Use the latest start of any of the deployment's rollouts, even one that the status does not show.
-    // `fleetctl secret set --wait` takes a new `startedAt` as the sign that the operator has seen the new secret.
+    // A deployment has separate rollouts for its spec and its secrets. Report the latest start time of either, because
+    // `fleetctl secret set --wait` watches `startedAt` to learn that the operator has seen the new secret.
     const startedAt = Object.values(deployment.records).map((one) => one?.startedAt ?? "").sort().at(-1) ?? "";
     const given = defined({
       rollout: { ...this.#staging.rollouts[shown].summaryOf(resource, record), identity, startedAt },
@@ -190,7 +196,9 @@ export class Deployments {
     );
   }
 
-  /** The state of each device that has the deployment, as if the device had no other deployment. */
+  /**
+   * Yields the state of each device that has this deployment. Failures of the device's other deployments are ignored.
+   */
   *#targetStates({ name, uid }: KnownDeployment): Generator<DeviceState> {
     const { fleet, time } = this.#context;
     for (const [id, { isUnhealthy }] of this.#staging.standings.of(name)) {
@@ -204,8 +212,8 @@ export class Deployments {
   }
 
   /**
-   * Deletes the records of a deployment that is gone. An unreadable deployment keeps its records, and so does a lost
-   * one while devices have it, because either may come back.
+   * Deletes the rollout records of a deployment that no longer exists. Keeps them if the deployment might come back:
+   * either it is merely malformed, or it vanished without being deleted and devices still have it.
    */
   async #cleanUp(name: string): Promise<null> {
     const isGone = this.#cache.isDeleted(name) ||
@@ -280,7 +288,8 @@ export class Deployments {
       this.#cache.putEntry(id, interner.text(token), read?.cached ?? null);
       this.#touch(id, this.#cache.nameOf(token));
     }
-    // A change by another operator is handled after a delay, to let the caches catch up. A lost key needs no delay.
+    // Another operator instance probably made this change, so give our caches time to catch up before reacting. If NATS
+    // has lost the key instead, react at once.
     if (how === "vanished") this.enqueueDevice(id);
     else this.#enqueueDeviceLater(id);
   }
@@ -302,8 +311,9 @@ export class Deployments {
     }
     malformed.report(BUCKETS.deploymentStatus, rawKey, read?.problem);
     this.#touch(id, this.#cache.nameOf(uid));
-    // Plan the device again if its desired state may depend on this report. Reports decide whether a device without a
-    // generation document may get one, and which version it keeps running until its wave begins.
+    // Recompute what the device should run if this report could affect that. For example, the report shows which
+    // version the device must keep until its wave begins. It also decides whether a missing desired state
+    // (`generation === null`) can safely be written again.
     const { entries, generation } = this.#cache.desiredState(id);
     const { identity, values } = entries.get(uid)?.content ?? {};
     const isOfEarlier = identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;
@@ -315,7 +325,7 @@ export class Deployments {
     this.#devices.addAfter(id, this.#context.foreignWriteSettleMs);
   }
 
-  /** Notes that a device's state in a deployment may have changed, and enqueues the deployment. */
+  /** Marks device `id` for re-evaluation in deployment `name`, and queues that deployment for reconciling. */
   #touch(id: string, name: string | undefined): void {
     if (this.#cache.noteHealth(id)) this.#context.onHealth?.(id);
     if (name === undefined) return;
@@ -326,8 +336,8 @@ export class Deployments {
 }
 
 /**
- * Decodes a key of `desired-state`. Any token is accepted: a device counts every key under its id, so the operator must
- * too.
+ * Splits a `desired-state` key into the device id and the rest. The rest is deliberately not validated: the agent
+ * counts all keys under its id, even malformed ones, and the operator must arrive at the same count.
  */
 function desiredKey(key: string, field: string): [id: string, token: string] {
   const [id, token] = splitKey(key);

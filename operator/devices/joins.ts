@@ -1,6 +1,8 @@
 /**
- * Creates a Device for each device that has joined, and reports those that are refused, wait for approval, or are revoked
- * but may still be connected. It runs beside the controllers, which must not wait for a bucket that the server may deny.
+ * Creates a Device resource for each device that joins the fleet. Also raises an alarm about devices that were refused,
+ * await approval, or might still be connected after being revoked.
+ *
+ * This runs independently of the controllers, so that they keep working if NATS denies access to the logins bucket.
  *
  * @module
  */
@@ -48,9 +50,9 @@ export class Joins {
   readonly #refusalInformer: Informer<BusEntry>;
   /** The public keys of devices that have no Device yet, by id. */
   readonly #joined = new Map<string, string>();
-  /** With which token, and when, each device's current key joined, by device id. */
+  /** Maps a device id to the join token that the device used and the time when it joined. */
   readonly #joins = new Map<string, DeviceStatus["joined"]>();
-  /** The keys that wait for approval. This map and the next three are indexed by the entry's key in the bucket. */
+  /** The device keys that await approval. This map and the next three are indexed by NATS key, not by device id. */
   readonly #waiting = new Map<string, KeyRecord>();
   readonly #tokens = new Map<string, TokenRecord>();
   readonly #revocations = new Map<string, RevocationRecord>();
@@ -59,7 +61,7 @@ export class Joins {
   #revision = 0;
   /** Called when a revocation ends. */
   onUnrevoked: (id: string) => void = () => {};
-  /** Called when {@link joinOf} may have a new answer. */
+  /** Called when a device's join details (which token it used, and when) might have changed. */
   onJoin: (id: string) => void = () => {};
 
   constructor(options: JoinsOptions) {
@@ -75,7 +77,8 @@ export class Joins {
     const informing = { ...PACING, clock, log };
     this.#keyInformer = new Informer(bucketSource("device keys", bucket, KEYS.filter), {
       cachedKeys: () => {
-        // A listing starts, and the bucket may have been recreated with lower revisions.
+        // This is called before the bucket is read from scratch. Forget the last revision, because revision numbers
+        // start over if the bucket was recreated.
         this.#revision = 0;
         return new Set(this.#waiting.keys());
       },
@@ -83,8 +86,9 @@ export class Joins {
       onDelete: (key) => this.#waiting.delete(key),
     }, informing);
     const collect = <T>(name: string, records: Records<T>, into: Map<string, T>, onGone = (_name: string) => {}) =>
-      // This key filter must differ from the auth callout's. `fleetctl token create` detects a running callout by the
-      // filter of its watch, and would mistake the operator for one.
+      // Watch with `>`, so that this filter differs from the one that the login service (auth callout) uses.
+      // `fleetctl token create` looks for that service's filter to check that it is running, and must not find ours
+      // instead.
       new Informer(bucketSource(name, bucket, records.key(">")), {
         cachedKeys: () => new Set(into.keys()),
         onPut: (entry) => {
@@ -106,18 +110,23 @@ export class Joins {
     return this.#joins.get(id);
   }
 
-  /** The retirement that `fleetctl device revoke` has given the device, if it is revoked. */
+  /**
+   * Returns the value of `spec.retired` for a device revoked with `fleetctl device revoke`. Undefined if it is not
+   * revoked.
+   */
   retirementOf(id: string): DeviceSpec["retired"] {
     const record = this.#revocations.get(REVOCATIONS.key(id));
     return record && defined({ at: record.revokedAt, revokedAt: record.revokedAt, reason: record.reason });
   }
 
   /**
-   * Whether this class is about to create the Device. The device's first report may overtake the watch, and a Device
-   * that is created from the report would stay without groups: in Kubernetes an operator may create a Device, but not
-   * change its spec.
+   * Whether the device has just joined, so that this class is about to create its Device resource with the right
+   * groups.
    *
-   * @throws {FleetError} while that is not known
+   * The device's first report can arrive earlier, and the caller must not create the resource from it. That resource
+   * would have no groups, and on Kubernetes the operator is not allowed to add them later.
+   *
+   * @throws {FleetError} if the device keys have not been loaded yet
    */
   async isJoining(id: string): Promise<boolean> {
     if (id.at(-ID_SUFFIX_CHARS - 1) !== "-") return false;
@@ -201,8 +210,8 @@ export class Joins {
     const key = this.#joined.get(id);
     if (store === undefined || key === undefined) return null;
     const bucket = await this.#options.bucket();
-    // The key is read again, because another operator may have admitted it, and a person may have deleted its Device
-    // since.
+    // Reread the key's record instead of trusting the cache. Another operator instance might have created the Device
+    // already. If a user has deleted it since, it must not be created again.
     const record = (await KEYS.get(bucket, key))?.record;
     if (record?.state === "joined") {
       const { groups = [], labels = {} } = (await TOKENS.get(bucket, record.tokenId))?.record ?? {};

@@ -1,8 +1,9 @@
 /**
- * Gives a new container its configuration files, as Podman secrets that exist only while it is being created.
+ * Delivers configuration files to a new container through temporary Podman secrets.
  *
- * Podman copies a secret into the container's own folder at creation, and mounts that copy. So a container never exists
- * without its files, they go when it goes, and they work with a read-only root and inside a volume.
+ * Podman copies each secret into the container's own storage when it creates the container, so the secret can be
+ * deleted straight afterwards. The files then last exactly as long as the container. This also works with a read-only
+ * root file system, and for paths inside a volume.
  *
  * @module
  */
@@ -12,7 +13,10 @@ import type { ContainerSpec, SecretStore } from "../port.ts";
 import type { MountedSecret } from "./spec_generator.ts";
 
 const PREFIX = "fleet-file-";
-/** Matches the whole name, because the name of a user's own secret could begin with the same prefix. */
+/**
+ * Matches the names of this module's temporary secrets. The prefix alone is not enough, because a user's secret could
+ * share it.
+ */
 const LENT_NAME = new RegExp(`^${PREFIX}[0-9a-f-]{36}$`);
 
 export class ContainerFiles {

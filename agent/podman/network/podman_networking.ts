@@ -40,10 +40,12 @@ const LOW_PORTS = { [`net.ipv4.${LOW_PORTS_SETTING}`]: "0" };
 
 const DNS_PORT = 53;
 /**
- * The IPv4 wildcard address in IPv6 notation, used to publish port 53. Rootless Podman listens on it as on `0.0.0.0`.
- * But netavark adds no forwarding rule for this address, whereas a rule for port 53 would catch the queries of every
- * container to Podman's name server. Unlike `::`, this address also works if the kernel has no IPv6. Refusing port 53
- * instead would force users to give a `hostIp`, which differs by device.
+ * `0.0.0.0` in IPv6 notation, used as the host address when a container publishes port 53.
+ *
+ * With plain `0.0.0.0`, Podman's network backend (netavark) adds a forwarding rule that hijacks every container's DNS
+ * queries. With this spelling it adds no rule, and rootless Podman still listens on all IPv4 addresses.
+ *
+ * The alternatives are worse: `::` fails on kernels without IPv6, and an explicit `hostIp` differs on every device.
  */
 const UNFORWARDED_WILDCARD = "::ffff:0.0.0.0";
 
@@ -86,7 +88,7 @@ export class PodmanNetworking implements Networking {
     const label = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
     const query = { filters: JSON.stringify({ label }) };
     const request = { what: "remove unused networks", method: "POST", path: "/libpod/networks/prune", query } as const;
-    // 404 and 405 are accepted because Podman 3.0 does not have this endpoint.
+    // Podman 3.0 cannot prune networks and answers with 404 or 405, which is not an error here.
     await this.#api.expect(request, [200, 404, 405]);
   }
 
@@ -156,7 +158,10 @@ export class PodmanNetworking implements Networking {
     return spec;
   }
 
-  /** Finds the device's address in a probe container's hosts file, because the agent's sandbox hides the interfaces. */
+  /**
+   * Finds the device's IP address. The agent's sandbox hides the network interfaces, so this creates a temporary
+   * container and reads the address that Podman writes into its `/etc/hosts`.
+   */
   #deviceAddress(image: string): Promise<string> {
     const what = `find the address of ${HOST_GATEWAY}`;
     return this.#probe(what, image, { netns: { nsmode: "host" } }, async (path) => {
@@ -192,9 +197,11 @@ export class PodmanNetworking implements Networking {
   }
 
   /**
-   * Whether a container's entry for `host-gateway` no longer leads to the device. A container from before Podman 4.7
-   * has the device's own address in place of `host-gateway`. Podman 5 connects bridge networks through pasta, which
-   * takes that address for itself. Other containers keep the kind of network that they had.
+   * Whether the host name `name`, which should point to the device, has an outdated address inside the container.
+   *
+   * This happens after a Podman upgrade. Containers created before Podman 4.7 have the device's IP address hard-coded
+   * instead of `host-gateway`. Podman 5's network helper, pasta, claims that address for itself. Only bridge networks
+   * move to pasta, so other containers are not affected.
    */
   async hasStaleGateway(id: string, name: string): Promise<boolean> {
     const { HostConfig, HostsPath = "" } = await this.#api.get(inspectRequest(id), inspectedFiles);

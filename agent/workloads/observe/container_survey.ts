@@ -1,9 +1,9 @@
 /**
- * What Podman's list does not show about the agent's containers: their anonymous volumes, their images' digests, and
- * whether a power failure has damaged them. Each container is inspected once per process, because its volumes never
- * change and the agent does not outlive a power failure.
+ * Inspects the agent's containers for details that Podman's container list omits: anonymous volumes, image digests and
+ * damage from a power failure. The results are cached until the agent exits. That is safe because a container's volumes
+ * never change, and a power failure restarts the agent too.
  *
- * The result of a damaged job is remembered after its container is removed, so that the job does not run again.
+ * The exit status of a damaged container is kept after its removal, so that a finished one-off job does not run again.
  *
  * @module
  */
@@ -27,9 +27,9 @@ export class ContainerSurvey {
   /** The digest of each container's image, keyed by container ID; null if Podman reported none. */
   readonly #digests = new Map<string, string | null>();
   readonly #volumes: AnonymousVolumes;
-  /** The damaged containers that have exited, keyed by slot. */
+  /** The exit statuses of damaged containers, keyed by deployment id and container name. */
   readonly #endedJobs = new Map<string, EndedJob>();
-  /** Why a container of a slot could not be inspected. */
+  /** The errors from failed inspections, keyed by deployment id and container name. */
   readonly #failures = new Map<string, unknown>();
   /** IDs of containers that Podman has refused to remove. */
   readonly #stuck = new Set<string>();
@@ -40,7 +40,7 @@ export class ContainerSurvey {
     this.#deviceId = deviceId;
   }
 
-  /** Restores what the previous agent process saved. */
+  /** Loads the exit statuses of finished containers that the agent saved before it restarted. */
   restore(jobs: readonly EndedJob[]): void {
     for (const job of jobs) this.#rememberJob(job);
   }
@@ -50,7 +50,10 @@ export class ContainerSurvey {
     return [...this.#endedJobs.values()];
   }
 
-  /** A slot's last container, if that was damaged and had exited. */
+  /**
+   * Returns the saved exit status of a damaged container, in the form of an exited container. `key` combines the
+   * deployment id and the container name.
+   */
   endedJobOf(key: string): EngineContainer | undefined {
     const job = this.#endedJobs.get(key);
     return job && { ...job, id: "", imageId: "", phase: "exited", state: "exited", health: null };
@@ -78,7 +81,8 @@ export class ContainerSurvey {
       return [{ container, key, owner, isInService: container.name === podmanName(owner) }];
     });
     const intactImages = new Set<string>();
-    // The container in service comes last, so that its volumes win over those of an unfinished replacement.
+    // A half-finished update can leave both an active container and its replacement. Process the active one last, so
+    // that its volumes are the ones remembered.
     for (const { container, key, owner } of own.sort((a, b) => Number(a.isInService) - Number(b.isInService))) {
       onProgress();
       this.#endedJobs.delete(key);
@@ -131,14 +135,17 @@ export class ContainerSurvey {
     }
   }
 
-  /** Notes the volumes of a container that was just created, so that another try reuses them if this one fails. */
+  /**
+   * Records a new container's anonymous volumes right away. If the container fails to start, its replacement reuses
+   * them.
+   */
   async recordCreation(owner: Ownership, id: string): Promise<void> {
     try {
       const { volumes } = await this.#engine.inspect(id);
       this.#inspections.set(id, { volumes, damage: null });
       this.#volumes.remember(owner, volumes);
     } catch (error) {
-      // The next `update` inspects the container.
+      // Ignoring the failure is safe, because the next call to `update` inspects the container again.
       if (!isFleetError(error)) throw error;
     }
   }
@@ -155,14 +162,18 @@ export class ContainerSurvey {
     return this.#inspections.get(id);
   }
 
-  /** The volumes that a slot's next container inherits. @throws `E_ENGINE_*` if some of them may be unknown */
+  /**
+   * Returns the anonymous volumes that a container passes on to its replacement.
+   *
+   * @throws `E_ENGINE_*` if the container could not be inspected, because the list might then be incomplete
+   */
   volumesOf(owner: Ownership): AnonymousVolume[] {
     const key = slotKey(owner.deploymentId, owner.container);
     if (this.#failures.has(key)) throw this.#failures.get(key);
     return this.#volumes.inheritedBy(owner);
   }
 
-  /** Forgets the ended jobs of all slots except these. */
+  /** Forgets the saved exit statuses of all containers that are not listed in `slots`. */
   keepOnly(slots: readonly SlotPlan[]): void {
     const keys = new Set(slots.map(({ key }) => key));
     for (const key of this.#endedJobs.keys()) if (!keys.has(key)) this.#endedJobs.delete(key);

@@ -1,7 +1,9 @@
 /**
- * Restarts containers on request or as a remedy, without counting the restart as a crash. An administrator's request
- * waits for the workload loop's next pass, so that no other change is under way. The request is kept only in memory,
- * and only until its deadline.
+ * Restarts containers deliberately, without counting that as a crash. Either an administrator asks for the restart, or
+ * the agent needs it to fix a problem.
+ *
+ * An administrator's request runs inside the agent's container loop, so it never overlaps with another change. It waits
+ * in memory only, and is dropped if it times out.
  *
  * @module
  */
@@ -62,8 +64,8 @@ export class RequestedRestarts {
   }
 
   /**
-   * Queues a restart for the next pass, and waits for the result. Refuses unless a pass takes the request within
-   * `withinMs`, and before the signal aborts.
+   * Asks the agent's container loop to restart `target`, and waits for the result. Answers `Busy` if the loop has not
+   * picked up the request when `withinMs` has passed or the signal aborts.
    */
   async ask(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
     if (this.#request !== undefined) return refusal("Busy", "another restart is under way");
@@ -89,7 +91,7 @@ export class RequestedRestarts {
     return switchRefusal(deployment, this.#changes.records.values());
   }
 
-  /** Watches the started containers for a while, and adds to the answer if one does not stay up. */
+  /** Waits `provenMs` after a restart, and reports an `Exited` problem if any restarted container has exited again. */
   async #verifyStarted(target: RestartTarget, outcome: RestartOutcome, signal: AbortSignal): Promise<RestartAnswer> {
     const { answer, started } = outcome;
     if (answer.problem !== undefined || started.size === 0) return answer;
@@ -98,8 +100,8 @@ export class RequestedRestarts {
       if (!isFleetError(error)) throw error;
       return [];
     });
-    // If the deployment has begun to switch workloads during the wait, the switch may have stopped the containers.
-    // Their exits then say nothing about the restart.
+    // An update of the deployment might have begun during the wait and stopped these containers. Do not report that as
+    // a failed restart.
     if (this.#switchRefusal(target) !== undefined) return answer;
     const exits = new Map<string, string>();
     for (const container of listed) {
@@ -117,9 +119,9 @@ export class RequestedRestarts {
   }
 
   /**
-   * Serves an administrator's request.
+   * Performs the restart that an administrator has requested, if one is waiting.
    *
-   * @returns whether it may have changed a container, which makes the listing stale
+   * @returns true if containers might have changed, so the caller must list them again
    */
   async tend(slots: readonly SlotPlan[], options: ApplyOptions): Promise<boolean> {
     const request = this.#request;

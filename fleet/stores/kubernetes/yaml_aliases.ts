@@ -8,11 +8,13 @@
  */
 import { type Document, isAlias, isCollection, isNode, isPair, isScalar, type Node } from "yaml";
 
-/** The size that is counted for each value besides its text, in bytes. Even an empty value takes time and memory. */
+/**
+ * A fixed overhead that each YAML value adds to the computed size, in bytes. Even an empty value costs time and memory.
+ */
 const VALUE_BYTES = 8;
 /**
- * The maximum nesting depth of an expanded value, in which each merge key counts too. A merge copies all the levels
- * below it.
+ * How deeply the value behind a YAML alias can be nested. A merge key (`<<`) counts as a level too, because each merge
+ * in a chain copies everything below it.
  */
 const LEVELS_MAX = 128;
 

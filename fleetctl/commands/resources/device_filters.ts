@@ -111,7 +111,7 @@ interface FilteredDevices {
   readonly packageVersions?: PackageVersions;
 }
 
-/** Applies all filters, and says how many devices may be missing because they report too little. */
+/** Applies all filters. Warns if some devices could not be checked, for example because their agent is too old. */
 export async function filterDevices(
   devices: readonly Device[],
   filters: DeviceFilters,
