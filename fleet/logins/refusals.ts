@@ -55,8 +55,8 @@ export async function recordRefusal(bucket: KvBucket, tokenId: string, key: stri
 }
 
 /**
- * How many devices recently failed to join because this enrollment token is expired or used up. The count stops at
- * {@link REFUSED_KEYS_MAX}.
+ * How many devices recently failed to join because this enrollment token is expired or used up. They would join if the
+ * token were extended. The count stops at {@link REFUSED_KEYS_MAX}.
  */
 export function refusedCount(token: TokenRecord, record: RefusalsRecord | undefined, nowMs: number): number {
   const refusal = tokenRefusal(token, nowMs);

@@ -65,7 +65,8 @@ export interface RolloutFacts {
   readonly changesOn: (deviceId: string) => readonly TakenChange[];
   /**
    * How long a device can go without a heartbeat before it is overdue, in ms: 1.5 heartbeat intervals. Devices hit by
-   * the same outage are therefore noticed at most this far apart. It is also the default trial period.
+   * the same outage are therefore noticed at most this far apart. The default trial period is this time multiplied by
+   * the change's `defaultSoakFactor`.
    */
   readonly overdueMs: number;
   /** Explains how a device was taken out of the fleet, as text to follow "canary NAME". Undefined if it was not. */

@@ -37,7 +37,8 @@ type Verdicts<State extends string> = Readonly<Record<State, FindingCode | null>
 
 export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
   Complete: null,
-  // `Soaking` (the trial period) needs no warning. If devices go silent during it, the state becomes `Dying`.
+  // `Soaking` (the trial period) needs no warning, because heartbeats end it. If devices go silent instead, the state
+  // becomes `Dying`.
   Soaking: null,
   // This is normal for a release once a later release has taken over its devices.
   NoTargets: null,
@@ -62,7 +63,8 @@ export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> =
   Ready: null,
   // If a deployment stays `New`, a separate check warns that the operator is not running (`OperatorDown`).
   New: null,
-  // `Soaking` (the trial period) needs no warning. If devices go silent during it, the state becomes `Dying`.
+  // `Soaking` (the trial period) needs no warning, because heartbeats end it. If devices go silent instead, the state
+  // becomes `Dying`.
   Soaking: null,
   // `DeploymentHeld` reports canaries that do not pass.
   Canaries: null,

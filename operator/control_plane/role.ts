@@ -83,8 +83,8 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
 
 /**
  * Wraps `admin` to keep the operator from writing to a NATS server that was just restored from a backup. On such a
- * server, `ensureBuckets` calls `onRestoreHold` and throws. That catches every restore, because the operator calls
- * `ensureBuckets` after each reconnect, before it writes.
+ * server, `ensureBuckets` calls `onRestoreHold` and throws. The operator calls `ensureBuckets` after each reconnect,
+ * before it writes. A restore from a disk image or VM snapshot sets no restore hold, so it is not detected here.
  */
 export function stopOnRestoreHold(admin: BusAdmin, onRestoreHold: () => void): BusAdmin {
   return {

@@ -110,7 +110,7 @@ const NO_INTENTS: ReadonlyMap<string, CachedIntent> = new Map();
 
 /**
  * Caches intents by task run and device. An intent is a request in NATS for one device to run a task. The device can
- * start the task as long as the request exists.
+ * start the task until the request expires or is deleted.
  */
 export class IntentCache {
   readonly #byRun = new Map<string, { readonly workload: TaskWorkload; readonly devices: Map<string, CachedIntent> }>();

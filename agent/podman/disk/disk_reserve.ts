@@ -37,7 +37,7 @@ export class DiskReserve {
 
   /**
    * Sets disk space aside for Podman to use when the disk is full. Does nothing if Podman's storage is on another disk,
-   * or if the reserve already has its full size.
+   * if the disk has too little room, or if the reserve already has its full size.
    */
   async refill(storageRoot: string): Promise<void> {
     if (this.#isSettled) return;

@@ -48,7 +48,8 @@ interface PullImageOptions {
 }
 
 /**
- * Makes Podman pull an image whose layers are already on this device. Progress comes without byte counts.
+ * Makes Podman pull an image. Progress comes without byte counts, so this best suits an image whose layers are already
+ * on this device.
  *
  * @returns the image's ID
  */

@@ -168,7 +168,7 @@ async function serveMeanwhile(id: string, { engine, gate }: ApplyOptions): Promi
   try {
     await gate.run(() => callEngine("start", () => engine.start(id)));
   } catch (error) {
-    // A failed start is ignored: the container's image is damaged, and is about to be repaired.
+    // A failed start is ignored, because its cause may be the damaged image, which is about to be repaired.
     if (!(error instanceof StepFailure)) throw error;
   }
 }

@@ -145,7 +145,8 @@ export class KubeClient {
    * If this throws, the caller must list the resources again. A restore of etcd could have set the server back to an
    * older version, and a resumed watch would then get neither events nor an error.
    *
-   * @param mayResume Decides whether it is safe to resume after the connection is cut, for example by a load balancer
+   * @param mayResume Decides whether it is safe to resume after the connection is cut, for example by a load balancer.
+   * A watch that is cut right after it starts is never resumed
    */
   async *watch(
     what: string,

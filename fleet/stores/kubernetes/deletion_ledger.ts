@@ -161,7 +161,8 @@ export class DeletionLedger {
   /**
    * Records in NATS that Kubernetes has reported a resource as deleted.
    *
-   * @throws if the whole CRD or namespace is being deleted. That must not count as deleting each resource on purpose
+   * @throws if the whole CRD or namespace is being deleted. A watch then reports every resource as deleted, which must
+   * not count as deleting each one on purpose
    */
   async recordDeleted(name: string): Promise<void> {
     await this.requireSameCollection();

@@ -186,7 +186,7 @@ async function isHeard({ metadata: { name }, status }: Device, { fleet }: Contex
 }
 
 /**
- * Whether the replacement must stop because the device might still be connected. One unresponsive NATS server is
+ * Whether the replacement must stop because the device might still be connected. Unresponsive NATS servers are
  * tolerated, so that devices can be replaced while part of a cluster is down.
  */
 function isStuck(eviction: Eviction | undefined): boolean {
