@@ -196,7 +196,7 @@ const OTHER_LISTS: readonly (readonly [words: RegExp, command: string])[] = [
 /**
  * Parses the kind in `KIND` or `KIND/NAME`. An unknown kind is a usage error.
  *
- * @param mayBeDevice Whether the person may have given a device's name without its kind
+ * @param mayBeDevice Whether `text` might be a device's name. If so, the error can suggest `describe device`
  */
 export function kindOf(command: Command, text: string, { mayBeDevice = false } = {}): ResourceKind {
   const [word = ""] = text.split("/");
@@ -237,7 +237,7 @@ export function decodeArgument<T>(command: Command, decode: () => T, reword = (m
   }
 }
 
-/** `; did you mean X?`, or nothing if no name is close. */
+/** Returns `; did you mean X?` with the known name that is closest to `given`, or an empty string if none is close. */
 export function suggestion(given: string, known: readonly string[]): string {
   const nearest = nearestName(given, known);
   return nearest === undefined ? "" : `; did you mean ${nearest}?`;

@@ -51,7 +51,7 @@ const ACTIVE_STORE_POLL_MS = 2_000;
 /** The program's dependencies and settings. */
 export interface RunOptions {
   readonly config: Pick<OperatorConfig, "bounds" | "fleetSize" | "groups" | "metrics" | "replicas">;
-  /** Selects the Kubernetes store. */
+  /** If set, the operator keeps the fleet's resources in this Kubernetes cluster instead of in NATS. */
   readonly cluster?: ClusterAccess | undefined;
   /**
    * If set, the operator runs read-only. It passes a description of each write to this callback instead of performing
@@ -73,7 +73,8 @@ export interface RunOptions {
 /**
  * Runs until the signal aborts and the work in progress has finished.
  *
- * @throws {FleetError} `E_BUS_BUCKET_CONFLICT` if a bucket's configuration cannot be corrected, `E_LISTEN`
+ * @throws {FleetError} `E_BUS_BUCKET_CONFLICT` if a bucket's configuration cannot be corrected, or `E_LISTEN` if the
+ * metrics port cannot be opened
  */
 export async function runOperator(options: RunOptions, signal: AbortSignal): Promise<void> {
   const monitor = new Monitor();
@@ -172,7 +173,10 @@ async function startDuties(
   return [outdated, maintainAlarm(alarms, "standby", () => alarm, signal)];
 }
 
-/** Waits until the role is outdated or the signal aborts. */
+/**
+ * Waits until the operator must choose between active and standby again, for example because the fleet's settings have
+ * changed. Also returns when the signal aborts.
+ */
 async function waitUntilOutdated(role: Role, signal: AbortSignal): Promise<void> {
   while (!signal.aborted) {
     await pause(systemClock, ACTIVE_STORE_POLL_MS, signal);
@@ -251,7 +255,7 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
 }
 
 function createJoins(bus: Bus, admin: BusAdmin, store: ResourceStore | undefined, log: Logger): Joins {
-  // A denied bucket is not requested, because the server logs each request that it denies.
+  // If the logins bucket is known to be unavailable, fail without asking NATS, which logs each request that it denies.
   const bucket = () =>
     admin.unavailable?.has(BUCKETS.logins)
       ? Promise.reject(busError("E_BUS_NO_BUCKET", `Cannot use ${BUCKETS.logins}`))
@@ -299,8 +303,8 @@ function openOperatorStore(
 }
 
 /**
- * Retries `work` with backoff, for example while NATS is unreachable. Rejects with the signal's reason if the signal
- * aborts.
+ * Retries `work` with backoff, for example while NATS is unreachable. Bucket conflicts and bugs are not retried.
+ * Rejects with the signal's reason if the signal aborts.
  */
 async function retryUntilDone<T>(what: string, work: () => Promise<T>, log: Logger, signal: AbortSignal): Promise<T> {
   for (let failures = 0;; failures++) {

@@ -19,7 +19,10 @@ import { requestedWaitMs } from "../../lib/identity/issuer.ts";
 import type { AccessToken } from "../../lib/identity/token_request.ts";
 import type { Logger } from "../../lib/log.ts";
 
-/** How long a login waits for a new token while the previous one is valid, in ms: a few slow round trips. */
+/**
+ * How long a login waits for a new token before it uses the old, unexpired one, in ms. This is enough for a few slow
+ * round trips.
+ */
 export const TOKEN_WAIT_MS = 2_000;
 /** Maximum delay before the first retry of a failed token renewal, in ms. */
 const TOKEN_RETRY_MIN_MS = 5_000;
@@ -56,7 +59,10 @@ const storedToken = object({
   owner: anyText,
   value: optional(anyText),
   expiresMs: integer(0),
-  /** When the issuer's `Retry-After` ends. It is stored because an agent without a token exits every few minutes. */
+  /**
+   * When the issuer's `Retry-After` ends. An agent without a token restarts every few minutes, and would ask again too
+   * early if this time were not stored.
+   */
   quietUntilMs: optional(integer(0)),
 });
 
@@ -92,12 +98,16 @@ export class TokenKeeper implements TokenSource, Disposable {
   #quietUntilMs = -Infinity;
   /** When this process last asked the issuer, by the monotonic clock and by the wall clock. */
   #asked = { monotonicMs: -Infinity, nowMs: -Infinity };
-  /** Whether the token is from an earlier process, or NATS has refused it. */
+  /**
+   * Whether to try renewing the token before a login even though it has not expired. True if an earlier process saved
+   * the token, or NATS has refused it.
+   */
   #isSuspect = true;
   /** Why the last renewal failed. */
   #problem: string | null = null;
   /**
-   * Until this time, failed renewals are not reported. A process that has never renewed a token has no grace period.
+   * Failed renewals are not reported before this monotonic time. It starts in the past, so a process that has never
+   * obtained a token reports its first failure at once.
    */
   #graceUntilMs = -Infinity;
 
@@ -112,11 +122,14 @@ export class TokenKeeper implements TokenSource, Disposable {
     return this.#token.value;
   }
 
-  /** When the device will be locked out, in ms since the epoch; null unless renewals keep failing. */
+  /**
+   * When the token expires and the device can no longer log in to NATS, in ms since the epoch. Null unless renewals
+   * keep failing.
+   */
   get lockoutMs(): number | null {
     const { clock } = this.#options;
     if (this.#problem === null || this.token === "" || clock.monotonicMs() < this.#graceUntilMs) return null;
-    // Round to whole seconds. Otherwise clock jitter would change the result each time, and every change makes the
+    // Round down to whole seconds. Otherwise clock jitter would change the result each time, and every change makes the
     // control plane rewrite the device's status.
     return Math.floor((clock.nowMs() + this.#leftMs()) / 1_000) * 1_000;
   }
@@ -206,7 +219,7 @@ export class TokenKeeper implements TokenSource, Disposable {
       if (owner !== store.owner) return;
       if (value !== undefined) this.#token = { value, expiresMs: clock.monotonicMs() + expiresMs - clock.nowMs() };
       const waitMs = quietUntilMs - clock.nowMs();
-      // Ignore a stored delay that has ended, or that exceeds the maximum, which means that the clock was set back.
+      // Ignore a stored delay that has ended. Also ignore one above the maximum: it means that the clock was set back.
       if (waitMs <= 0 || waitMs > RETRY_AFTER_MAX_MS * (1 + RETRY_AFTER_JITTER)) return;
       this.#problem = `Cannot get an access token yet: the issuer asked to wait until ${
         new Date(quietUntilMs).toISOString()

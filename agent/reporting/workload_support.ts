@@ -1,5 +1,6 @@
 /**
- * Finds out what containers can do on this device: what root has granted, and what Podman and the kernel lack.
+ * Finds out what containers can do on this device: which ports and hardware devices root lets them use, and which
+ * packages and features are missing.
  *
  * @module
  */
@@ -47,8 +48,10 @@ export class SupportProbe {
   }
 
   /**
-   * Reads which container features this device supports. It never throws, and wakes no other thread. It is cheap enough
-   * to call at every heartbeat, so the agent notices new permissions without a restart.
+   * Reads which container features this device supports. Never throws.
+   *
+   * Every heartbeat calls this, so the agent notices new permissions without a restart. To keep that cheap, it reads
+   * files synchronously, which wakes no other thread.
    */
   async read(): Promise<WorkloadSupport> {
     const support = { enabled: this.#engine !== null, schema: DESIRED_ENTRY_SCHEMA_NEWEST };
@@ -114,7 +117,7 @@ export class SupportProbe {
 
   /**
    * Asks Podman for its version, and whether the cgroup memory controller is missing. The answers are cached until the
-   * agent restarts, because a system upgrade comes with a reboot.
+   * agent restarts, because they change with a new kernel or system release, and those come with a reboot.
    *
    * A slow request is never cancelled. Podman would keep working on it, and repeated requests would swamp a slow
    * device.

@@ -1,11 +1,12 @@
 /**
  * The labels that mark a container as the agent's and record what it was created from.
  *
- * A container is the agent's only if it has all labels, for this device, and the name that they imply. Labels alone are
- * not enough, because an image committed from such a container inherits them.
+ * The agent owns a container only if the labels are complete, name this device, and match the container's name. The
+ * name matters because an image made with `podman commit` passes the labels on to other containers.
  *
- * The label with the content digest is named after the version of its algorithm. An agent writes every version it knows
- * and compares by the newest common one, so neither an upgrade nor a rollback recreates containers.
+ * A label such as `spec-v1` holds a digest (hash) of the container's spec, where `v1` is the algorithm's version. An
+ * agent writes one such label for each algorithm that it knows. It compares specs with the newest algorithm that both
+ * it and the container have. So upgrading or rolling back the agent does not recreate containers.
  *
  * @module
  */
@@ -36,7 +37,7 @@ export const LABELS = {
  */
 const DEPENDS_ON_LABEL = `${OWN_LABEL_PREFIX}depends-on`;
 
-/** The prefix of the label with the content digest. The version of the digest algorithm follows it. */
+/** The prefix of the labels that hold a hash of the container's spec. The algorithm's version follows: `spec-v1`. */
 const SPEC_LABEL_PREFIX = `${OWN_LABEL_PREFIX}spec-`;
 
 export interface Ownership {

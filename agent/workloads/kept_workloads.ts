@@ -1,11 +1,12 @@
 /**
- * `workloads.json`: what must survive an agent restart and cannot be read from NATS or Podman. If the file is lost:
+ * `workloads.json` holds the state that must survive an agent restart and cannot be read from NATS or Podman. If the
+ * file is lost:
  *
  * - a failed change is retried early, and a recent change cannot be rolled back;
  * - some images are never pruned;
- * - a volume that no container has at that moment stays on the disk unused;
- * - a job whose container a repair has removed runs again;
- * - a container that a shutdown has stopped may count as a finished job.
+ * - an anonymous volume that is not attached to a container is forgotten, and stays on the disk;
+ * - a finished one-off job runs again if the agent had removed its damaged container;
+ * - a container that a shutdown stopped can be mistaken for a finished job.
  *
  * @module
  */
@@ -35,7 +36,7 @@ import { replaceFile } from "../../lib/durable/replace_file.ts";
 import type { Logger } from "../../lib/log.ts";
 import { FETCHED_IMAGES_MAX } from "../config.ts";
 
-/** Maximum length of a container's key or digests in `workloads.json`, in characters. */
+/** The maximum length of an identifier in `workloads.json`, such as a container's ID or spec hashes, in characters. */
 const PLACE_TEXT_MAX_CHARS = 1_024;
 /**
  * The maximum size of `workloads.json`, in bytes. It fits the maximum number of images and rolled-back containers, with
@@ -127,7 +128,7 @@ export type EndedJob = Decoded<typeof endedJob>;
 const keptRestarts = object({
   id: slotText,
   total: integer(1),
-  /** The container's restart count according to Podman, saved when the agent stopped. */
+  /** Podman's own restart count when the agent stopped. It belongs to the container run that began at `startedAtS`. */
   restarts: integer(0),
   startedAtS: integer(0),
 });
@@ -157,21 +158,21 @@ const keptWorkload = object({
   rollBack: flag,
   /**
    * Whether the agent gives the new containers extra time to migrate their data before it declares them failed. Only an
-   * explicit `rollBack: false` enables this. If any writable volume enabled it, a bad version could keep most
-   * applications down for an hour.
+   * explicit `rollBack: false` enables this. A writable volume is not enough: most applications have one, and a bad
+   * version would then keep them down for an hour.
    */
   awaitsMigration: optional(flag),
   containers: list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1),
   /** The ID of the image that each container has run, keyed by container name. */
   imageIds: optional(map(containerName, slotText, DEPLOYMENT_CONTAINERS_MAX)),
-  /** Whether the workload was healthy when last seen in service. */
+  /** Whether this version was healthy when the agent last checked it as the deployment's current version. */
   wasHealthy: optional(flag),
 });
 export type Workload = Decoded<typeof keptWorkload>;
 
 /**
- * The maximum number of stopped containers that are remembered during one update. It allows for the old containers,
- * plus new ones left by several interrupted attempts.
+ * The maximum number of stopped containers that are remembered during one update. This is enough for the old
+ * containers, plus the new ones of several interrupted attempts.
  */
 export const STOPPED_MAX = 4 * DEPLOYMENT_CONTAINERS_MAX;
 
@@ -214,8 +215,8 @@ const deploymentRecord = object({
     ),
   })),
   /**
-   * Records the version that the device rolled back after it crashed, and the error. If `watch` is also set, the
-   * rollback is still in progress.
+   * Set when the device rolls back a version whose containers kept crashing. Identifies that version and its error. If
+   * `watch` is also set, the rollback is still in progress.
    */
   takenBack: optional(object({
     revision: slotText,

@@ -14,8 +14,8 @@ const DAY_MS = 24 * HOUR_MS;
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 
 /**
- * Formats a time span in the largest unit that fits twice: `45s`, `3m`, `26h`, `12d`. A negative span is clock skew,
- * and shows as `0s`.
+ * Formats a time span as `45s`, `3m`, `26h` or `12d`. It moves to a larger unit at two of that unit, so 90 minutes is
+ * `90m`. A negative span comes from clock skew, and shows as `0s`.
  */
 export function age(spanMs: number): string {
   const span = Math.max(0, spanMs);
@@ -31,7 +31,7 @@ export function ageOf(instant: string | undefined, nowMs: number): string {
   return Number.isNaN(atMs) ? "-" : age(nowMs - atMs);
 }
 
-/** Formats a time span as `830ms`, `4.2s`, and from two minutes on the same as {@link age}. */
+/** Formats a short time span precisely: `830ms`, `4.2s`. Spans of two minutes or more are formatted by {@link age}. */
 export function duration(spanMs: number): string {
   if (spanMs < SECOND_MS) return `${Math.round(Math.max(0, spanMs))}ms`;
   if (spanMs < 2 * MINUTE_MS) return `${(Math.floor(spanMs / 100) / 10).toFixed(1)}s`;
@@ -47,7 +47,7 @@ export function instantWithAge(instant: string, nowMs: number): string {
 export function byteSize(sizeBytes: number): string {
   let value = sizeBytes;
   let unit = 0;
-  // 1023.95 would round to 1024.0.
+  // Move to the next unit just below 1024, because 1023.95 would be rounded and printed as `1024.0`.
   while (value >= 1_023.95 && unit < BYTE_UNITS.length - 1) {
     value /= 1_024;
     unit++;

@@ -25,7 +25,7 @@ export interface RolloutPreview {
 }
 
 /**
- * Runs the rollout's steps until the record stops changing, and returns which devices would start.
+ * Simulates the rollout until it can make no more progress, and returns which devices would start.
  *
  * @param given The targets as they would be after the change
  */
@@ -39,7 +39,8 @@ export function previewRollout(
   // Repeat until nothing changes, because one step can enable another: filling a wave can let the next wave start.
   for (let steps = 0; steps < STEPS_MAX; steps++) {
     const before = record;
-    // When devices go silent, a real rollout waits briefly before it stops. Backdating `doubtedAt` skips that wait.
+    // When devices go silent, a real rollout can wait briefly before it stops, in case the cause is an outage. The wait
+    // starts at `doubtedAt`, so backdating that field skips it.
     record = nextRollout({ ...before, doubtedAt: new Date(0).toISOString() }, facts);
     if (sameJson(record, before)) break;
   }
@@ -49,9 +50,10 @@ export function previewRollout(
 }
 
 /**
- * Guesses what else has recently changed on each device, because a preview does not read that history. If the stored
- * rollout does not blame its own version for failures, each unhealthy device is assumed to have had an unrelated
- * change.
+ * Guesses what else has recently changed on each device, because a preview does not read that history.
+ *
+ * Suppose that the previewed version is already rolling out, and the operator has not blamed it for any failures. Then
+ * an unrelated change is assumed to explain each unhealthy device. In all other cases, no changes are assumed.
  */
 function assumedChanges(
   stored: RolloutRecord | undefined,

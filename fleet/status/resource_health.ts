@@ -1,7 +1,8 @@
 /**
- * Decides whether a release, deployment, run or schedule is healthy, from the resource alone. Tables list every known
- * state, and an unknown state counts as a problem. This is the fallback that reports unhealthy resources which the more
- * specific checks miss.
+ * Decides whether a release, deployment, run or schedule is healthy, from the resource alone. The `*_VERDICTS` tables
+ * below say which states are problems. A status condition that this program does not know is a problem too.
+ *
+ * This module is the fallback: it reports the unhealthy resources that the more specific checks miss.
  *
  * @module
  */
@@ -37,18 +38,18 @@ type Verdicts<State extends string> = Readonly<Record<State, FindingCode | null>
 
 export const RELEASE_VERDICTS: Verdicts<ReturnType<typeof releaseState>> = {
   Complete: null,
-  // `Soaking` (the trial period) needs no warning, because heartbeats end it. If devices go silent instead, the state
-  // becomes `Dying`.
+  // `Soaking` is the trial period. It ends by itself if devices keep sending heartbeats. If they go silent, the state
+  // becomes `Dying`, which is reported.
   Soaking: null,
   // This is normal for a release once a later release has taken over its devices.
   NoTargets: null,
-  // `OperatorDown` reports this state if it lasts.
+  // If this state lasts, a separate check reports `OperatorDown`.
   New: null,
-  // `ReleaseHeld` reports canaries that do not pass.
+  // If the canaries do not pass, the problem is reported as `ReleaseHeld`.
   Canaries: null,
-  // `UpgradesStalled` reports this state if it lasts.
+  // If this state lasts, a separate check reports `UpgradesStalled`.
   Upgrading: null,
-  // `ReleaseStuck` reports this state if it lasts.
+  // If this state lasts, a separate check reports `ReleaseStuck`.
   Waiting: null,
   // `Stuck` means that the remaining devices have failed or cannot upgrade. Those devices are reported instead.
   Stuck: null,
@@ -63,12 +64,12 @@ export const DEPLOYMENT_VERDICTS: Verdicts<ReturnType<typeof deploymentState>> =
   Ready: null,
   // If a deployment stays `New`, a separate check warns that the operator is not running (`OperatorDown`).
   New: null,
-  // `Soaking` (the trial period) needs no warning, because heartbeats end it. If devices go silent instead, the state
-  // becomes `Dying`.
+  // `Soaking` is the trial period. It ends by itself if devices keep sending heartbeats. If they go silent, the state
+  // becomes `Dying`, which is reported.
   Soaking: null,
-  // `DeploymentHeld` reports canaries that do not pass.
+  // If the canaries do not pass, the problem is reported as `DeploymentHeld`.
   Canaries: null,
-  // `DeploymentStuck` reports the next two states if they last.
+  // If either of the next two states lasts, a separate check reports `DeploymentStuck`.
   Placing: null,
   Pending: null,
   NoTargets: "NoTargets",
@@ -136,7 +137,8 @@ function verdictOf(resource: JudgedResource): readonly [FindingCode | null, stat
       const { metadata, spec, status } = resource;
       if (conditionOf(resource, "Accepted")?.status === "False") return ["NotAccepted", "NotAccepted"];
       if (activeStop(resource) !== undefined) return ["ScheduleStopped", "stopped"];
-      // Detect only a schedule with no next run planned. Other checks detect an overdue run or an unprocessed spec.
+      // Report an active schedule that has no next run planned. Other checks report an overdue run (`ScheduleLate`) and
+      // a spec that the operator has not processed (`OperatorDown`).
       const isIdle = status?.observedGeneration === metadata.generation && status.nextTick === undefined;
       return [isIdle && !spec.suspend ? "ScheduleLate" : null, "active, but without a next tick"];
     }
@@ -166,7 +168,7 @@ export function resourceFindings(view: FleetView, nowMs: number, others: readonl
       ...suggest({ ...describe, command: shell`fleetctl describe ${subject}` }),
     };
     const accepted = conditionOf(resource, "Accepted");
-    // A run whose spec is not accepted fails, and is reported for that.
+    // Skip TaskRuns here. A run with a rejected spec fails, so it is already reported as a failed run.
     if (accepted?.status === "False" && resource.kind !== "TaskRun") {
       return [{
         ...common,

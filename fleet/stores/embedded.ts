@@ -55,7 +55,7 @@ import {
 /** Options of the {@link EmbeddedStore}. */
 export interface EmbeddedStoreOptions {
   readonly onMalformed?: OnMalformed;
-  /** Wall clock for `creationTimestamp`, in ms since the epoch. Default the system's. */
+  /** Wall clock for `creationTimestamp`, in ms since the epoch. Defaults to the system clock. */
   readonly nowMs?: () => number;
   /** Generates the UID of a new resource. Defaults to random UUIDs. */
   readonly newUid?: () => string;
@@ -67,7 +67,7 @@ interface StoredDocument<K extends ResourceKind> {
   readonly parts: DocumentParts<K>;
 }
 
-/** The resource store on a bucket that exists. */
+/** Stores resources in a NATS bucket. The bucket must already exist. */
 export class EmbeddedStore implements ResourceStore {
   readonly #bucket: KvBucket;
   readonly #onMalformed: OnMalformed;
@@ -87,7 +87,7 @@ export class EmbeddedStore implements ResourceStore {
     onSkipped?: (change: MalformedChange<K>) => void,
   ): Promise<ResourceOf[K][]> {
     const resources: ResourceOf[K][] = [];
-    // A map, because a key that changes during the snapshot is delivered twice.
+    // A key that changes during the snapshot is delivered twice. `snapshotMap` keeps only its last value.
     for (const entry of (await snapshotMap(this.#bucket, kindFilter(kind))).values()) {
       const read = readEntry(kind, entry);
       if (read.kind === "put") resources.push(read.resource);
@@ -180,7 +180,7 @@ export class EmbeddedStore implements ResourceStore {
     if (resource.metadata.resourceVersion !== resourceVersion) return { ok: false, why: "conflict" };
     const rewrite = change(current);
     const effect = rewriteEffect(kind, resource, rewrite);
-    // As in Kubernetes: a write that changes nothing writes nothing.
+    // Skip the write if nothing changes, so that `resourceVersion` stays the same, as it does in Kubernetes.
     if (effect === "none") return { ok: true, resource: requireReadable(resource) };
     const { document, labels } = rewrite;
     const annotations = rewrittenAnnotations(parts.metadata.annotations, resource, rewrite);

@@ -13,7 +13,8 @@ import { statIfPresent } from "./local_files.ts";
 import { parseEnvFile, type Variables } from "./variables.ts";
 
 /**
- * Reads a project's env files, and returns all its variables. The given `variables` override those in the files.
+ * Reads a project's env files, and returns all its variables. Variables that are already set (`variables`) override
+ * those in the files.
  *
  * @param names The env files. The default is `.env` in the project's folder
  */

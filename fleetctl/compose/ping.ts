@@ -19,7 +19,7 @@ const PING_REGEXP = /^(?:\/\S*\/)?ping[46]?$/;
 
 /** Whether a command runs `ping` as a program. `redis-cli ping` and `curl localhost/ping` do not count. */
 function runsPing(words: readonly string[]): boolean {
-  // Any word may be a script for a shell.
+  // Also check each argument by itself, because it could be a shell script, as in `sh -c "ping host"`.
   const commands = [words.join(" "), ...words].flatMap((script) => script.split(/[;&|(){`\n]/));
   return commands.some((command) => {
     const parts = command.trim().split(/\s+/);

@@ -13,14 +13,14 @@ export const JSONPATH = "jsonpath=TEMPLATE";
 export const OUTPUT_FORMATS = ["table", "json", "yaml", "name", "wide", JSONPATH] as const;
 export type OutputFormat = (typeof OUTPUT_FORMATS)[number] | `jsonpath=${string}`;
 
-/** The function that prints a JSON document in this format, or undefined if the format is not made from JSON. */
+/** Returns the function that formats a document for `-o json` or `-o jsonpath=…`. Undefined for any other format. */
 export function jsonPrinter(format: string): ((document: unknown) => string) | undefined {
   if (format === "json") return printableJson;
   const [, template] = /^jsonpath(?:=|$)(.*)/s.exec(format) ?? [];
   return template === undefined ? undefined : parseTemplate(template);
 }
 
-/** The members next to `items` in a JSON list of resources. */
+/** Returns the `apiVersion` and `kind` fields of a JSON list of resources. The caller adds `items`. */
 export function listEnvelope(kind: ResourceKind): object {
   return { apiVersion: API_VERSION, kind: `${kind}List` };
 }

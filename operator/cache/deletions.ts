@@ -1,8 +1,8 @@
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 
 /**
- * How long to remember that a resource was deleted, in ms. This applies even if nothing refers to the resource any
- * more, because restoring a backup can bring references back.
+ * How long to remember that a resource was deleted rather than lost, in ms. The deletion is remembered even if nothing
+ * refers to the resource any more, because a restored backup can refer to it again.
  */
 export const DELETION_KEPT_MS = 21 * 24 * 3_600_000;
 

@@ -145,7 +145,7 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   healthOf(id: string): WorkloadHealth | undefined {
     const [{ entries }, reports] = [this.desiredState(id), this.reports(id)];
     // Include deployments that the device reports but is not assigned, which can happen after a restore from backup.
-    // Skip reports with no `generation`: they describe a deployment's removal.
+    // Skip such a report if it has no `generation`, because it then describes the deployment's removal.
     const unlisted = reports.keys().filter((uid) => !entries.has(uid) && reports.get(uid)?.generation !== undefined);
     return workloadHealth([...entries.keys(), ...unlisted].map((uid) => [entries.get(uid)?.content, reports.get(uid)]));
   }
@@ -250,7 +250,8 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
   putReport(id: string, uid: string, report: CachedReport | null): boolean {
     const record = this.#ensureRecord(id);
     const { entries, reports } = record;
-    // A device writes these keys itself, so a limit keeps it from filling the operator's memory.
+    // Limit the reports about deployments that the device is not assigned. A device can write any number of them, and
+    // could otherwise fill the operator's memory.
     if (report !== null && !reports.has(uid) && !entries.has(uid) && reports.size >= DESIRED_ENTRIES_MAX) return false;
     if (report === null) reports.delete(uid);
     else reports.set(uid, report);
@@ -258,7 +259,10 @@ export class DeploymentCache implements DeploymentFacts<KnownDeployment> {
     return true;
   }
 
-  /** The cached NATS revision of the desired-state key `<id>.<token>`. */
+  /**
+   * The cached NATS revision of the desired-state key `<id>.<token>`. The token is a deployment's UID or
+   * `GENERATION_TOKEN`.
+   */
   desiredRevision(id: string, token: string): number | undefined {
     const { entries, generation } = this.desiredState(id);
     return (token === GENERATION_TOKEN ? generation : entries.get(token))?.revision;

@@ -38,9 +38,15 @@ import { type LoginVerdict, verifyToken } from "./verify_token.ts";
 
 interface Login extends QueuedLogin {
   readonly message: IncomingRequest;
-  /** Whether the issuer's keys were fetched again for this login. */
+  /**
+   * True on a login's second try. The first try did not know the token's signing key, so the issuer's keys were fetched
+   * again.
+   */
   readonly isRetry: boolean;
-  /** True for a duplicate of a login request, which NATS delivered through the queue group {@link KEYS_ONLY_GROUP}. */
+  /**
+   * Whether the request arrived through {@link KEYS_ONLY_GROUP}. NATS gives each queue group its own copy of a request,
+   * so another instance might be answering it too.
+   */
   readonly isCopy: boolean;
 }
 
@@ -67,7 +73,7 @@ const NO_REGISTRY: LoginVerdict = { admitted: false, reason: "NoRegistry" };
 export class Callout implements Monitored {
   /** The number of login requests with each outcome. */
   readonly counts = { admitted: 0, refused: 0, dropped: 0, malformed: 0 };
-  /** Counts the answers to devices that join or ask whether they are approved, by state. */
+  /** How often each answer was given to devices that asked to join the fleet, or asked whether they are approved. */
   readonly answers = { admitted: 0, waiting: 0, refused: 0 };
   readonly #config: CalloutConfig;
   readonly #log: Logger;
@@ -114,7 +120,11 @@ export class Callout implements Monitored {
       counter("callout_joins_total", byResult(this.answers));
   }
 
-  /** Runs until the signal aborts and the waiting requests are answered. @throws {FleetError} `E_BUS_CLOSED`, `E_LISTEN` */
+  /**
+   * Runs until the signal aborts and the waiting requests are answered.
+   *
+   * @throws {FleetError} `E_BUS_CLOSED`, `E_LISTEN`
+   */
   async run(signal: AbortSignal): Promise<void> {
     const { metrics } = this.#config;
     await using _listener = metrics && listen(metrics, this, this.#log);
@@ -138,7 +148,8 @@ export class Callout implements Monitored {
   }
 
   /**
-   * Keeps the registry current, sends heartbeats and disconnects revoked devices, until the signal aborts.
+   * Updates the registry (the cache of device keys and revocations), sends this service's heartbeats and disconnects
+   * revoked devices, until the signal aborts.
    *
    * @throws {FleetError} `E_BUS_CLOSED` if the connection ends for good
    */

@@ -21,21 +21,24 @@ import { expireDeletions, MARKER_MIN_AGE_MS, type Retention, retentions } from "
 
 /** Interval between checks of how full the buckets are, in ms. Each costs one request per bucket. */
 const BUCKET_CHECK_INTERVAL_MS = 60_000;
-/** Interval between sweeps of a bucket that has room, in ms. A sweep reads the whole bucket. */
+/**
+ * The interval between routine sweeps, in ms. It is long because a sweep reads the whole bucket. A nearly full bucket
+ * is swept sooner.
+ */
 export const SWEEP_INTERVAL_MS = 6 * 3_600_000;
 /**
- * The maximum number of entries that one sweep collects for purging, which take about 25 MiB of memory. The next sweep
- * continues with the rest.
+ * The maximum number of entries that one sweep collects for purging. That many take about 25 MiB of memory. The next
+ * check of the buckets continues with the rest.
  */
 export const SWEEP_ENTRIES_MAX = 100_000;
 /**
- * The maximum number of devices whose excess entries one sweep purges, starting with those that use the most space.
- * Each device costs a few listings of its keys.
+ * The maximum number of devices that one sweep cuts back to their share of a bucket, largest first. There is a limit
+ * because each device costs a few requests to list keys.
  */
 const SWEEP_DEVICES_MAX = 1_000;
 /**
- * If a cleanup leaves a bucket nearly full, the next cleanup is delayed. The delay ends early when the bucket's usage
- * grows by this many percentage points.
+ * If a sweep leaves a bucket nearly full, the next sweep is delayed. The delay ends early when the bucket's usage grows
+ * by this many percentage points.
  */
 const SWEEP_GROWTH_PERCENT = 5;
 
@@ -47,7 +50,9 @@ export interface SweeperContext
   readonly isCurrent: () => boolean;
 }
 
-/** The next cleanup of a bucket that is still `percent` full after the last one. `atMs` is on the monotonic clock. */
+/**
+ * When to sweep a bucket again. `atMs` is on the monotonic clock. `percent` is how full the last sweep left the bucket.
+ */
 interface Retry {
   readonly atMs: number;
   readonly pauseMs: number;
@@ -82,7 +87,10 @@ export class Sweeper {
     }
   }
 
-  /** Sweeps the buckets that are due or crowded, one at a time. Failures are logged and left to the next check. */
+  /**
+   * Sweeps the buckets that are nearly full or due for a routine sweep, one at a time. A failed sweep is logged, and a
+   * later check retries it.
+   */
   async check(signal: AbortSignal): Promise<void> {
     const { clock, deployments, isCurrent, log, space } = this.#context;
     if (!isCurrent()) return;
@@ -163,7 +171,7 @@ class Sweep {
     this.#watchedSinceMs = context.time.watchedSinceMs;
   }
 
-  /** Whether the cleanup must stop. Even a short outage stops it, because its view of what is unused could be stale. */
+  /** Whether the sweep must stop. Even a short NATS outage stops it, because unused entries might be in use by now. */
   get isInterrupted(): boolean {
     const { isCurrent, time } = this.#context;
     return this.#signal.aborted || !isCurrent() || time.watchedSinceMs !== this.#watchedSinceMs;
@@ -190,7 +198,8 @@ class Sweep {
       }
     });
     const purged = await this.#purge(markers.filter(({ revision }) => !keepsNewest || revision < lastRevision));
-    // More markers of deleted keys might remain. Purge those before any live data, since that could free enough space.
+    // The list of delete markers hit its limit, so more might remain. Leave live data alone until they are purged too,
+    // because that could free enough space.
     if (markers.length === SWEEP_ENTRIES_MAX) return { purged, hasMore: true };
     return { purged: purged + await this.#trimLargest(bytesByDevice), hasMore: false };
   }

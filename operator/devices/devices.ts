@@ -52,11 +52,14 @@ export interface DevicesContext extends OperatorContext {
   readonly bounds: LivenessBounds;
   readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "onDevice" | "rollouts">;
   /**
-   * Called when a device is added or removed, or its spec or labels change. Also called when somebody on the device
-   * blocks or unblocks updates.
+   * Called when a device is added or removed, or its spec or labels change. Also called when updates are blocked or
+   * unblocked on the device itself (`localHold`).
    */
   readonly onPlacement: (id: string) => void;
-  /** Called on a device's first heartbeat, and when its liveness, fault, architecture or container support changes. */
+  /**
+   * Called on a device's first heartbeat, and when its liveness, fault, architecture, time zone or container support
+   * changes.
+   */
   readonly onPresence?: (id: string) => void;
   readonly otherFacts?: (
     id: string,
@@ -89,7 +92,8 @@ export class Devices implements DeviceAccess {
   /** Devices whose spec has changed since their last reconcile. */
   readonly #unseen = new Set<string>();
   /**
-   * When the broker last lost the stored heartbeats. A device counts as silent only from then on, as after an outage.
+   * When NATS last lost the stored heartbeats. Heartbeat timeouts start over at this time, as they do after an outage,
+   * so that the loss does not make devices look offline.
    */
   #heartbeatsLostAtMs = 0;
 
@@ -122,8 +126,8 @@ export class Devices implements DeviceAccess {
   }
 
   /**
-   * Enqueues a device unless its status already shows how it joined, as nearly every status does when the operator
-   * starts. Called when the record of the device's key has been read.
+   * Called when the operator has read the record of how a device joined. Queues the device only if its `status.joined`
+   * differs from that record. Otherwise the operator would needlessly queue nearly every device at startup.
    */
   onJoin(id: string): void {
     const { fleet, joins } = this.#context;
@@ -204,12 +208,12 @@ export class Devices implements DeviceAccess {
     // Notify the release controller at once, so that a failed upgrade can stop the rollout without waiting for this
     // device to be reconciled.
     if (bucket === BUCKETS.upgradeStatus) this.#context.releases.onDevice(id);
-    // Most events are heartbeats, and most heartbeats change nothing but a timestamp.
+    // Most events are heartbeats that change nothing but a timestamp. Those need no reconcile.
     const isRoutine = bucket === BUCKETS.deviceHeartbeat && !affectsStatus(record?.device ?? null, before, document);
     if (bucket === BUCKETS.deviceHeartbeat && before === null) this.#context.onPresence?.(id);
     if (isRoutine && !sharedIdChanged) return;
-    // Wait until the device's status may be written again. An upgrading device sends several documents in quick
-    // succession, and one reconcile then handles them all.
+    // Delay the reconcile until the throttle allows another status write. An upgrading device sends several reports in
+    // quick succession, and one reconcile then handles them all.
     const waitMs = this.#throttle.waitMs(id);
     if (waitMs > 0) this.#queue.addAfter(id, waitMs);
     else this.enqueue(id);
@@ -222,7 +226,8 @@ export class Devices implements DeviceAccess {
     if (id === undefined) return;
     fleet.putDocument(bucket, id, null);
     this.enqueue(id);
-    // A deleted device keeps its deployments until its `device-info` document is gone too, so review them now.
+    // A deleted device counts as gone only once its `device-info` document is gone too. That document has just
+    // disappeared, so recheck which deployments the device should have.
     if (bucket === BUCKETS.deviceInfo) onPlacement(id);
   }
 
@@ -242,7 +247,7 @@ export class Devices implements DeviceAccess {
     if (plan.attempt !== null || plan.withdraw) {
       const first = plan.statusFirst ? await this.#writeStatus(device, plan.status, watchedSinceMs) : {};
       if (first.retryMs !== undefined) return first.retryMs;
-      // Writing the status gave the device a new version.
+      // Take the Device from the cache again, because a status write changes its `resourceVersion`.
       device = record.device ?? device;
       if (!await this.#changeIntent(record, device, groups, first.observed === true)) return LOST_RACE_PAUSE_MS;
       plan = this.#plan(record.documents, device, groups);
@@ -254,7 +259,8 @@ export class Devices implements DeviceAccess {
     const isChanged = !sameJson(device.status, plan.status);
     const { retryMs = null } = isChanged ? await this.#writeStatus(device, plan.status, watchedSinceMs) : {};
     if (!await deliverMetering(this.#context, device, plan.status)) return LOST_RACE_PAUSE_MS;
-    // Throw a failed group lookup only now, so that it blocks the device's upgrade but not the status update above.
+    // If the group lookup failed, throw its error only now. It must block the device's upgrade, but not the status
+    // update above.
     if (groups.error !== undefined) throw groups.error;
     return soonest(retryMs, plan.recheckAtMs === null ? null : Math.max(0, plan.recheckAtMs - time.nowMs()));
   }
@@ -281,7 +287,7 @@ export class Devices implements DeviceAccess {
     if (documents[BUCKETS.upgradeIntent] && groups === deviceSpecGroups && !fleet.isDeleted(id)) {
       fleet.lost.set(id, true);
     }
-    // No groups: the device is visible, but gets nothing until a person authorizes it.
+    // Create the Device without groups. It shows up in lists, but gets nothing until a person adds it to a group.
     const spec = { groups: [], ...defined({ retired: joins?.retirementOf(id) }) };
     const written = await store.create("Device", { name: id, labels: {}, spec });
     if (wasObserved(written)) return null;
@@ -314,7 +320,7 @@ export class Devices implements DeviceAccess {
       watchedSinceMs: watchedSinceMs === null ? null : Math.max(watchedSinceMs, this.#heartbeatsLostAtMs),
       device,
       info: documents[BUCKETS.deviceInfo]?.value ?? null,
-      // Even a malformed heartbeat shows that the device is alive.
+      // Pass on the arrival time even if the heartbeat is malformed, because it still shows that the device is alive.
       heartbeat: heartbeat === null ? null : { receivedAtMs: heartbeat.receivedAtMs, ...heartbeat.value },
       steppedAtMs: heartbeat === null ? undefined : steppedAtMs(heartbeat, fleet.clockStep),
       intent: intent === null
@@ -341,10 +347,10 @@ export class Devices implements DeviceAccess {
   }
 
   /**
-   * Writes or withdraws the request that tells a device to upgrade its agent. First checks the decision against fresh
-   * data, because the caller's caches may have mixed old and new documents.
+   * Writes or withdraws the intent, which is the request that tells a device to upgrade its agent. It first plans again
+   * from fresh data. Each bucket has its own watch, so the cache could pair a new upgrade status with old device info.
    *
-   * @param statusObserved True if a dry run (observe mode) has printed the device's status instead of storing it
+   * @param statusObserved True if the operator is read-only, and has printed the device's status instead of storing it
    * @returns false if the device must be reconciled again first
    */
   async #changeIntent(record: DeviceRecord, device: Device, groups: Groups, statusObserved: boolean): Promise<boolean> {
@@ -374,7 +380,8 @@ export class Devices implements DeviceAccess {
   /**
    * Writes a device's status, and caches the result.
    *
-   * @param watchedSinceMs The value of `time.watchedSinceMs` before the status was planned
+   * @param watchedSinceMs Since when the operator had been in contact with NATS when it planned the status. If contact
+   * has broken since, an online device is not marked as silent, because its heartbeats might have been missed
    * @returns `retryMs` if the write was throttled or lost a race
    */
   async #writeStatus(

@@ -1,7 +1,7 @@
 /**
  * Serves `/healthz`, `/readyz` and `/metrics`. Every answer comes from memory, so an outage of NATS delays none.
  *
- * The port is off by default, because operators that share a host would compete for it.
+ * The listener is off by default, because several operator processes on one host would compete for its port.
  *
  * @module
  */
@@ -34,7 +34,7 @@ export const listenerSettings = described(
 export type ListenerSettings = Decoded<typeof listenerSettings>;
 
 export interface Monitored {
-  /** Why the operator is not reconciling, or null if it is. */
+  /** Why this process is not ready, or null if it is. `/readyz` responds with this text. */
   notReady(): string | null;
   /** The metrics in the Prometheus text format. */
   scrape(): string;
@@ -67,7 +67,8 @@ export function listen(
       },
     };
   } catch (error) {
-    // `::` also takes IPv4 connections, so one configuration suits every pod, even on a kernel without IPv6.
+    // `::` means all IPv6 and IPv4 addresses. On a kernel without IPv6, fall back to all IPv4 addresses, so that the
+    // same configuration works everywhere.
     if (host === "::" && (error as { code?: string }).code === "EAFNOSUPPORT") {
       return listen({ host: "0.0.0.0", port }, monitored, log);
     }
@@ -81,7 +82,7 @@ function answer({ method, url }: Request, monitored: Monitored): Response {
     return new Response("method not allowed\n", { status: 405, headers: { allow: "GET, HEAD" } });
   }
   switch (URL.parse(url)?.pathname) {
-    // Independent of NATS: restarting the operator would not end an outage.
+    // Report healthy even while NATS is down. A failed probe would restart this process, which would not fix NATS.
     case "/healthz":
       return new Response("ok\n");
     case "/readyz": {

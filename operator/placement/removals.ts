@@ -39,13 +39,14 @@ export class Removals {
     const { metadata, metadata: { name }, status } = resource;
     const { uid } = resourceIdentity(metadata);
     const before = this.#cache.removals.get(name);
-    // Limit how often the devices that retain the deployment are counted. Counting scans the whole fleet, and this
-    // method runs after every report from a device.
+    // Limit how often to count the former targets that still run the deployment. Counting scans the whole fleet, and
+    // this method runs after every report from a device.
     const pauseMs = (this.#recountAtMs.get(name) ?? 0) - clock.monotonicMs();
     const isUnchanged = before?.seen?.resourceVersion === metadata.resourceVersion;
     if (pauseMs > 0 && isUnchanged && before.reason !== undefined) return pauseMs;
     this.#recountAtMs.set(name, clock.monotonicMs() + statusWriteIntervalMs);
-    // Check whether the cache holds a decision about a newer spec than the status does, as after two quick edits.
+    // The status can lag behind the cache, for example after two quick edits of the spec. In that case, continue from
+    // the cached verdict instead of the one in the status.
     const isAhead = before?.seen?.uid === metadata.uid && before.seen.generation > (status?.observedGeneration ?? 0);
     const nowMs = time.nowMs();
     const passes = (id: string, test: (subject: PlacementSubject) => boolean) => {
@@ -75,10 +76,10 @@ export class Removals {
   }
 
   /**
-   * Handles a deployment that was deleted or can no longer be decoded. An undecodable deployment is treated like one
-   * with an invalid spec, so devices keep its containers.
+   * Handles a deployment that was deleted, has gone missing or can no longer be decoded. An undecodable deployment is
+   * treated like one with an invalid spec, so devices keep its containers.
    *
-   * @param remains The fields that could still be decoded. Undefined if the deployment was deleted
+   * @param remains The fields of an undecodable deployment that could still be read, if any
    */
   onGone(name: string, remains?: UnreadableResource<"FleetDeployment">): void {
     this.#recountAtMs.delete(name);

@@ -13,7 +13,7 @@ import type { BusEntry } from "../../lib/bus/port.ts";
 import type { Deletion, Handlers } from "../../lib/informer.ts";
 import type { Logger } from "../../lib/log.ts";
 
-/** Runs by uid, because a deleted run's name can be reused. */
+/** Caches TaskRuns. They are keyed by UID, because a deleted run's name can be reused. */
 export class RunCache {
   readonly #byId = new Map<string, TaskRun>();
   /** The uid of each run, by name. A malformed run keeps the uid it had when it was last readable. */
@@ -183,7 +183,8 @@ export class IntentCache {
           );
           return;
         }
-        // The watch can lag behind this operator's own write.
+        // Ignore an event that is older than the cached request. The operator caches its own writes before the watch
+        // reports them.
         if ((this.of(attempt.runId).get(attempt.deviceId)?.revision ?? 0) > revision) return;
         this.put(this.workloadOf(attempt.runId) ?? workloadOfIntent(value), attempt, { revision, receivedAtMs });
         onIntent(attempt);

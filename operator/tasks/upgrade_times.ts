@@ -1,6 +1,6 @@
 /**
  * Tracks these facts for each device:
- * * when a system upgrade last succeeded, and how many packages it kept back
+ * * when a system upgrade last succeeded, and how many packages apt kept back (did not upgrade)
  * * when a system upgrade last changed any packages
  * * when a reboot task last took the device down
  *
@@ -30,7 +30,8 @@ export class UpgradeTimes {
   }
 
   /**
-   * When a device's last successful system upgrade ended, by the broker's clock, if this operator has seen its result.
+   * When a device's last successful system upgrade ended, by the NATS server's clock. Undefined if this process has
+   * seen no such result.
    */
   of(deviceId: string): number | undefined {
     return this.#atMs.get(deviceId);

@@ -1,7 +1,7 @@
 /**
  * Keeps a container's log file within its size limit. Podman's monitor, conmon, empties the file at the limit. But
- * before 2.1.10 conmon counts from zero in each run, so the log of a device that is switched off every night would grow
- * for ever.
+ * before version 2.1.10, conmon counts only the bytes written since the container last started. On a device that is
+ * switched off every night, that count might never reach the limit, and the file would grow forever.
  *
  * @module
  */
@@ -12,7 +12,10 @@ import type { FileEditor } from "../api/file_editor.ts";
 import { anyString } from "../api/podman_answers.ts";
 import { inspectContainer, type PodmanApi } from "../api/podman_api.ts";
 
-/** The wait after a failure, in ms. Each try creates a container, and the cause is likely to last. */
+/**
+ * How long to wait after failing to empty a log, in ms. The wait is long because each try creates a helper container,
+ * and would probably fail again.
+ */
 const RETRY_MS = 60 * 60_000;
 
 const inspectedLog = object({ HostConfig: object({ LogConfig: optional(object({ Path: optional(anyString) })) }) });
@@ -50,7 +53,7 @@ export class LogLimit {
       this.#paths.set(id, file);
       if (file === "" || this.#sizeOf(file) <= maxBytes) continue;
       this.#notBeforeMs = clock.monotonicMs() + RETRY_MS;
-      // conmon appends, so it goes on at the start of the emptied file.
+      // This is safe while the container runs. conmon writes in append mode, so its next line lands at offset 0.
       await editor.run(`empty the log of ${id.slice(0, 12)}`, { script: ": >/file", file });
       this.#notBeforeMs = 0;
     }

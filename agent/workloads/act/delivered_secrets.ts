@@ -1,6 +1,7 @@
 /**
- * Fetches delivered secrets into Podman, and removes them once no workload names them. Podman has the only copy on the
- * device, so containers start without NATS. Registry logins stay in memory.
+ * Copies the secrets that the control plane delivers through NATS into Podman, and removes them once no workload uses
+ * them. Podman stores them, so containers can start without NATS. The device has no other copy. Registry logins are
+ * kept only in memory.
  *
  * @module
  */
@@ -44,7 +45,7 @@ export class DeliveredSecrets {
    * avoids asking Podman at every check for unused secrets.
    */
   #stored: Set<string> | undefined;
-  /** The fetched registry logins, keyed by version. */
+  /** The fetched registry logins. Each key is the version string by which the desired state refers to the login. */
   readonly #logins = new Map<string, RegistryLogin>();
   #seen: DesiredState["entries"] = new Map();
 
@@ -53,7 +54,8 @@ export class DeliveredSecrets {
   }
 
   /**
-   * Finds changes since the last call that make a failed deployment worth retrying, such as a corrected secret.
+   * Finds changes since the last call that make a failed deployment worth retrying, such as a corrected secret. They
+   * count even if the container specs are the same.
    *
    * @returns the IDs of deployments whose secrets, labels or revision changed, and whether a registry login changed
    */
@@ -127,8 +129,8 @@ export class DeliveredSecrets {
   }
 
   /**
-   * Reads and decodes a delivered document. Returns undefined if it is missing or invalid. The decoder's error is
-   * dropped, because it could quote the secret.
+   * Reads and decodes a secret or registry login from NATS. Returns undefined if it is missing or invalid. The
+   * decoder's error is dropped, because it could quote the secret.
    */
   async #read<T>(version: string, decoder: Decoder<T>): Promise<T | undefined> {
     const bytes = await this.#options.readDelivered?.(version);
@@ -141,8 +143,9 @@ export class DeliveredSecrets {
   }
 
   /**
-   * Removes from Podman the secrets that the agent stored and no longer needs. Secrets of a deployment's desired,
-   * current and previous versions are kept. A failed removal is retried in the next call.
+   * Removes from Podman the secrets that the agent stored and no longer needs. It keeps the secrets of a deployment's
+   * desired, current and previous versions, and of a version that is being installed. A failed removal is retried in
+   * the next call.
    */
   async prune(desiredState: DesiredState, records: Iterable<DeploymentRecord>, containers: readonly EngineContainer[]) {
     const { deviceId, engine, log } = this.#options;

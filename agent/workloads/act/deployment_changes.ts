@@ -22,8 +22,8 @@ import type { Applied } from "./apply_steps.ts";
 import { SlotAttempts, type SlotAttemptsOptions } from "./slot_attempts.ts";
 
 /**
- * The interval between checks of a workload that may still be rolled back, in ms. Several crashes of a container
- * between two checks count as one.
+ * The interval between checks of a workload that may still be rolled back, in ms. It is short because several crashes
+ * of a container between two checks count as only one.
  */
 const WATCH_LOOK_MS = 10_000;
 

@@ -4,8 +4,8 @@
  * The ID and labels become environment variables. Each secret becomes a Podman secret with its version in its name. A
  * new label or secret thus changes the container's definition, and is tested and rolled back like any other change.
  *
- * Rollback needs a separate name for each version. Podman rereads a secret variable whenever a container starts, and
- * Podman before 4.7 cannot replace a secret.
+ * Rollback needs a separate name for each version. Podman rereads a secret variable whenever a container starts, so
+ * with one name the old container would get the new value. Also, Podman before 4.7 cannot replace a secret.
  *
  * @module
  */
@@ -20,8 +20,8 @@ import type { WorkloadSupport } from "../../../contracts/devices/device.ts";
 import type { DesiredState, DesiredStateEntry } from "../desired_state.ts";
 
 /**
- * The maximum number of characters of a secret's name that go into its name in Podman, which Podman 4 limits to 64.
- * Truncation causes no collisions, because the appended version is unique.
+ * A secret's name is cut to this many characters before the agent appends its suffix, because Podman 4 allows only 64
+ * in total. Shortened names cannot collide, because the suffix contains a unique version.
  */
 const NAME_KEPT_CHARS = 32;
 /**
@@ -50,8 +50,8 @@ function plainWorkload(
 ): DesiredStateEntry["workload"] {
   if (workload.kind !== "containers") return workload;
   const podmanV0 = { containers: [...workload.containers] };
-  // Skip the check for privileged ports if the workload uses an older schema. Older agents ran such workloads without
-  // this check, and they work if root lets Podman bind those ports.
+  // Skip the check for privileged ports if the workload needs only features that older agents had. Those agents did not
+  // check ports, so the workload might already be running: root can allow Podman's helpers to bind low ports.
   const isEarlier = entrySchemaOf(podmanV0) < VALUES_ENTRY_SCHEMA;
   const unfit = whyUnfit(support && isEarlier ? { ...support, lowestPort: 1 } : support, podmanV0) ??
     missingLabel(values.labels, podmanV0);
@@ -93,7 +93,8 @@ export function hasFormerSecret({ secrets = [] }: WorkloadContainer, deviceId: s
 }
 
 /**
- * The part of a secret's name that identifies the device, so that an agent leaves the secrets of other devices alone.
+ * The part of a secret's name that identifies the device. If several agents share one Podman, each uses this mark to
+ * leave the others' secrets alone.
  */
 function markOf(deviceId: string): string {
   return `.fleet-${sha256Hex(new TextEncoder().encode(deviceId)).slice(0, 6)}-`;

@@ -129,8 +129,8 @@ export class WorkloadLoop {
    */
   #noteStop(): void {
     const { changes, clock, interrupted } = this.#parts;
-    // A device without containers need not save when the agent stopped. This checks the deployments' records, because
-    // containers may have been created since they were last listed.
+    // The stop time matters only if the device has containers. Use the deployments' records to tell, because the last
+    // list from Podman can be older than a deployment's first containers.
     if (changes.records.size === 0) return;
     if (interrupted.recordAgentStop(clock.nowMs())) this.#save().catch(() => {});
   }

@@ -79,7 +79,7 @@ async function approveCommand(core: BusCore, options: ApproveOptions, runner: Co
     if (key === undefined && admittedIds.has(name)) {
       await terminal.out(`${qualifiedName("Device", name)} unchanged\n`);
     } else if (key === undefined) {
-      // A device that waits has no resource yet, so a search would not find it.
+      // Do not suggest searching the fleet's devices, because a waiting device has no Device resource yet.
       const hint = suggestion(name, [...waitingById.keys()]) || "; 'fleetctl device approve' lists ids and host names";
       await note(terminal, `no device "${name}" waits for approval${hint}`);
       runner.exitCode = EXIT.notFound;

@@ -66,7 +66,7 @@ function quietListing(runner: CommandRunner): ListResources {
 // Finds what may come next on a command line. The candidates come from the commands' definitions, so a new command
 // needs no completion code.
 
-/** Leaves the word to the shell's own completion of file names. */
+/** The output that tells the shell to complete a file name by itself. */
 const FILES = ":files";
 type Candidates = readonly string[] | typeof FILES;
 
@@ -80,8 +80,8 @@ interface Position {
 }
 
 /**
- * Returns the candidates for the last word of a command line. Connection options on the line are set on `root` before
- * `list` is called.
+ * Returns the candidates for the last word of a command line. It first applies the line's connection options to the
+ * `root` command, so that resource names come from the fleet that the user means.
  */
 async function complete(
   root: Command,
@@ -103,9 +103,12 @@ async function complete(
   return [...new Set(found)].filter((text) => text.startsWith(typed)).map((text) => flag + text);
 }
 
-/** The words after the program's name; the last is empty after a space. Only the home folder is expanded. */
+/**
+ * Splits a command line into the words after the program's name. If the line ends in a space, the last word is empty.
+ * Expands `~` and `$HOME` at the start of a path, but no other variables.
+ */
 function splitLine(line: string, home = "~"): string[] {
-  // The NUL stands for the cursor.
+  // Append a NUL at the cursor, so that the pattern finds a last word even after a space. It is removed below.
   const words = `${line.replaceAll("\\\n", "")}\0`.match(/(?:"[^"]*"?|'[^']*'?|\\.|\S)+/g) ?? [];
   return words.slice(words.findIndex((word) => !/^\w+=/.test(word)) + 1).map((word) =>
     word.replaceAll(/"([^"]*)"?|'([^']*)'?|\\(.)/g, "$1$2$3").replace("\0", "")
@@ -119,7 +122,7 @@ function locate(root: Command, words: readonly string[]): Position {
   const operands: string[] = [];
   for (const word of words.flatMap((word) => /^(--?[\w-]+)=(.*)/.exec(word)?.slice(1) ?? [word])) {
     if (option !== undefined) {
-      // Completion has a timeout of its own.
+      // Apply global options, which say how to reach the fleet. Skip `--timeout`, because completion has its own.
       if (root.options.includes(option) && option.name() !== "timeout") root.parseOptions([`--${option.name()}`, word]);
       option = undefined;
     } else if (word.startsWith("-")) {
@@ -137,7 +140,10 @@ function optionsOf(command: Command): Option[] {
   return [...command.createHelp().visibleOptions(command), ...command.parent ? optionsOf(command.parent) : []];
 }
 
-/** The kind in `get KIND`, `get KIND/NAME` or `release pause`. */
+/**
+ * Finds the kind of resource that a command line is about. It comes from the parent command (`release pause`) or the
+ * first argument (`get KIND`, `get KIND/NAME`).
+ */
 function kindAt({ command, operands: [first = ""] }: Position): ResourceKind | undefined {
   return findKind(command.parent?.name() ?? "") ?? findKind(first.replace(/\/.*/, ""));
 }
@@ -160,7 +166,8 @@ async function optionValues(option: Option, at: Position, typed: string, list: L
 }
 
 /**
- * Completes label keys, and values only after the `=`. Otherwise the list would have a `device-id` for every device.
+ * Completes a `key=value` label. It offers only keys until the user has typed the `=`. Offering whole pairs at once
+ * would list one `device-id=…` for every device.
  */
 function labelValues(resources: readonly ResourceOf[ResourceKind][], typed: string): string[] {
   const earlier = typed.slice(0, typed.lastIndexOf(",") + 1);
@@ -200,9 +207,9 @@ function fieldPaths(typed: string): string[] {
     .map(([name, field]) => [word, ...path, name].join(".") + (elementOf(field).properties ? "." : ""));
 }
 
-// The shells' side of completion. Each script passes the line up to the cursor to `fleetctl __complete`, so a saved
-// script stays right after an upgrade. The answer is `:files`, or a line of `WORD[<tab>DESCRIPTION]` per candidate. No
-// space follows a word that ends in `=`, `/` or `.`.
+// The completion scripts. Each passes the line up to the cursor to `fleetctl __complete`, so a saved script still works
+// after `fleetctl` is upgraded. That command prints `:files`, or one line of `WORD[<tab>DESCRIPTION]` per candidate.
+// The shell adds no space after a candidate that ends in `=`, `/` or `.`.
 
 const BASH = `_fleetctl() {
   local line=\${COMP_LINE:0:COMP_POINT} word rest
