@@ -1,5 +1,6 @@
 /**
- * The agent's lifecycle: lock, startup, READY, loops, drain.
+ * Runs the agent from start to exit. The agent takes its lock, runs its startup steps and reports READY to systemd. It
+ * then runs its background loops, and finally shuts down gracefully (it "drains").
  *
  * @module
  */
@@ -24,7 +25,10 @@ export interface AgentOptions {
   readonly config: AgentConfig;
   readonly facts: DeviceFacts;
   readonly ports: AgentPorts;
-  /** The loop that watches for a change of the device's id. It runs after READY, if the device joined with a token. */
+  /**
+   * The loop that watches for a change of the device's id. Only devices that joined with a token have it. It starts
+   * once the agent is ready.
+   */
   readonly joining?: Loop | null;
   readonly onReady?: (session: Session) => void;
 }
@@ -67,9 +71,10 @@ class Loops {
 }
 
 /**
- * Runs the agent until the signal aborts. An abort before READY stops the agent at once; a later abort drains it first.
+ * Runs the agent until the signal aborts. An abort during startup stops the agent at once. After startup, the agent
+ * shuts down gracefully.
  *
- * @throws {StartupError} if it does not become READY; the failure class determines the exit code
+ * @throws {StartupError} if startup fails. The error's failure class determines the exit code
  */
 export async function runAgent(options: AgentOptions, signal: AbortSignal): Promise<void> {
   const { config, facts, ports } = options;

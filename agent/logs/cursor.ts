@@ -18,7 +18,7 @@ export function firstAfter(records: readonly { readonly atUs: number }[], cursor
   const { afterUs, nowUs } = cursor;
   const named = records.findLastIndex(({ atUs }) => atUs === afterUs);
   if (named >= 0) return named + 1;
-  // No record has the cursor's time, as after the container was replaced, so the records are compared by time. If the
-  // cursor is in the future, the clock was set back, and every record counts as new.
+  // No record has the cursor's exact time, for example because the container was replaced. So start after the last
+  // record that is older. If the cursor is in the future, the clock was set back, and every record counts as new.
   return afterUs > nowUs ? 0 : records.findLastIndex(({ atUs }) => atUs < afterUs) + 1;
 }

@@ -18,9 +18,9 @@ import type { Rereads } from "../reporting/rereads.ts";
 import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";
 
 /**
- * The longest wait before testing a failing new server address again, in polling intervals. A test costs forty times
- * the traffic of a poll. The agent also waits this long after the server denies a poll, because the server logs each
- * denial.
+ * The agent reads the announced server addresses at regular intervals. If they keep failing its test, it waits up to
+ * this many intervals between tests, because a test costs forty times the traffic of a read. It also waits this long
+ * after the server denies a read, because the server logs each denial.
  */
 const READS_PER_RETRY_MAX = 6;
 
@@ -59,7 +59,7 @@ export class MoveFollower {
         await this.#follow(signal);
       } catch (error) {
         if (!isFleetError(error)) throw error;
-        // A server that an earlier release configured has no such bucket.
+        // A server that was set up by an older version of Harmony Fleet has no settings bucket, so poll it less often.
         if (error.code === "E_BUS_NO_BUCKET" || error.code === "E_BUS_AUTH") intervals = READS_PER_RETRY_MAX;
         log.state("move", "cannot look for new server addresses", { error: errorText(error) }, "debug");
       }

@@ -23,7 +23,7 @@ export class Metering {
     return this.#isOn ?? false;
   }
 
-  /** Restores whether the link is metered from what the agent published before it restarted, unless already known. */
+  /** Restores the setting that the agent reported before it restarted. Does nothing if the setting is already known. */
   resume(reported: boolean | undefined): void {
     if (this.#isOn === undefined) this.#set(reported ?? false);
   }

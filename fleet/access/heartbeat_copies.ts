@@ -58,8 +58,8 @@ export function originalOf(entry: BusEntry): BusEntry | null {
   if (!key.includes(".") || key === CLOCK_STEP_KEY) return entry;
   if (!key.startsWith(COPY_PREFIX) || !mustOutlastCompaction(key)) return null;
   const copy = reportedValue(decodeEntry(entry, copyDocument, COPY_MAX_BYTES));
-  // A copy is written after its original, so it should have the higher revision. If not, the bucket was lost in a
-  // server restart while the copy was being sent, and the copy is ignored.
+  // A copy is written after its original, so it should have the higher revision. If it does not, the server restarted
+  // while the copy was being sent, and revisions began again at 1. Such a copy describes the lost bucket, so ignore it.
   if (copy === undefined || copy.revision >= entry.revision) return null;
   const value = new Uint8Array(Buffer.from(copy.value, "base64"));
   return { ...copy, key: key.slice(COPY_PREFIX.length), value, deleted: false };

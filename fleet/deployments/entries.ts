@@ -30,7 +30,7 @@ import { type Report, reportedVersion } from "./reports.ts";
 import { isStableVersion, presentVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 import { valuesFor } from "./values.ts";
 
-/** Builds the entry for a workload, without the fields that differ between devices, such as their values. */
+/** Builds the part of a desired-state entry that all devices share. It leaves out, for example, secrets and labels. */
 export function workloadEntry(
   { metadata, metadata: { name } }: FleetDeployment,
   { podmanV0, revision, rollBack }: Pick<FleetDeploymentSpec, "podmanV0" | "revision" | "rollBack">,
@@ -89,14 +89,15 @@ export function reportedEntry(
   if (found?.podmanV0 === undefined) return undefined;
   const revision = report.version === undefined ? found.revision : specRevision;
   const document = workloadEntry(resource, defined({ ...found, podmanV0: found.podmanV0, revision }), generation);
-  // Estimate when the containers changed. The report's arrival time is the last resort, because a device can resend a
-  // report much later. Prefer the time already stored, and then the time that the device itself gives (`spell`).
+  // Use the stored time of the change if there is one. Otherwise take the earlier of the report's arrival and `spell`,
+  // the time at which the device says that it entered its phase. The arrival time alone could be far too late, because
+  // a device can resend a report.
   const changedAtMs = existing?.changedAtMs ?? Math.min(report.receivedAtMs, report.spell ?? Infinity);
   const entry = { ...document, changedAtMs };
 
   if (report.values === undefined) return entry;
-  // The device reports only a digest of the secrets and labels that it uses. To find out which they are, try those in
-  // its stored desired state first. That copy can still match after someone has edited them.
+  // The device reports only a digest of its secrets and labels, so look for values with that digest. Try the device's
+  // stored entry first, because it can still name the old values after a user has edited them.
   const { round, values: named } = existing?.stored ?? {};
   if (valuesDigest(named) === report.values) return defined({ ...entry, values: named, round });
   const { latest, stable: values } = valuesFor(deployment, source, entry.podmanV0, undefined);
@@ -106,11 +107,11 @@ export function reportedEntry(
 }
 
 /**
- * Whether the device could be running the deployment's latest containers, given the generation number that it reports.
- * Older agents report only that number.
+ * Whether the device could be running the deployment's latest containers. Older agents identify what they run only by
+ * `generation`, the counter that rises with each edit of the deployment's spec.
  *
- * The number alone is no proof, because numbers can be reused after a restore from backup. So the rollout must also
- * have reached this device.
+ * That number alone is no proof, because it can be reused after a restore from backup. So the rollout must also have
+ * reached this device.
  */
 function mayHavePresent(deployment: StagedDeployment, { device, entry }: WorkloadView, generation: number): boolean {
   const { records: { version: record }, resource, workloadGeneration } = deployment;
@@ -118,8 +119,8 @@ function mayHavePresent(deployment: StagedDeployment, { device, entry }: Workloa
   if (isStableVersion(deployment) || generation === entry?.generation) return true;
   if (record === undefined) return false;
   const { admitted, taken } = listedIn(record);
-  // An online device counts once it has started the change (`taken`). An offline device counts once its wave has begun
-  // (`admitted`), because it might have installed the change before a restore from backup erased that fact.
+  // The rollout has reached an online device once the device has started the change (`taken`). For an offline device,
+  // permission to start (`admitted`) is enough: it might have installed the change before a restore erased that fact.
   const listed = device.status?.liveness === "Online" ? taken : admitted;
   return listed.has(device.metadata.name) || isPastWaves(record, cohortName(device.status?.arch));
 }

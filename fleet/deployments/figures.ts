@@ -35,7 +35,7 @@ export interface DeploymentSurvey {
   readonly window?: WindowStatus | undefined;
   /** Whether any online target device is in the middle of installing a change. */
   readonly isUnderWay: boolean;
-  /** Whether the deployment is about to be removed from a device that it no longer targets. */
+  /** Which rollout the status shows: `version` (the default) for the containers, or `values` for secrets and labels. */
   readonly isRemoving: boolean;
   /** Which rollout the status shows: that of the workload (`version`, the default), or that of secrets and labels. */
   readonly shown?: Part;
@@ -77,8 +77,8 @@ export function showsValues({ records }: StagedDeployment, standings: readonly D
   if (values === undefined || standings.every((standing) => standing.values === undefined)) return false;
   if (severityOf(values) !== severityOf(version)) return severityOf(values) > severityOf(version);
   if (severityOf(values) > 0) {
-    // One failure can stop both the rollout of a version and that of secrets and labels. Show the rollout that broke
-    // more devices. On a tie, show the newer one.
+    // One failure can stop both rollouts. Show the one that is blamed for more failed devices. On a tie, show the newer
+    // one.
     const countFailed = (part: Part) =>
       standings.filter(({ [part]: target }) => target && hasFailedByChange(target)).length;
     const lead = countFailed("values") - countFailed("version");

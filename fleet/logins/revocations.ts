@@ -1,5 +1,6 @@
 /**
- * Revokes devices, lifts revocations, and keeps them across a restore. The auth callouts enforce them.
+ * Revokes devices and lifts revocations. Also keeps revocations in force when a backup is restored. The login service
+ * (the NATS auth callout) enforces revocations.
  *
  * @module
  */
@@ -65,8 +66,8 @@ export async function awaitEviction(
 }
 
 /**
- * Lifts a device's revocation. A key that had not been admitted waits for approval again. A key that was replaced stays
- * revoked.
+ * Lifts a device's revocation. Any of its keys that was waiting for approval goes back to waiting. A key that another
+ * key has replaced stays revoked.
  */
 export async function liftRevocation(
   bucket: KvBucket,

@@ -70,12 +70,12 @@ export interface DeploymentOnDevice {
   /** The deployment's UID. */
   readonly deploymentId: string;
   readonly desired: Reported<DesiredEntry>;
-  /** What `desired` contains, if its workload can be read. */
+  /** The decoded form of `desired`. Undefined if its container definitions cannot be read. */
   readonly entry?: DeviceEntry | undefined;
   readonly status: Reported<DeploymentStatus>;
 }
 
-/** What a device last said about one of its deployments. */
+/** When the broker received the status, by the broker's clock. */
 export interface ReceivedStatus extends DeploymentStatus {
   /** When the broker received the status, by its own clock. */
   readonly receivedAtMs: number;
@@ -169,7 +169,7 @@ export type ContainerImage = Pick<DeploymentStatus["containers"][number], "image
 export interface ImageGroup {
   readonly deployment: string | undefined;
   readonly containers: readonly ContainerImage[];
-  /** The registry whose rate limit these devices are waiting for. */
+  /** The registry that is delaying these devices' downloads with its rate limit. */
   readonly limitedBy?: string | undefined;
   readonly deviceIds: readonly string[];
 }
@@ -225,10 +225,10 @@ export interface FleetAccess {
   /** By device id: the readable statuses of these devices, sorted by deployment name. */
   deploymentStatuses(deviceIds: readonly string[]): Promise<Listing<ReadonlyMap<string, readonly ReceivedStatus[]>>>;
   /**
-   * Returns a {@link deploymentStatuses} for clients that read repeatedly. From its first call until the signal aborts,
-   * that function watches the bucket, and answers from memory.
+   * Returns a function that works like {@link deploymentStatuses}, for clients that read repeatedly. The function
+   * answers from memory. It watches the bucket from its first call until the signal aborts.
    *
-   * @param deviceIds The only devices that it will be asked about; undefined for any
+   * @param deviceIds The only devices that the function will be asked about, or undefined for any device
    */
   followDeploymentStatuses(
     deviceIds: readonly string[] | undefined,
@@ -258,7 +258,7 @@ export interface FleetAccess {
   deploymentRollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
   /** The recorded changes of a deployment, in no particular order. */
   deploymentChanges(name: string): Promise<History<DeploymentChangeRecord>>;
-  /** The stable workloads that older operator versions stored instead of {@link stableVersions}, newest first. */
+  /** Reads a deployment's stable versions, newest first, in the format that preceded {@link stableVersions}. */
   goodWorkloads(name: string, uid: string): Promise<Listing<readonly DesiredDeployment[]>>;
   /**
    * Records a change in the history. Replaces the operator's record of the same change, which has no author. Unlike the

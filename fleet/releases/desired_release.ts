@@ -51,7 +51,10 @@ export function selectRelease(
 export interface ReleaseTarget {
   readonly artifact: ReleaseArtifact;
   readonly identity: string;
-  /** A digest of the version, the revision and the file's SHA-256. It stays the same if only the URL changes. */
+  /**
+   * A digest of the release's `spec.version`, its `spec.revision` and the artifact's SHA-256. It stays the same if only
+   * the URL changes.
+   */
   readonly candidate: string;
 }
 

@@ -1,5 +1,6 @@
 /**
- * Where a device stands with its release. The operator, fleetctl and the dashboard all count by these rules.
+ * Counts each agent release's devices by state, such as upgrading or failed. The operator, fleetctl and the dashboard
+ * all count by these rules.
  *
  * @module
  */
@@ -59,8 +60,8 @@ const STATE_OF_REASON: Readonly<Record<DesiredReason, TargetState>> = {
 type TargetFacts = Pick<DeviceStatus, "desiredRelease" | "desiredReason" | "quarantined" | "liveness">;
 
 /**
- * The state that a device is counted in, or undefined if it has no release. It depends on the status alone, so every
- * operator counts alike, and fleetctl lists exactly the devices behind a count.
+ * The state that a device is counted in, or undefined if it has no release. The state depends only on the device's
+ * status. So all operator processes get the same counts, and fleetctl can list exactly the devices that were counted.
  */
 export function targetState(status: TargetFacts): TargetState | undefined {
   if (status.desiredRelease === undefined) return undefined;
@@ -81,7 +82,7 @@ export function failureOf(
   return status.earlierFailures?.find(({ blocking }) => blocking) ?? status.upgrade;
 }
 
-/** Counts of one release. */
+/** How many devices a release targets, in total and in each state. */
 export type TargetCounts = Readonly<Record<TargetState, number>> & { readonly targets: number };
 
 export type UpdaterCounts = Pick<AgentReleaseStatus, "updaters" | "updaterTooOld">;
@@ -94,7 +95,7 @@ export function needsNewerUpdater(status: TargetFacts): boolean {
 /** The states in which a release has gone wrong on a device. */
 export const FAILING_STATES: ReadonlySet<TargetState> = new Set(["failed", "rolledBack", "quarantined", "lost"]);
 
-/** The result of a device's desired release. Undefined if there is no result yet. */
+/** Says whether the release that a device should run has succeeded or failed there. Undefined if neither. */
 export function releaseOutcome(status: DeviceStatus): Outcome | undefined {
   const { agentVersion, desiredReason, livenessSince, upgrade } = status;
   const state = targetState(status);
@@ -116,21 +117,21 @@ export type ReleaseCount =
   | "due"
   /** Pending targets that are not online. */
   | "pendingSilent"
-  /** Targets that are ineligible only until their updater answers, as just after a boot. */
+  /** Targets that are ineligible only because their updater is not answering, for example just after a boot. */
   | "awaitingUpdater"
   | "updaterTooOld"
   | `updater ${string}`
   /**
-   * The bytes that devices downloaded for one version, as in `downloaded 1.4.0`. Only each device's latest upgrade
-   * counts.
+   * The bytes that targets downloaded for one version, as in `downloaded 1.4.0`. Only a device's latest upgrade attempt
+   * counts, and only if it was for this release.
    */
   | `downloaded ${string}`
-  /** Devices that this release and another one match equally well. They do not count as targets. */
+  /** Devices for which this release shares the highest priority with another. They do not count as targets. */
   | "ties";
 
 /**
  * Returns what one device contributes to a release's counts. A device contributes if it is a target, or if this release
- * and another match it equally well. Otherwise the result is undefined.
+ * and another share the highest priority for it. Otherwise the result is undefined.
  */
 export function releaseStanding(device: Device | undefined, release: string): Standing<ReleaseCount> | undefined {
   if (device?.status === undefined) return undefined;
@@ -143,8 +144,8 @@ export function releaseStanding(device: Device | undefined, release: string): St
   if (upgrade?.releaseName === release && upgrade.downloadedBytes) {
     counts[`downloaded ${upgrade.targetVersion}`] = Math.min(upgrade.downloadedBytes, DOWNLOAD_COUNTED_MAX_BYTES);
   }
-  // The operator is about to remove the release from a retired device's status. Until then, the device is not counted
-  // as failed or awaited.
+  // A retired device's status still names the release until the operator clears it. Meanwhile, the rollout must not
+  // wait for that device, or record an outcome for it.
   if (spec.retired !== undefined) return { counts };
   if (state === "pending" && liveness !== "Online") counts.pendingSilent = 1;
   else if (state === "pending" && desiredReason !== "OnHold") counts.due = 1;
@@ -186,12 +187,15 @@ class Tallies<Count extends string = never> {
   }
 }
 
-/** The tally of every release. */
+/** Keeps the device counts of all agent releases up to date. */
 export class ReleaseCounts {
-  /** Quarantined devices, keyed by the release that caused it, which may have been deleted since; "" if none did. */
+  /**
+   * The quarantined devices, keyed by the name of the release that caused the quarantine. That release might no longer
+   * exist. The key is "" if no release was the cause.
+   */
   readonly quarantines = new Tallies();
   readonly #tallies = new Tallies<ReleaseCount>();
-  /** Each device as it was last counted, so that the count can be reversed. */
+  /** Each device as it was last counted. When a device changes, its old state is subtracted from the counts. */
   readonly #devices = new Map<string, Device>();
 
   /**

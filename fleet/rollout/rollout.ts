@@ -28,8 +28,8 @@ export function isRolloutOf({ identity, uid }: Change, record: RolloutRecord): b
 export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts): RolloutRecord {
   const { change, nowMs } = facts;
   const isRetry = earlier !== undefined && earlier.content?.name === change.content;
-  // When rolling back, ignore earlier installs of the old version. The devices that still have it are those that were
-  // switched off, so the old version would seem to take devices offline.
+  // A rollback ignores earlier installs of the version that it returns to. The few devices that still have that version
+  // missed the update because they were switched off. Counting them would blame the version for their silence.
   const ownSinceMs = isRollback(facts) ? nowMs : nowMs - LOOK_BACK_MS;
   const sinceMs = isRetry ? judgedSinceMs(earlier, nowMs) : ownSinceMs;
   return {
@@ -58,8 +58,8 @@ export function nextRollout(stored: RolloutRecord, given: RolloutFacts): Rollout
 
   const [judged, problem] = judgeAttempts(before, facts);
   const hold = nextHold(before.hold, harm ?? problem ?? slotProblem(judged, facts), facts.targets, facts.nowMs);
-  // A succeeded rollout can still be stopped by failures in the last 24 hours. When that happens, freeze the start of
-  // the window. Otherwise the failures would age out, and the rollout would resume without a fix.
+  // A rollout that has succeeded can still be stopped, but only by attempts from the last 24 hours. When it stops,
+  // record when those 24 hours began. Otherwise the failures would age out, and the rollout would resume without a fix.
   const isLateHold = before.phase === "Succeeded" && hold !== undefined;
   const content = isLateHold ? judgedContent(facts.change, judgedSinceMs(before, facts.nowMs)) : judged.content;
   const held = defined({ ...judged, hold, content, crashes, doubtedAt, dying, outageAt });
@@ -69,7 +69,7 @@ export function nextRollout(stored: RolloutRecord, given: RolloutFacts): Rollout
   return { ...advanced, inFlight: assignSlots(advanced, facts) };
 }
 
-/** Brings the canaries and the waves up to date. */
+/** Records the devices' latest results for the canaries and waves. Also returns any reason to stop the rollout. */
 function judgeAttempts(before: RolloutRecord, facts: WaveFacts): [RolloutRecord, Problem | undefined] {
   // A record without `cohorts` comes from an operator version that predates waves. Its rollout continues without waves.
   const placed = before.cohorts === undefined ? before : { ...before, cohorts: followPlaces(before, facts) };

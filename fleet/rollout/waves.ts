@@ -8,7 +8,8 @@
  * A device is *spared* if its attempt says nothing about the change, so that another device gets its place. It is
  * *excused* if a person has accepted its failure with `proceed`.
  *
- * This file moves the waves on. `wave_state.ts` says how they stand, and `wave_holds.ts` when they hold the rollout.
+ * This file starts and fills the waves. `wave_state.ts` computes their progress, and `wave_holds.ts` decides when a
+ * wave must stop the rollout.
  *
  * Known limitation: if no target can run a workload at first, ten devices are sent it anyway, and are later replaced in
  * the first wave by ten that can run it. A bad change can then reach both sets of ten.
@@ -37,8 +38,8 @@ import {
 /** Each wave is this many times the size of the previous one. */
 export const WAVE_GROWTH = 10;
 /**
- * How many devices with the same label value, such as `model=pi4`, the first wave tries. That many failures are enough
- * to stop the rollout.
+ * How many devices of one kind the first wave tries, if none of them passes. A kind is a label value, such as
+ * `model=pi4`. This many failures are enough to stop the rollout.
  */
 const TRIES_PER_KIND = BRAKE_FAILURES_MIN;
 
@@ -59,8 +60,8 @@ export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] 
 }
 
 /**
- * Whether the first ten devices that passed still send heartbeats. Up to a fifth are allowed to be late. Their online
- * status is not enough, because a dead device is marked offline only after minutes.
+ * Whether the first ten devices that passed still send heartbeats. Up to a fifth of them can be marked online but have
+ * an overdue heartbeat. This check is needed because a dead device is marked offline only after minutes.
  */
 function areFirstAlive(wave: Wave, { nowMs, overdueMs }: WaveFacts): boolean {
   const first = placesWithRole(wave, "passed").slice(0, FIRST_WAVE_SIZE).flatMap(({ target }) => target ?? []);
@@ -88,7 +89,8 @@ function gapsIn(wave: Wave, facts: WaveFacts): Gap[] {
       tried: [...wave.places, ...wave.spared].filter(({ target }) => target && traitOf(target, key) === trait),
     }))
   );
-  // The wave waits for an offline (`paused`) device only until a person accepts losses with the `proceed` command.
+  // A `paused` device is offline, or was interrupted by an outage. The wave waits for it, unless a user has already
+  // excused some of the wave's devices with the `proceed` command.
   const isAwaited = ({ role }: Place) => role === "busy" || (role === "paused" && wave.excused === 0);
   return gaps.filter(({ tried }) => !tried.some(({ role }) => role === "passed"))
     .filter(({ tried }) => tried.length < TRIES_PER_KIND || tried.some(isAwaited));
@@ -117,8 +119,8 @@ function mayWiden(wave: Wave, facts: WaveFacts): boolean {
 }
 
 /**
- * Starts the next, larger wave for each cohort (devices of one architecture and build type) of a finished wave. A
- * cohort needs one success or one user-accepted failure to advance. Otherwise it gets a first wave of its own.
+ * Starts the next, larger wave for the cohorts of a finished wave. A cohort advances only if one of its own devices has
+ * succeeded or been excused by a user. A cohort that stays behind gets a first wave of its own.
  */
 function widen(wave: Wave, facts: WaveFacts): Cohort[] {
   if (!mayWiden(wave, facts)) return [];
@@ -127,17 +129,17 @@ function widen(wave: Wave, facts: WaveFacts): Cohort[] {
   return proven.map(({ passedAt: _, ...cohort }) => {
     const wider = { ...cohort, wave: wave.number + 1, size, soaks: [] };
     if (size <= WAVE_SIZE_MAX) return wider;
-    // The last wave admits every device, so it needs no lists.
+    // The last wave admits every device, so the cohort no longer needs its lists of admitted devices.
     return defined({ ...newCohort(cohort.name), wave: wider.wave, size: undefined });
   });
 }
 
 /**
- * Removes devices that cannot start from the wave, to make room for devices that can. A removed device that was already
- * sent the change takes up room until the change is withdrawn.
+ * Makes room in the wave for devices that can start, by removing devices that cannot. A removed device that was already
+ * sent the change is listed in `leaving`. It takes up room until the operator has withdrawn the change.
  *
- * A canary that postpones its upgrade is never removed. Otherwise such canaries would keep replacing each other, none
- * would time out, and the rollout would stall without reporting a problem.
+ * During the canary phase, a canary that postpones its upgrade is not removed. Otherwise such canaries would keep
+ * replacing each other, none would time out, and the rollout would stall without reporting a problem.
  */
 function displace(wave: Wave, facts: WaveFacts, { phase }: RolloutRecord): Cohort[] {
   const leaving = wave.cohorts.flatMap(({ leaving = [] }) => leaving);
@@ -193,7 +195,7 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
   return extraRoom > 0 ? [...new Map(more)].slice(0, extraRoom) : [];
 }
 
-/** Accepts the loss of the devices that neither passed nor are still trying, so they do not block the next wave. */
+/** Excuses the devices that have not passed and are no longer trying, so that they do not block the next wave. */
 export function excuseLosses(cohorts: readonly Cohort[], facts: WaveFacts): Cohort[] {
   return cohorts.map((cohort) => ({
     ...cohort,

@@ -1,6 +1,6 @@
 /**
- * Decides whether a canary's deployments have survived a task. An agent can be READY although no container starts, so a
- * canary's own result does not show that the task is safe for the other devices.
+ * Decides whether a canary's deployments have survived a task, such as a system upgrade. The canary's own result does
+ * not prove that the task is safe for other devices, because its agent can start although no container does.
  *
  * @module
  */
@@ -44,7 +44,7 @@ export interface FinishedCanary {
   readonly silentSinceMs: number | undefined;
 }
 
-/** Whether the latest report shows containers in service, and nothing wrong with them. */
+/** Whether the latest report shows that the canary runs some version of the deployment, and is not down. */
 export function isServing({ entry, report, status }: CanaryDeployment): boolean {
   if (report === undefined || isDownOn(status, entry, report)) return false;
   if (report.phase === "ready" || report.phase === "failed") return true;
@@ -61,16 +61,19 @@ export function hasRecovered(deployment: CanaryDeployment, canary: FinishedCanar
     if (!isAfterTask) return false;
     if (report.phase === "ready") return nowMs - report.receivedAtMs >= READY_FOR_MS;
   }
-  // Some reports do not prove that the containers run: those from older agents, and those sent during an update. Assume
-  // that the canary has recovered once it has been online for `REPORT_WAIT_MS` without reporting a failure.
+  // Some reports do not prove that the containers run. Older agents name no boot, and a report about a change mentions
+  // the previous containers only if they fail. Assume that the canary has recovered once it has been online for
+  // `REPORT_WAIT_MS` after the task without reporting such a failure.
   const onlineUntilMs = canary.silentSinceMs ?? nowMs;
   return onlineUntilMs - canary.resultAtMs >= REPORT_WAIT_MS;
 }
 
 /**
- * Whether some of a deployment's containers are not up yet. False while the device downloads images or waits for a
- * change window, because the previous containers usually keep running then. That is not certain: a device also
- * downloads images if a system upgrade has wiped Podman's storage.
+ * Whether some of a deployment's containers are not up yet.
+ *
+ * Downloading images or waiting for a change window does not count by itself, because the previous containers usually
+ * keep running. But a device also downloads images after a system upgrade has wiped Podman's storage, and then nothing
+ * runs. `isStarting` catches that case.
  */
 function awaitsContainers({ isStarting, phase, reason }: Report): boolean {
   if (isStarting) return true;

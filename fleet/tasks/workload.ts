@@ -38,8 +38,8 @@ export type TaskResult =
     readonly reason?: string | undefined;
     readonly error: string;
     /**
-     * Set if the device upgraded and is back online, but had to skip some apt sources. This kind of failure on a canary
-     * does not stop the other devices from upgrading.
+     * Set if the device upgraded and is back online, but skipped apt sources that are gone, refuse it or cannot be
+     * trusted. This kind of failure on a canary does not stop the other devices from upgrading.
      */
     readonly isPartial?: true;
   };
@@ -48,13 +48,13 @@ export type TaskResult =
 export interface TaskEffects {
   /** The device's Linux boot id at the time when it finished the task. */
   readonly bootId?: string | undefined;
-  /** True once apt has started changing packages, or the device has started the reboot that follows such changes. */
+  /** True once the upgrade has begun to change packages, or has begun to reboot the device into changed packages. */
   readonly hasChangedPackages?: boolean;
   /** True if the upgrade's only failure was that it had to skip some apt sources. */
   readonly hasOnlySkippedSources?: boolean;
   /** Whether the device has no apt source at all. */
   readonly lacksSources?: boolean;
-  /** How many packages apt kept back, not counting phased updates. */
+  /** How many packages apt kept back. Phased updates, which apt delays on purpose, are not counted. */
   readonly keptPackages?: number;
 }
 
@@ -72,7 +72,7 @@ interface WorkloadWords {
 }
 
 export interface TaskWorkload<Status = unknown> {
-  /** The member of a run's spec that selects this workload. */
+  /** The field of a TaskRun's spec that selects this type of task. */
   readonly specMember: keyof TaskRunSpec;
   /**
    * The capability that a device's updater must advertise to receive this type of task. It is also stored as
@@ -81,7 +81,7 @@ export interface TaskWorkload<Status = unknown> {
   readonly capability: string;
   /** The reason to report when a device is excluded because its updater lacks `capability`. */
   readonly incapable: LeftOutReason;
-  /** Set if the request to the device must include the device's current Linux boot id. */
+  /** Set if the caller must read the device's current Linux boot id, and pass it to {@link attempt}. */
   readonly needsBootId?: true;
   readonly words: WorkloadWords;
   /**
@@ -103,7 +103,7 @@ export interface TaskWorkload<Status = unknown> {
 }
 
 /**
- * Decodes and judges an entry of the status bucket.
+ * Decodes the task status that a device wrote to NATS, and derives the task's progress or outcome from it.
  *
  * @param lateFromMs A result that the broker received at or after this time is late
  */

@@ -28,7 +28,7 @@ import {
 } from "./rollout_targets.ts";
 import { windowLines, type WindowPreview, windowPreview } from "./window_preview.ts";
 
-/** How a rollout would go on. `apply --dry-run -o json` prints it. */
+/** Which devices of a rollout would start after a change, and which would wait. `apply --dry-run -o json` prints it. */
 export interface RolloutStart {
   readonly kind: StagedKind;
   readonly name: string;
@@ -42,7 +42,7 @@ export interface RolloutStart {
   readonly offline: number;
   /** How many devices would get the change only after their `device hold` ends. */
   readonly onHold?: number;
-  /** How many devices would be sent this version at once, but are failing because of a secret or label. */
+  /** How many devices would get this version at once, but would keep failing until a secret or label is corrected. */
   readonly failingValues?: number;
   /** How many devices would wait only because `maxInFlight` limits how many update at once. */
   readonly queued: number;
@@ -53,7 +53,7 @@ export interface RolloutStart {
   readonly hasCanaries: boolean;
   readonly paused: boolean;
   readonly hold?: RolloutHold;
-  /** What the rollout would wait for. Set only if no device would be applying the change. */
+  /** Why the rollout would make no progress. Set only if no device would be installing the change. */
   readonly waitingFor?: readonly Awaited[];
   /** The forecast for the devices that must wait for their change window. */
   readonly window?: WindowPreview;
@@ -62,7 +62,7 @@ export interface RolloutStart {
 /** The prediction of how one rollout continues after a change. */
 export interface RolloutForecast {
   readonly start: RolloutStart;
-  /** Whether the preview shows this rollout. It does not if the change affects only another release. */
+  /** Whether the preview shows this rollout. A rollout that the user's change does not affect is hidden. */
   readonly isShown: boolean;
   /**
    * Whether the change can let waiting devices start, for example by resuming the rollout, retrying it or skipping its
@@ -71,7 +71,7 @@ export interface RolloutForecast {
   readonly isRenewed: boolean;
   /** Whether no device can start, because a person has paused the rollout or it has stopped by itself. */
   readonly isStopped: boolean;
-  /** Whether a device has yet to be given the change. */
+  /** Whether the rollout would alter a device: the device should get the change, and does not have it yet. */
   readonly isAltered: (deviceId: string) => boolean;
 }
 
@@ -145,8 +145,8 @@ function startOf(
     const target = targets.get(id);
     if (gate === "open" && target?.prior === "unfit" && !members.has(id)) return "unfit";
     if (target?.isOnHold && !paused) return "onHold";
-    // Not being marked online is not enough to count as offline. A device whose status the operator has not written
-    // yet, as after an import, may well be online.
+    // `isOnline` is also false if the operator has not written the device's status yet, for example after an import.
+    // Such a device could well be online, so more evidence is needed to call it offline.
     const isOffline = !target?.isOnline && (target?.silentSinceMs !== undefined || target?.prior === "ranWell");
     if ((gate === "open" || gate === "Queued") && isOffline) return "offline";
     if (gate !== "open") return gate === "Queued" ? "queued" : "waiting";
@@ -181,7 +181,7 @@ function startingCount({ canaries, failingValues = 0, offline, queued, returning
   return canaries.length + failingValues + wave + returning + offline + queued;
 }
 
-/** Why no device would start until somebody acts. Completes "nothing will start: ". */
+/** Explains why no device would start until somebody acts. The text is printed after "nothing will start: ". */
 export function whyStopped(start: RolloutStart): string | undefined {
   const { hold, kind, name, paused } = start;
   const command = (verb: string) => shell`fleetctl ${STAGED[kind].noun} ${verb} ${name}`;

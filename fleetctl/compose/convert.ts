@@ -34,7 +34,10 @@ const CONDITIONS = new Map([
   ["service_healthy", "healthy"],
   ["service_completed_successfully", "completed"],
 ]);
-/** What a bare name in `depends_on` means. In an override file, it replaces the condition from the earlier file. */
+/**
+ * The meaning of Compose's short syntax, `depends_on: [db]`. If an override file uses that syntax, these defaults
+ * replace the condition that an earlier file set.
+ */
 const PLAIN_DEPENDENCY = { condition: "service_started", required: true };
 
 /**
@@ -95,8 +98,8 @@ export async function convertCompose(options: ConvertOptions): Promise<{ manifes
 }
 
 /**
- * Whether a service goes into the manifest. A service with `build` but no `image` is dropped once that loss is waived.
- * Until then the service stays, so that its other keys are reported too.
+ * Whether a service goes into the manifest. Devices cannot run a service that has `build` but no `image`, so it is
+ * dropped once the user agrees with `--waive`. Until then it stays, so that its other problems are reported too.
  */
 function isKept(service: Field, waivers: readonly string[]): boolean {
   if (!service.get("build").isSet || service.get("image").isSet) return true;
@@ -162,8 +165,8 @@ function pruneEmpty<T extends object>(value: T): Partial<T> {
 }
 
 /**
- * Moves containers' files into `packedFiles` until the workload fits its size limit. The container with the most file
- * data goes first, and the remaining files stay readable.
+ * Compresses containers' files into `packedFiles` until the workload fits its size limit. The container with the most
+ * file data goes first. The other containers keep their `files`, which a person can read in the manifest.
  */
 function packFilesToFit(containers: { files?: ContainerFile[]; packedFiles?: string }[]): object[] {
   const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value)).length;

@@ -1,6 +1,7 @@
 /**
- * The files of a control plane: one subfolder for each server, program and person, with all that it needs and no more.
- * Secrets are generated only where they are missing, so a second run changes nothing, and deleting one rotates it.
+ * Generates a control plane's files. Each server, program and person gets a subfolder with only the files that it
+ * needs. A secret is generated only if it is missing, so a second run changes nothing. To rotate a secret, delete its
+ * file and run again.
  *
  * @module
  */
@@ -35,7 +36,7 @@ export const seedFile = (kind: CalloutKeyKind) => `callout/${kind}.seed`;
 const REGISTRY_PASSWORD = "callout/registry-password";
 const EVICTOR_PASSWORD = "callout/evictor-password";
 export const RECEIPT_KEY = "callout/receipt.key";
-/** The site's own certificate, which servers show to clients instead of the generated one. */
+/** An optional certificate that the administrator supplies. Servers show it to clients instead of the generated one. */
 export const SITE_TLS = { cert: "tls/cert.pem", key: "tls/key.pem", ca: "tls/ca.pem" };
 
 export function readPlan(folder: Folder): Plan {
@@ -176,8 +177,8 @@ async function writeCertificates(folder: Folder, plan: Plan, nowMs: number): Pro
   let caCert = (isNew ? null : folder.read(AUTHORITY.cert)) ?? await issue(AUTHORITY.key);
   const caProblem = await certificateProblem({ cert: caCert, key: caKey }, [], nowMs);
   if (caProblem !== null) throw folder.unusableError(AUTHORITY.cert, caProblem);
-  // A CA certificate that is not valid from 1970 is reissued. It keeps its name and key, so clients that have the
-  // earlier certificate still trust the CA.
+  // The CA certificate must be valid from 1970, because a device without a clock battery can boot with that date.
+  // Reissue it if it starts later. It keeps its name and key, so clients with the earlier certificate still trust it.
   if ((await validity(caCert))?.startMs !== 0) caCert = await issue(AUTHORITY.key);
   folder.write(AUTHORITY.cert, caCert);
   const site = { cert: folder.read(SITE_TLS.cert) ?? "", key: folder.read(SITE_TLS.key) ?? "" };
@@ -210,7 +211,7 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
   const merge = (name: string, fields: object) => folder.write(name, jsonText({ ...fieldsOf(name), ...fields }));
   const forService = (role: keyof typeof USERS, fields: object) =>
     merge(`${role}/${role}.json`, { nats: login(role, USERS[role], `${plan.targetDir}/${role}/`), ...fields });
-  // The empty prefix makes the paths in `fleetctl.json` relative, so that its owner can move the folder.
+  // Passing "" as `base` makes the paths in `fleetctl.json` relative, so that its owner can move the folder.
   const forFleetctl = (owner: string, user: string) => merge(`${owner}/fleetctl.json`, login(owner, user, ""));
 
   forService("operator", { fleetSize: plan.fleetSize, replicas: plan.host.length });
@@ -252,8 +253,9 @@ function calloutTokens(plan: Plan, before: Partial<TokenSettings> | undefined): 
   return {
     jwksFile: `${plan.dataDir}/callout/jwks.json`,
     ...(isSameIssuer ? before : tokens),
-    // With `--oidc-issuer`, command-line options define the token claims, and so overwrite the saved settings. There
-    // are no such options for Zitadel, so manual edits of its claims are kept.
+    // With `--oidc-issuer`, command-line options define the token claims, and so overwrite the saved settings. The
+    // other supported issuer, Zitadel, has no such options. Its claims can only be edited by hand, so the edits are
+    // kept.
     ...(plan.oidcIssuer !== undefined && tokens),
   };
 }

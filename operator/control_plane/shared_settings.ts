@@ -55,13 +55,13 @@ export async function readSettings(bus: Buckets): Promise<RecordedSettings> {
 }
 
 /**
- * Decides whether this operator's settings replace the ones that the fleet is using. A newly started operator takes
- * precedence. Keep one instance for the life of the process, so that a reconnect is not mistaken for a new start.
+ * Decides whether this operator's settings replace the ones that the fleet is using. A newly started operator usually
+ * takes precedence. Keep one instance for the life of the process, so that a reconnect is not mistaken for a new start.
  */
 export class SettingsClaim {
   readonly own: SharedSettings;
   #isNew = true;
-  /** Set once this process learns that an active operator uses a different `groups.source` setting. */
+  /** Set once an active operator with a different `groups.source` has answered. This process then cannot take over. */
   #isOverruled = false;
   #unanswered = 0;
   #seenCall: number | undefined;
@@ -110,9 +110,9 @@ export class SettingsClaim {
   }
 
   /**
-   * Puts this operator's settings in force.
+   * Stores this operator's settings in NATS as the ones that the fleet uses.
    *
-   * @returns false if another operator has changed the record meanwhile
+   * @returns false if another operator has changed the stored settings since `recorded` was read
    */
   async record(bus: Buckets, recorded: RecordedSettings): Promise<boolean> {
     const { revision, settings } = recorded;
@@ -123,7 +123,8 @@ export class SettingsClaim {
         ? bucket.create(SETTINGS_KEY, value)
         : bucket.update(SETTINGS_KEY, value, revision);
       const { ok } = await writing.catch((error) => {
-        // With no settings stored yet, carry on although the bucket is full: only an active operator can free space.
+        // If no settings are stored yet, become active although the bucket is too full to store them. Only an active
+        // operator cleans up the bucket, so waiting for space would never end.
         if (settings === undefined && isFleetError(error, "E_BUS_FULL")) return { ok: true };
         throw error;
       });
@@ -133,7 +134,7 @@ export class SettingsClaim {
     return true;
   }
 
-  /** Asks whether any operator is active, and notes whether the previous call was answered. For standby operators. */
+  /** Asks whether any operator is active, and notes whether one answered the last time. Only standby operators ask. */
   async call(bus: Buckets, recorded: RecordedSettings): Promise<void> {
     const unanswered = this.#unanswered;
     // Reset the count of unanswered calls now, so that it stays 0 if a request below throws. While NATS is down, a
@@ -148,7 +149,7 @@ export class SettingsClaim {
     if (!isAnswered) this.#unanswered = unanswered + 1;
   }
 
-  /** Answers a new call from a standby operator, to show that this operator is active. */
+  /** Tells standby operators that this operator is active, if one has asked since the last check. */
   async answer(bus: Buckets): Promise<void> {
     const bucket = await bus.bucket(BUCKETS.deviceHeartbeat);
     const call = (await bucket.get(CALL_KEY))?.revision;

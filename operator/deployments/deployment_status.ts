@@ -34,7 +34,8 @@ export function nextDeploymentStatus(
 ): FleetDeploymentStatus {
   const { counts: { targets, ready, failed, pending, waiting }, generation, nowMs } = facts;
   const { bestState = "up", unhealthy = 0 } = facts;
-  // `hasRun` stays true once set, because `lastGoodGeneration` can disappear if that version later proves faulty.
+  // `hasRun` says that some version of the deployment was once stable. Keep it from the previous status, because
+  // `lastGoodGeneration` can disappear if that version later proves faulty.
   const hasRun = previous?.hasRun === true || facts.given?.lastGoodGeneration !== undefined;
   const isOut = isDeploymentOut({ down: unhealthy, targets, hasRun, bestState });
   const last = facts.tally?.lastFailure;
@@ -44,7 +45,7 @@ export function nextDeploymentStatus(
     failed,
     pending,
     waiting: waiting || undefined,
-    // If any device has failed, write even a 0, which says that the failed devices still run healthy containers. A
+    // If any device has failed, write even a 0, which says that no online device is unhealthy despite the failures. A
     // missing field would look like a status from an older version of the operator.
     unhealthy: unhealthy + failed > 0 ? unhealthy : undefined,
     outageSince: isOut ? previous?.outageSince ?? new Date(nowMs).toISOString() : undefined,

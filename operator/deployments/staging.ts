@@ -136,7 +136,8 @@ export class Staging {
     const { values, version } = this.rollouts;
     if (!this.#loaded.has(name) && !await migrate(this.#context, resource, this.rollouts)) return LOST_RACE_PAUSE_MS;
     await values.records.load(name);
-    // The time of the last `fleetctl nats resume` is read only once, because that command restarts the controllers.
+    // The time of the last `fleetctl nats resume` need not be read at every step. When that command ends the pause
+    // after a restore, the operator restarts its controllers, and a new `Staging` reads the new time.
     if (this.#loaded.size === 0) {
       this.#resumedAtMs = await readResumeTimeMs(await this.#context.bucket(BUCKETS.taskHistory));
     }
@@ -153,8 +154,8 @@ export class Staging {
   }
 
   /**
-   * Queues the waiting devices when a stopped rollout of secrets or labels resumes. New devices have to wait while it
-   * is stopped. They are not part of that rollout, so it would not queue them itself.
+   * Queues the waiting devices for reconciliation when a stopped rollout of secrets or labels resumes. New devices wait
+   * while that rollout is stopped. But they are not its targets, so the rollout does not queue them.
    */
   #followValuesRolloutHold(resource: FleetDeployment, standings: ReadonlyMap<string, DeploymentStanding>): void {
     const { name } = resource.metadata;
@@ -204,7 +205,8 @@ export class Staging {
     const isRetried = before !== undefined && !isStable(before) &&
       before.round?.revision !== (resource.spec.revision ?? 1);
     if (id === undefined && !isRetried) return true;
-    // Read the device again without the cache: another operator may already be rolling out its edited secret or label.
+    // Read the device again without the cache, so that one edit does not start two rollouts. Another operator process
+    // might have started one already.
     const edit = id === undefined ? before?.round?.change : (await this.#readStanding(resource, id))?.edit;
     if (edit === undefined) return id === undefined;
     if (id !== undefined) {

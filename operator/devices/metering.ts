@@ -23,7 +23,8 @@ import { wasObserved } from "../runtime/observe.ts";
 /**
  * Writes the document that tells an agent to switch metered mode on or off, and removes it once the agent has done so.
  *
- * @param next The device's newly planned status, whose `metered` is what the agent reports
+ * @param next The device's newly planned status, whose `metered` is what the agent reports. Only a change of that field
+ * makes this function look for a document to remove
  * @returns false if another writer was faster
  */
 export async function deliverMetering(

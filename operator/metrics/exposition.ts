@@ -45,7 +45,10 @@ export class Histogram {
     this.#boundsS = [...boundsS, Infinity];
   }
 
-  /** Exports these label values from now on: `rate()` misses the first observation of a series that did not start at 0. */
+  /**
+   * Starts a series at 0 for each label value. If a series only appeared with its first observation, Prometheus's
+   * `rate()` would miss that observation.
+   */
   declare(...values: string[]): this {
     for (const value of values) {
       this.#series.set(value, { buckets: this.#boundsS.map((boundS) => ({ boundS, count: 0 })), sumS: 0 });

@@ -1,9 +1,9 @@
 /**
  * Tracks the clock of the NATS server (the "broker"), and how long this process has been in unbroken contact with it.
  *
- * Three things break contact: an outage, a large jump of the server's clock, and a long time without an answer.
- * Suspending either process causes the last. Suspending this machine stops its monotonic clock, so the server's clock
- * seems to jump forward.
+ * Three things break contact: an outage, a large jump of the server's clock, and a long time without an answer. Answers
+ * stop, for example, while the server or this process is suspended. Suspending this whole machine stops its monotonic
+ * clock, so the server's clock seems to jump forward.
  *
  * @module
  */
@@ -13,16 +13,18 @@ import { pause } from "../../lib/async.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 import { type Clock, systemClock } from "../../lib/deadline.ts";
 
-/** How often the NATS server's clock is measured, in ms, so that a jump is noticed even in an idle fleet. */
+/**
+ * The longest pause between measurements of the broker's clock, in ms. A jump is thus noticed even in an idle fleet.
+ */
 export const BROKER_CLOCK_POLL_MS = 5_000;
 /**
- * A long gap between clock measurements counts as an outage. To avoid false alarms, the clock is polled at least this
- * many times within that period. The normal polling rate is enough unless `staleAfterMs` is short.
+ * The clock is polled at least this many times per `#gapMaxMs`, the longest gap between measurements that does not
+ * count as an outage. This shortens the normal polling interval only if `staleAfterMs` is short.
  */
 const POLLS_PER_GAP = 4;
 /**
- * A clock jump counts as small if it is at most `staleAfterMs` divided by this number. An error of that size does not
- * make a healthy device look offline.
+ * A clock jump (a "step") is small if it is at most `staleAfterMs` divided by this number. `staleAfterMs` is the
+ * silence after which a device counts as offline. A small jump does not make a healthy device look offline.
  */
 const SMALL_STEPS_PER_SILENCE = 8;
 
@@ -42,7 +44,7 @@ export interface ClockStep {
   cameAfter(receivedAtMs: number): boolean;
 }
 
-/** The time base for deadlines and liveness. */
+/** The clock that the operator uses to decide whether a deadline has passed or a device is offline. */
 export interface WatchedTime {
   /** The broker's clock, in ms since the epoch. */
   nowMs(): number;
@@ -86,8 +88,8 @@ export class BrokerTime implements WatchedTime {
    * Creates a clock that shows local time until it has measured the NATS server's time.
    *
    * @param clock The local clock. It must be the one that `bus` uses
-   * @param staleAfterMs How long a device can be silent before it counts as offline. Losing contact with NATS for half
-   * as long is tolerated, because healthy devices still look online then
+   * @param staleAfterMs How long a device can be silent before it counts as offline. A gap between clock measurements
+   * is tolerated up to `staleAfterMs / 2`, which is too short to make a healthy device look offline
    */
   constructor(bus: Pick<Bus, "clockSkewMs">, clock: Clock = systemClock, staleAfterMs: number = STALE_AFTER_MS) {
     this.#bus = bus;
@@ -158,8 +160,8 @@ export class BrokerTime implements WatchedTime {
   }
 
   async #measure(): Promise<boolean> {
-    // Read the local clock before the request, as `clockSkewMs` does, because it may jump while the request is under
-    // way.
+    // `clockSkewMs` compares the broker's time with the local time at the start of its request. Read the local clock at
+    // the start here too, because it could jump during the request.
     const [askedAtMs, askedMs] = [this.#clock.nowMs(), this.#clock.monotonicMs()];
     const skewMs = await this.#bus.clockSkewMs();
     if (skewMs === null) return false;
@@ -182,8 +184,8 @@ export class BrokerTime implements WatchedTime {
     if (known === null) return undefined;
     const byMs = Math.round(offsetMs - known.offsetMs);
     if (Math.abs(byMs) <= CLOCK_STEP_MIN_MS + errorMs + known.errorMs) return undefined;
-    // The clock jumped between the last measurement and this one, so timestamps from after the jump lie between these
-    // two bounds. Any other timestamp is from before the jump.
+    // The clock jumped between the last measurement and this one. So a message that NATS has received since the jump
+    // has a timestamp between `newFromMs` and `newUntilMs`. Any other timestamp is from before the jump.
     const newFromMs = Math.min(offsetMs + this.#measuredMs, known.offsetMs + answeredMs);
     const newUntilMs = offsetMs + answeredMs + errorMs + 1;
     const isSmall = Math.abs(byMs) <= this.#smallStepMaxMs;
@@ -192,8 +194,8 @@ export class BrokerTime implements WatchedTime {
 }
 
 /**
- * Updates the estimated clock offset with a new measurement. A more precise measurement replaces the estimate. A less
- * precise one only moves the estimate to within its own margin of error.
+ * Updates the estimated clock offset with a new measurement. A measurement that is at least as precise replaces the
+ * estimate. A less precise one moves it only as far as needed: 100 ± 30 ms moves an estimate of 50 ms to 70 ms.
  */
 function refineMeasurement(known: Measurement | null, measured: Measurement): Measurement {
   if (known === null || measured.errorMs <= known.errorMs) return measured;

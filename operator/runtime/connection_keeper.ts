@@ -1,8 +1,9 @@
 /**
  * Tracks the connection to the broker, and the broker's clock.
  *
- * Buckets are ensured on every connect and once a minute: a restarted broker has lost its in-memory buckets, and only
- * the operator creates them. Reconciliation pauses while the broker is unreachable, because every write would fail.
+ * Missing buckets are created on every connect and once a minute, because a broker loses its in-memory buckets when it
+ * restarts, and only the operator creates them. Reconciliation pauses while the broker is unreachable, because every
+ * write would fail.
  *
  * @module
  */
@@ -85,8 +86,8 @@ export class ConnectionKeeper {
     const { bus, ensureBuckets, log, onAway, onReady, time } = this.#options;
     if (!bus.connected) return false;
     try {
-      // Detect a NATS cluster without a leader by reading from it. `ensureBuckets` would not notice, because servers
-      // report a bucket's configuration even without a leader.
+      // Opening a bucket reads from it, which fails if the NATS cluster has no leader. `ensureBuckets` would not notice
+      // that, because servers report a bucket's configuration even without a leader.
       await bus.bucket(BUCKETS.resources).catch((error) => {
         if (isFleetError(error, "E_BUS_NO_LEADER")) throw error;
       });

@@ -106,7 +106,8 @@ async function releaseOne(
   const bootId = workload.needsBootId ? await readBootId(context, deviceId) : undefined;
   if (!await isAuthorizedNow(context, run, deviceId)) return { kind: "revoked", deviceId };
   if (time.nowMs() >= Date.parse(expiresAt)) return { kind: "over" };
-  // The device was put on hold after this batch was chosen. The next batch skips the device.
+  // Send nothing to a device that was put on hold after this batch was chosen. Returning `released` only lets the run
+  // go on to its next batch, which skips the device.
   if (isOnHold(context.fleet.device(deviceId)?.device, time.nowMs())) return { kind: "released" };
   const attempt = documentBytes(workload.attempt(manifest, deviceId, bootId));
   // With an expected revision of 0, the write fails if the key exists or has been deleted. A conflict therefore means

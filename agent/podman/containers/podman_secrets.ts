@@ -1,5 +1,6 @@
 /**
- * Podman's secrets. Podman keeps them unencrypted, in a folder of its storage that only its user can read.
+ * Lists, creates and removes Podman secrets. Podman stores them unencrypted, in a folder that only the user who runs
+ * Podman can read.
  *
  * @module
  */
@@ -19,7 +20,8 @@ export class PodmanSecrets implements SecretStore {
   /**
    * Creates a store for Podman's secrets.
    *
-   * @param sync Writes Podman's storage to the disk. All secrets share one file, which a power failure could empty
+   * @param sync Flushes Podman's storage to disk after each change. All secrets share one file, and a power failure
+   * could leave that file empty if it is not flushed
    */
   constructor(api: PodmanApi, sync: () => Promise<void>, withRoom: WithRoom = (step) => step()) {
     this.#api = api;

@@ -6,11 +6,14 @@
 import { readFileSync, statSync } from "node:fs";
 import { isIPv4 } from "node:net";
 
-/** The name server that Podman gives a container if the device has none, except on the host network. */
+/** If the device has no name server, Podman gives its containers this one. Containers on the host network get none. */
 const FALLBACK_NAME_SERVER = "8.8.8.8";
-/** pasta forwards the queries for this address to the first name server that the device had when pasta started. */
+/**
+ * The DNS address of pasta, Podman 5's network helper. pasta forwards queries sent here to the first name server that
+ * the device had when pasta started.
+ */
 const PASTA_FORWARDER = "169.254.1.1";
-/** The start of the first line of a file that the agent has rewritten. */
+/** When the agent rewrites a container's `resolv.conf`, it begins the file with this text. */
 const HEADING = "# Written by fleet-agent for the name servers";
 
 export interface ResolvConf {
@@ -44,13 +47,14 @@ export function readResolvConf(path: string): ResolvConf | undefined {
 export function readDeviceResolvConf(machineRoot: string): DeviceResolvConf | undefined {
   const main = readResolvConf(`${machineRoot}/etc/resolv.conf`);
   const isRemote = (server: string) => !server.startsWith("127.");
-  // Podman also reads the second file if the first only names the stub of systemd-resolved.
+  // With systemd-resolved, `/etc/resolv.conf` can name only a loopback address. Podman then takes the real servers from
+  // systemd-resolved's own file, so do the same.
   const file = main?.servers.some(isRemote) ? main : readResolvConf(`${machineRoot}/run/systemd/resolve/resolv.conf`);
   if (!file?.servers.some(isRemote)) return undefined;
   return { ...file, servers: file.servers.filter(isRemote), hasLocalResolver: !isRemote(main?.servers[0] ?? "") };
 }
 
-/** The first line of a container's file that the agent rewrites. */
+/** Builds the first line of a rewritten `resolv.conf`. It records which name servers the device had at the time. */
 export function headingFor(device: ResolvConf): string {
   return `${HEADING} ${device.servers.join(" ")}\n`;
 }
@@ -58,21 +62,21 @@ export function headingFor(device: ResolvConf): string {
 /** Whether Podman wrote a container's file before the device had a name server for IPv4. */
 export function predatesNameServers({ servers, text, writtenMs }: ResolvConf, device: ResolvConf): boolean {
   if (text.startsWith(HEADING) || device.servers.some((server) => servers.includes(server))) return false;
-  // Only a container's file that is older than the device's file would change with a restart. A file that is dated in
-  // the future counts as older, because the clock was set back after it was written.
+  // Restarting the container helps only if the device's file has changed since Podman wrote the container's. A
+  // container's file that is dated in the future counts as older, because the clock was set back after it was written.
   const isOlder = writtenMs <= device.writtenMs || Math.floor(writtenMs) > Date.now();
   return isOlder && (servers.length === 0 || servers.includes(FALLBACK_NAME_SERVER));
 }
 
 /** Whether the name servers are out of date in a container that is connected by pasta, Podman 5's network helper. */
 export function isStaleBehindPasta(file: ResolvConf, device: DeviceResolvConf): boolean {
-  // The servers were copied from the device only if pasta's DNS forwarding address comes first. Otherwise they belong
-  // to a bridge network or to slirp4netns, or were set on purpose, and are not compared with the device's.
+  // If the file starts with pasta's forwarding address, Podman copied the other servers from the device. Any other list
+  // comes from a bridge network, from slirp4netns or from a user's choice, so it need not match the device's.
   const [first, ...copied] = file.servers;
   return isStale(file, first === PASTA_FORWARDER ? copied : undefined, device);
 }
 
-/** Whether a container with a plain copy of the device's file asks other name servers than the device. */
+/** Whether the name servers are out of date in a container that got a plain copy of the device's `resolv.conf`. */
 export function isStaleCopy(file: ResolvConf, startedMs: number, device: DeviceResolvConf): boolean {
   // If the container's program, such as a VPN client, has changed the file since the container started, its name
   // servers are intentional, and are not compared with the device's.
@@ -89,7 +93,10 @@ function isStale({ text }: ResolvConf, copied: readonly string[] | undefined, de
   return copied !== undefined && !device.hasLocalResolver && copied.join() !== device.servers.join();
 }
 
-/** The text that gives a container behind pasta the device's name servers, search domains and options. */
+/**
+ * Builds the `resolv.conf` for a container that pasta connects. It has the device's name servers, search domains and
+ * options.
+ */
 export function textBehindPasta(device: ResolvConf): string {
   const settings = device.text.match(/^(?:domain|search|options)[ \t].*/gm) ?? [];
   const servers = device.servers.map((server) => `nameserver ${server}`);

@@ -1,5 +1,5 @@
 /**
- * The login that Podman gets for one pull. Podman does not store it.
+ * Finds the registry login for an image pull, and encodes it for the request. Podman does not store the login.
  *
  * @module
  */
@@ -20,8 +20,8 @@ export function loginHeaders(login: RegistryLogin | undefined): Record<string, s
 }
 
 /**
- * The login to an image's registry in the device's own file. Read for each pull, so that it can be rotated without a
- * restart.
+ * Looks up the login for an image's registry in the device's credentials file. The file is read for each pull, so that
+ * a password can be changed without restarting the agent.
  *
  * @throws {FleetError} `E_ENGINE_PULL` if the file or the login is unusable; messages never contain a secret
  */
