@@ -19,7 +19,7 @@ import { shell } from "../../lib/shell_command.ts";
 import type { AgentBounds } from "../config.ts";
 import type { JoiningFiles, LoginPause, Member } from "./joining_files.ts";
 
-/** The first pause is this many times `natsReconnectMinMs`: 5 s. */
+/** The first pause between requests is `natsReconnectMinMs` times this factor, which is 5 s by default. */
 const FIRST_PAUSE_FACTOR = 10;
 const PAUSE_GROWTH = 1.5;
 /**
@@ -54,7 +54,10 @@ function notAdmittedError(message: string): BusConnectError {
   return new BusConnectError("nats", message, { code: "E_BUS_AUTH" });
 }
 
-/** Turns a "waiting" or "refused" answer into a {@link JoinFailure}. install.sh recognises the messages by their first words. */
+/**
+ * Turns a "waiting" or "refused" answer into a {@link JoinFailure}. install.sh recognises the messages by their first
+ * words.
+ */
 function joinFailureOf(answer: Exclude<JoinAnswer, { state: "admitted" }>): JoinFailure {
   if (answer.state === "waiting") {
     const error = notAdmittedError(`Cannot join yet: run '${shell`fleetctl device approve ${answer.deviceId}`}'`);
@@ -171,8 +174,8 @@ export class Joining implements LoginHooks, Disposable {
   }
 
   /**
-   * Sends a request to join. A device deletes its token after joining, so a device that later loses its id asks with
-   * its key alone, which the server may know.
+   * Sends a request to join. Without a token, the device asks whether the server already knows its key. This lets a
+   * device recover a lost id, although it deleted its token when it first joined.
    */
   async #askToJoin(key: DeviceKey, token: string | null, signal: AbortSignal): Promise<JoinAnswer> {
     const { ask, fleetId } = this.#options;
@@ -227,7 +230,7 @@ export class Joining implements LoginHooks, Disposable {
   #resume(pause: LoginPause | null): void {
     const { bootId, clock } = this.#options;
     if (pause?.bootId !== bootId) return;
-    // The clock may have been set back since the pause was stored.
+    // Cap the wait at the pause's full length, in case the clock has been set back since the pause was stored.
     const leftMs = Math.min(pause.endMs - clock.nowMs(), pause.lengthMs);
     // The saved backoff expired long ago. Ignore it, so that the next refused login starts with the shortest pause.
     if (leftMs < -REFUSED_PAUSE_MAX_MS) return;

@@ -1,6 +1,6 @@
 /**
- * What all startup steps share: progress reporting (`STATUS=`, log and device info), the retry window, and the error
- * that names the failed step.
+ * Helpers for the agent's startup steps. They report progress (to systemd, the log and the device info), limit the
+ * total time for retries, and name the failed step in errors.
  *
  * @module
  */
@@ -102,7 +102,7 @@ export class RetryWindow {
    * Retries a step until it succeeds or startup's time for retries runs out, with a last attempt at the very end.
    *
    * @param codes Retries only errors with these codes, and throws others as they are
-   * @throws {StartupError} the last failure, of class `environment`, so that an outage is not blamed on this release
+   * @throws {StartupError} if time runs out. Its class is `environment`, so that an outage is not blamed on the agent
    */
   async retry<T>(
     step: ReadinessStep,

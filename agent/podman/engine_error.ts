@@ -66,7 +66,7 @@ export class RegistryLimitError extends FleetError {
   }
 }
 
-/** A pull in which Podman has reported nothing. The link may be dead, or Podman may be waiting out a limit. */
+/** A pull during which Podman sent no output. The link might be dead, or Podman might be waiting out a rate limit. */
 export class SilentPullError extends FleetError {
   constructor(message: string) {
     super(toBoundedLine(message), { code: "E_ENGINE_PULL", retry: "transient", failureClass: "environment" });
@@ -101,7 +101,10 @@ export function pullFailure(image: string, text: string, wasDownloading = false)
   return TOO_MANY_REQUESTS.test(text) ? new RegistryLimitError(message) : engineError("E_ENGINE_PULL", message);
 }
 
-/** Whether `first` occurs before `then`. Linear in time, because Podman's messages quote arbitrary input. */
+/**
+ * Whether `first` occurs before `then`. One regular expression with `.*` could take quadratic time, which is unsafe
+ * because Podman's messages quote arbitrary input.
+ */
 function occursBefore(text: string, first: RegExp, then: string): boolean {
   return first.test(text.slice(0, Math.max(0, text.toLowerCase().lastIndexOf(then))));
 }
@@ -135,7 +138,10 @@ export function refusalOf(what: string, status: number, text: string): FleetErro
   return DISK_FULL.test(text) ? new DiskFullError(message) : engineError("E_ENGINE_REFUSED", message);
 }
 
-/** Whether Podman has refused a request for a reason that says nothing about the container or image that it names. */
+/**
+ * Whether Podman refused a request because of a full disk or for an unrecognized reason. Unlike "no such image", such
+ * an error proves nothing about the container or image.
+ */
 export function isOtherRefusal(error: unknown): boolean {
   return isFleetError(error, "E_ENGINE_REFUSED") || error instanceof DiskFullError;
 }

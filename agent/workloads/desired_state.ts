@@ -1,7 +1,9 @@
 /**
- * What the device should run, and how a snapshot of its NATS keys updates that. The operator also writes a generation
- * document, with a counter and the number of entries. If that document is missing or does not match, the snapshot can
- * add and change deployments but never remove them: a lost or restored bucket must not stop workloads.
+ * Tracks what the device should run, from snapshots of its NATS keys. Each deployment has one key (an "entry"). Another
+ * key holds the generation document: a version counter and the number of entries.
+ *
+ * If that document is missing or does not match, a snapshot can add and change deployments, but cannot remove any. This
+ * keeps a lost or restored bucket from stopping workloads.
  *
  * @module
  */
@@ -59,7 +61,10 @@ export interface DesiredChange {
   readonly added: readonly string[];
   readonly changed: readonly string[];
   readonly removed: readonly string[];
-  /** Deployments that NATS no longer lists, but that the agent keeps because the list might be incomplete. */
+  /**
+   * Deployments that the agent keeps as they were: they are unreadable, or missing from a list that might be
+   * incomplete.
+   */
   readonly kept: readonly string[];
   /** Why the desired state read from NATS might be incomplete. If set, the agent must not remove deployments. */
   readonly incomplete?: string;
@@ -106,7 +111,7 @@ function generationIn(value: SnapshotValue | undefined): DesiredSnapshot["genera
   try {
     return desiredGeneration(parseJson(value.value, { maxBytes: DESIRED_STATE_MAX_BYTES }), "");
   } catch {
-    // An unreadable generation is treated as missing, which keeps this snapshot from removing any deployment.
+    // Treat an unreadable generation document as missing. The agent then removes no deployment.
     return null;
   }
 }
@@ -139,7 +144,7 @@ function incompleteness(
   if (generation.entries !== found) {
     return `the generation counts ${generation.entries} entries, but there are ${found}`;
   }
-  // A bucket restored from an old backup must not undo what was deployed since.
+  // A lower counter suggests a bucket restored from an old backup, which must not remove what was deployed since.
   if (generation.generation >= desiredState.generation) return undefined;
   return `the generation is ${generation.generation}, but was already ${desiredState.generation}`;
 }
@@ -175,8 +180,8 @@ export function applySnapshot(desiredState: DesiredState, snapshot: DesiredSnaps
 }
 
 /**
- * An entry's containers, or why they cannot be used. An unusable entry does not fail the snapshot: its deployment
- * reports the error and its containers are left alone.
+ * The containers that a deployment asks for, or why the agent cannot use their spec. An unusable spec does not affect
+ * other deployments. The agent reports the error, and leaves that deployment's existing containers alone.
  */
 type DesiredWorkload =
   | { readonly kind: "containers"; readonly containers: readonly WorkloadContainer[] }

@@ -8,7 +8,7 @@
  */
 import type { PodmanV0, WorkloadContainer } from "../../contracts/containers/podman_workload.ts";
 
-/** Matches `/proc` itself, or a process's folder. Other paths, such as `/proc/meminfo`, lead to no process. */
+/** Matches `/proc` itself, or a path in a process's folder. Others, such as `/proc/meminfo`, expose no `root` link. */
 const PROCESSES_REGEXP = /^\/+proc(?:\/*$|\/+(?:\d+|self|thread-self)(?:\/|$))/;
 
 export function procBindWarning(

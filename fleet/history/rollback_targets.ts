@@ -57,7 +57,8 @@ async function readStable(resource: StagedResource, fleet: FleetAccess): Promise
 }
 
 /**
- * Finds the known good versions in the rollout history. Older versions of the operator did not store a list of them.
+ * Derives the stable (known good) versions from the rollout history. This is the fallback for data from older Harmony
+ * Fleet releases, which stored no list of stable versions.
  */
 async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promise<Listing<RollbackTarget[]>> {
   const { metadata, metadata: { name } } = resource;
@@ -70,9 +71,9 @@ async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promi
     const earlier = stableFromHistory(records, present).filter(({ version }) => version !== present);
     return { found: earlier.map(rollbackTargetOf), problem };
   }
-  // The history shows no earlier version, so it may have been lost. Fall back to the legacy list of good versions. Do
-  // not use that list if it includes the current version: an undo may have led here, and without the history we cannot
-  // tell which versions were undone.
+  // The history shows no earlier version, so it might have been lost. Fall back to the legacy list of good versions,
+  // unless that list includes the current version. In that case, the user might already have undone another version on
+  // the list, and only the history could tell which.
   const good = (await fleet.goodWorkloads(name, uid)).found
     .map((entry) => ({ generation: entry.generation, version: versionOf(entry), content: contentOf(entry) }));
   return { found: good.some(({ version }) => version === present) ? [] : good, problem };
@@ -80,7 +81,7 @@ async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promi
 
 /** Whether to suggest an undo to the user. Earlier versions are looked up only if the rollout has problems. */
 export async function offersUndo(resource: StagedResource, fleet: FleetAccess): Promise<boolean> {
-  // A secret or a label has changed, not the workload, so an undo of the deployment would not help.
+  // This rollout delivers a changed secret or label. An undo restores only the deployment's spec, so it would not help.
   if (resource.kind === "FleetDeployment" && resource.status?.valueChange !== undefined) return false;
   return await mayBeAtFault(resource, fleet) && (await readRollbackTargets(resource, fleet)).lastGood !== undefined;
 }

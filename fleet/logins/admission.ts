@@ -41,8 +41,8 @@ export interface Approval extends Partial<Placement> {
 }
 
 /**
- * Approves a device that waits to join. Writes the Device before the key, so that the device never connects without its
- * groups, even if no operator is running.
+ * Approves a device that waits to join. The device can log in as soon as its key is marked as admitted. So the Device
+ * resource is written first: the device then has its groups when it connects, even if no operator process is running.
  *
  * @param admittedIds The ids of the devices whose keys may log in
  * @returns the device's id

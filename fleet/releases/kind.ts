@@ -136,8 +136,8 @@ export function releaseState(release: AgentRelease) {
 export function releaseProgress(release: AgentRelease): Progress {
   const state = releaseState(release);
   if (state === "Complete") return "done";
-  // After a priority conflict between releases is fixed, the state stays `Conflict` until the operator has updated
-  // every device. So a conflict does not count as blocking while the release is progressing.
+  // Two releases conflict if they target a device with the same priority. After a user fixes that, the state stays
+  // `Conflict` until the operator process has revisited those devices. So a release that is progressing is not blocked.
   const isProgressing = release.status?.conditions?.some(({ type, status }) =>
     type === "Progressing" && status === "True"
   );
@@ -146,8 +146,8 @@ export function releaseProgress(release: AgentRelease): Progress {
 }
 
 /**
- * Builds the table cell that shows a release's state. A superseded release is shown as `Replaced`. JSON output keeps
- * the state `NoTargets` instead, and `fleetctl describe` adds a `replaced` field with the release's rollout.
+ * Builds the table cell that shows a release's state. A release that was rolled out but has no targets left is shown as
+ * `Replaced`. In JSON output, its state stays `NoTargets`, and `fleetctl describe` adds the past rollout as `replaced`.
  */
 function releaseCell(release: ResourceRow<AgentRelease>): Cell {
   return stateCell(release.replaced === undefined ? releaseState(release) : "Replaced");

@@ -7,12 +7,15 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { sha256Hex } from "../../contracts/core/digest.ts";
 import { place, type PlacementRule, type PlacementSubject } from "../../contracts/resources/placement.ts";
 
-/** The groups that `spec.groups` grants. A retired device keeps the list, so that it can be reinstated. */
+/**
+ * Returns the groups that a device belongs to. A retired device belongs to none, although it keeps `spec.groups` so
+ * that it can be reinstated.
+ */
 export function grantedGroups({ spec }: Pick<Device, "spec">): readonly string[] {
   return spec.retired === undefined ? spec.groups : [];
 }
 
-/** Whether a device has no groups, and nobody has edited its spec. That is how the operator creates a Device. */
+/** Whether a Device is still as the operator process registers it: without groups, and with an unedited spec. */
 export function isAsRegistered({ metadata, spec }: Device): boolean {
   return metadata.generation === 1 && spec.groups.length === 0 && spec.retired === undefined;
 }

@@ -55,7 +55,7 @@ export class Timeline {
     return this.#size - this.countFrom(untilMs + 1);
   }
 
-  /** The most events within `windowMs` of each other, among those from `fromMs` to `toMs`. */
+  /** Finds the largest group of events that fits into `windowMs`. Only events from `fromMs` to `toMs` count. */
   largestBurst(windowMs: number, fromMs = -Infinity, toMs = Infinity): Burst | undefined {
     // This runs on every metrics scrape, so it must be fast. Each timestamp and its count are packed into one number
     // (`second * base + count`), which a typed array can sort without a comparator or map lookups.

@@ -19,7 +19,8 @@ const ENTRY_BYTES = 768;
 const REPORT_BYTES = 512;
 const CONTAINER_REPORT_BYTES = 192;
 /**
- * The estimated size of a rollout's stored state, without the device lists of its waves (up to 10 + 100 + 1,000 ids).
+ * The estimated base size of a rollout's record. The record also lists the devices in the waves of 10, 100 and 1,000,
+ * and each listed device adds `LISTED_DEVICE_BYTES`.
  */
 const RECORD_BYTES = 1_024;
 const LISTED_DEVICE_BYTES = 32;

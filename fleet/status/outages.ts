@@ -1,6 +1,6 @@
 /**
- * Decides what is an outage, from the states of devices alone. No rollout or task is an input, so none can hide an
- * outage. Findings and metrics both ask here, and `docs/troubleshooting/status.md` lists the thresholds.
+ * Detects outages from the states of devices alone. It ignores rollouts and tasks, so they cannot hide an outage. The
+ * status report and the metrics both use this module, and `docs/troubleshooting/status.md` lists the thresholds.
  *
  * @module
  */
@@ -16,8 +16,8 @@ const SILENCE_URGENT_AFTER_MS = 10 * 60_000;
 /** How long a silence stays urgent, in ms. After half a day, people have had time to see it. */
 export const SILENCE_URGENT_FOR_MS = 12 * 3_600_000;
 /**
- * How long the whole fleet can be offline without an urgent alert, in ms. Applies only if the last devices online were
- * labeled as intermittent, meaning that they are expected to disconnect.
+ * How long the whole fleet can be offline without an urgent alert, in ms, if the last devices to go were intermittent.
+ * Intermittent devices carry a label that says that they are expected to disconnect.
  */
 const ALL_AWAY_URGENT_AFTER_MS = 86_400_000;
 /**
@@ -27,9 +27,15 @@ const ALL_AWAY_URGENT_AFTER_MS = 86_400_000;
 const FLEET_SILENT_WINDOW_MS = 3_600_000;
 /** If most of a site's devices go silent within this many ms, the site has probably lost power or its network. */
 const SITE_SILENT_WINDOW_MS = 5 * 60_000;
-/** If more than this percentage of the fleet goes silent together, the control plane is the suspected cause. */
+/**
+ * The control plane is suspected only if more than this percentage of the fleet goes silent together. Devices that one
+ * site's outage explains do not count.
+ */
 export const FLEET_SILENT_PERCENT = 5;
-/** A deployment has an outage if it is down on more than this percentage of its devices. */
+/**
+ * A deployment has an outage if it is down on more than this percentage of its devices, and on at least
+ * {@link URGENT_DEVICES_MIN}.
+ */
 export const DEPLOYMENT_FAILING_PERCENT = 10;
 
 /** A site where most devices fell silent together. */
@@ -53,7 +59,10 @@ export interface Outages {
   readonly downSites: readonly DownSite[];
   /** The largest group of devices that recently stopped reporting at about the same time. */
   readonly burst: Burst | undefined;
-  /** The number of devices that went silent together, minus those at the site with the largest urgent outage. */
+  /**
+   * How many of the devices that went silent together cannot be explained by one site's outage. The silent devices of
+   * the site with the largest urgent outage are subtracted.
+   */
   readonly scattered: number;
   /** Whether so many devices went silent across sites that the control plane is the likely cause. */
   readonly isCentral: boolean;

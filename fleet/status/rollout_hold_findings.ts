@@ -1,5 +1,6 @@
 /**
- * Findings about a rollout that has stopped by itself, in the same words for releases and deployments.
+ * Builds the findings (the problems that `fleetctl status` lists) for a rollout that is "held", meaning that it has
+ * stopped by itself. Releases and deployments share the wording.
  *
  * @module
  */
@@ -73,7 +74,9 @@ export function isRolloutHoldUrgent(resource: StagedResource, nowMs: number): bo
   return hold?.urgentUntil === undefined || nowMs < Date.parse(hold.urgentUntil);
 }
 
-/** What helps if most devices have failed for a reason that may lie outside the change. */
+/**
+ * Suggests a remedy if most failures could have an outside cause: a download server that is down, or a missing secret.
+ */
 function causeHint(resource: StagedResource, view: FleetView): Hint | undefined {
   const { metadata, metadata: { name } } = resource;
   if (resource.kind === "AgentRelease") {
@@ -93,7 +96,7 @@ function causeHint(resource: StagedResource, view: FleetView): Hint | undefined 
  * Suggests a remedy for a failing rollout, such as undoing the change. The text is appended to other advice, and is
  * empty if no remedy is known.
  *
- * @param cause What caused the failures: the `change`, something `earlier`, or `unknown`
+ * @param cause `earlier` if the failures began before the change, and `unknown` if they might be unrelated to it
  */
 export function remedyHint(
   resource: StagedResource,
@@ -103,8 +106,8 @@ export function remedyHint(
   const outsideHelp = causeHint(resource, view);
   const start = outsideHelp === undefined ? hint`` : hint`; ${outsideHelp}`;
   if (cause === "earlier") return start;
-  // If the version has become stable, it broke few devices at most. Any further failures probably predate it, so the
-  // hint below does not claim that the change is at fault.
+  // A rollout reaches `Observing` only if the change broke few devices or none. The other failing devices were probably
+  // failing before, so the hint does not claim that the change is at fault.
   const isStable = resource.status?.rollout?.phase === "Observing";
   // A typo in a download URL or image name looks just like an outage of the server. So an undo is suggested even when
   // the cause seems to be external, but with the words "if the change is at fault".
@@ -112,7 +115,10 @@ export function remedyHint(
   return hint`${start}${undoHint(resource, view, isInDoubt ? "if the change is at fault, " : "")}`;
 }
 
-/** Whether to suggest undoing the change. That requires an unfinished rollout, and an earlier version to return to. */
+/**
+ * Whether to suggest an undo. The change must be a possible cause of the trouble, and there must be something to go
+ * back to.
+ */
 function isUndoOffered({ metadata, status }: StagedResource, { undoable }: FleetView): boolean {
   return !hasSucceeded(status?.rollout) && undoable.has(metadata.uid);
 }

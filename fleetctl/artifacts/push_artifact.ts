@@ -35,14 +35,14 @@ export const PUSH_PIECE_BYTES = 4 * 1_024 * 1_024;
 export const PUSH_PIECE_MAX_BYTES = 32 * 1_024 * 1_024;
 /** Maximum number of times a file's upload is started before the link counts as down. */
 export const PUSH_STARTS_MAX = 3;
-/** How long an upload request may take for every `PUSH_PIECE_BYTES` of its body, in ms. It suffices at 20 KiB/s. */
+/** An upload request gets this many ms for every `PUSH_PIECE_BYTES` of its body. That is enough at 20 KiB/s. */
 export const PUSH_REQUEST_TIMEOUT_MS = 4 * 60_000;
 /** Timeout of a whole push, in ms: enough to upload two agent binaries at 50 KiB/s. */
 export const PUSH_TIMEOUT_MS = 60 * 60_000;
 /** Maximum delay before `fleetctl` retries a request to a registry or host, in ms: a person is waiting. */
 export const FLEETCTL_REPEAT_MAX_MS = 1_000;
 
-/** A device's fetch behaviour, with shorter retry delays because a person is waiting. */
+/** Returns the options for fetching as a device does, but with shorter retry delays, because a person is waiting. */
 export function fetchOptions({ caFile }: Pick<RegistryAccess, "caFile">): FetchOptions {
   return { userAgent: "harmony-fleetctl", bounds: { resumeMaxMs: FLEETCTL_REPEAT_MAX_MS }, caFile };
 }
@@ -69,8 +69,8 @@ interface PushOptions {
 }
 
 /**
- * Pushes blobs first, then manifests, and the tag last, so that nobody sees a partial artifact. Whatever the registry
- * might reject is tried with a few bytes before an agent is uploaded.
+ * Pushes blobs first, then manifests, and the tag last, so that nobody sees a partial artifact. A tiny blob and a
+ * sample manifest go ahead of the large agent binaries, so that a registry that rejects the push does so early.
  *
  * @throws {FleetError} `E_FETCH_*`; `E_TAG_TAKEN` when the tag points to another artifact
  */
@@ -190,7 +190,10 @@ class Uploader {
     await this.uploadManifest(withReferrer(await this.readTag(tag), manifest), tag);
   }
 
-  /** Checks that the registry accepts the agent media types, which it would otherwise reveal only after the upload. */
+  /**
+   * Uploads a sample manifest to check that the registry accepts the media types of agents. The real manifest comes
+   * after the large binaries, so it would reveal a refusal too late.
+   */
   async probeMediaTypes(document: PushDocument): Promise<void> {
     const answer = await this.#putManifest(document, document.digest);
     if (ACCEPTED.includes(answer.status)) return;
@@ -214,7 +217,7 @@ class Uploader {
   /** Whether the registry has a blob. */
   async has(digest: string): Promise<boolean> {
     const url = this.#session.url(`blobs/${digest}`);
-    // A redirect to the registry's storage means yes.
+    // A redirect to the registry's storage server also means that the blob exists.
     const { status } = await this.#expect([200, 302, 307, 404], { method: "HEAD", url });
     return status !== 404;
   }
@@ -265,7 +268,7 @@ class Uploader {
     body: Uint8Array<ArrayBuffer>,
     others: readonly number[] = [],
   ): Promise<WholeResponse> {
-    // Appended as text: re-encoding the URL could break its signature.
+    // The upload URL can be a signed one, and re-encoding it could break the signature. So append the digest as text.
     const url = `${location}${location.includes("?") ? "&" : "?"}digest=${encodeURIComponent(digest)}`;
     return await this.#expect([...ACCEPTED, ...others], { method: "PUT", url, headers: OCTETS, body });
   }

@@ -14,7 +14,9 @@ import { namedBy } from "../../fleet/secrets/device_values.ts";
 import { shell } from "../../lib/shell_command.ts";
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 
-/** Returns the warnings of unset secrets for each input. There are none if the login may not read the secrets. */
+/**
+ * Returns each manifest's warnings about unset secrets. There are none if the user lacks permission to read secrets.
+ */
 export async function unsetSecretWarnings(
   inputs: readonly ManifestInput[],
   devices: readonly Device[],
@@ -28,7 +30,7 @@ export async function unsetSecretWarnings(
   return inputs.map(({ kind, spec }) => kind === "FleetDeployment" ? warningsOf(spec, devices, catalog) : []);
 }
 
-/** Reads the catalog of the fleet's secrets. Undefined if the login may not read them. */
+/** Reads the catalog of the fleet's secrets. Undefined if the user lacks permission to read them. */
 export async function readCatalog(fleet: FleetAccess): Promise<SecretCatalog | undefined> {
   try {
     return new SecretCatalog(await fleet.secrets.list());
@@ -45,8 +47,8 @@ function warningsOf(spec: FleetDeploymentSpec, devices: readonly Device[], catal
     const isUnset = (id: string, groups: readonly string[]) =>
       catalog.candidates("secret", name, { id, groups }).length === 0;
     const lacking = targets.filter(({ id, groups }) => isUnset(id, groups));
-    // Find a group that lacks the secret, to name in the warning. If the deployment has no devices yet, check all its
-    // allowed groups, because devices that join them later will need the secret.
+    // Pick the group for the suggested command: a group of the first device that lacks the secret. If the deployment
+    // has no devices yet, pick an allowed group without the secret, because its future devices will need it.
     const group = spec.allowedGroups.find((group) =>
       targets.length === 0 ? isUnset("", [group]) : lacking[0]?.groups.includes(group)
     );

@@ -55,8 +55,8 @@ export async function idOfHost(name: string, devices: readonly Device[], termina
 }
 
 /**
- * Resolves the device and container whose logs to read. The resources are read only if necessary, so that a device id
- * with a full container name still works while the resource store is down.
+ * Resolves the device and container whose logs to read. A device id with `DEPLOYMENT/CONTAINER` must work even while
+ * the resource store is down, so Devices and FleetDeployments are read only if necessary.
  */
 export async function findLogSource(
   name: string,
@@ -98,7 +98,8 @@ async function readDevices(core: BusCore, runner: CommandRunner): Promise<Device
 export async function onlyContainer(device: string, deployment: string, fleet: FleetAccess): Promise<string> {
   const statuses = (await fleet.deploymentStatuses([device])).found.get(device) ?? [];
   const reported = statuses.filter(({ name }) => name === deployment).flatMap(({ containers }) => containers);
-  // A device that has rolled back a new deployment reports no container, but still has the container's previous logs.
+  // Fall back to the container names in the spec. A device that has rolled back a new deployment reports no container,
+  // but still has the logs of the container that failed.
   const containers = reported.length > 0
     ? reported
     : (await fleet.store.get("FleetDeployment", deployment))?.spec.podmanV0.containers ?? [];

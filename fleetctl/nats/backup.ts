@@ -1,6 +1,6 @@
 /**
- * Backs up and restores all buckets. A backup is a folder with one archive per bucket, a copy of the keys, and a manifest
- * that is written last.
+ * Backs up and restores all buckets. A backup is a folder with one archive per bucket, a copy of the keys, and a
+ * manifest that is written last.
  *
  * @module
  */
@@ -95,8 +95,8 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
   for (const name of new Set([BUCKETS.logins, BUCKETS.resources, ...BUCKET_SPECS.map((spec) => spec.name)])) {
     const found = await readStreamFacts(core, streamName(name));
     if (found?.config.storage !== "file" || name === BUCKETS.deviceHeartbeat) {
-      // The backup says `memory` so that an older Harmony Fleet can use it: that version restores the setting
-      // unchanged, and its operator rejects a heartbeat bucket on disk.
+      // Record the storage as `memory`, even if the bucket is on disk. An older Harmony Fleet restores this setting as
+      // it is, and would then refuse to use a heartbeat bucket on disk.
       if (found !== null) buckets.push({ name, ...found, config: { ...found.config, storage: "memory" } });
       await onBucket(name, found === null ? "does not exist" : "settings only: devices send new heartbeats");
       continue;
@@ -126,8 +126,9 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
 }
 
 /**
- * Tells whether the server lost its data between two backups: a bucket's revision has gone back, and no entry is left from
- * the time of the earlier backup. A restore sets revisions back too, but its entries keep their times.
+ * Tells whether the server lost its data between two backups. Two signs must both be present: a bucket's revision
+ * number has dropped, and all messages are newer than those in the earlier backup. The second sign rules out a restore,
+ * which also lowers revisions but keeps the old timestamps.
  */
 export function isDataLostBetween(earlier: Folder, later: Folder): boolean {
   const laterStates = archivedStates(later);
@@ -156,7 +157,10 @@ function archivedStates(folder: Folder): Map<BucketName, StreamFacts["state"]> {
 export interface RestoreOptions {
   /** Allows the restore to delete buckets that contain data. */
   readonly replace?: boolean;
-  /** Also restores upgrade orders and desired state. Devices act on those even when no operator is running. */
+  /**
+   * Also restores upgrade requests ("intents") and desired state. Devices act on those even when no operator process is
+   * running.
+   */
   readonly withIntents?: boolean;
 }
 
@@ -176,8 +180,8 @@ export async function restoreEffect(core: BusCore, folder: Folder, options: Rest
 }
 
 /**
- * Restores a backup. A trial restore runs first, before any data is deleted. Afterwards the operators only observe the
- * fleet, until a user resumes them.
+ * Restores a backup. The restore is rehearsed before any data is deleted. Afterwards the operator processes only
+ * observe the fleet, until a user resumes them.
  */
 export async function restore(
   core: BusCore,
@@ -208,7 +212,7 @@ export async function restore(
   if (rehearsal === null) {
     await warn("restoring without a rehearsal, because this login may not use streams named FLEET_RESTORE_TRIAL_…");
   }
-  // These two checks run a second time, because an operator may have started during the trial restore above.
+  // Repeat these two checks, because an operator process might have started during the rehearsal.
   const existing = await bucketsToDelete(core, options);
   await requireNobodyWatching(core);
   const { keys, revoked } = existing.has(BUCKETS.logins) ? await lockedOutIn(core, warn) : NOBODY;
@@ -235,8 +239,8 @@ export async function restore(
 }
 
 /**
- * The records that lock devices out: revocations, and device keys, which may be marked as replaced. These lockouts
- * survive a restore, because having to lift one again does less harm than readmitting a stolen device.
+ * The records that lock devices out: revocations, and key records, which say whether a key has been replaced. A restore
+ * keeps these lockouts. Lifting an unwanted lockout by hand does less harm than readmitting a stolen device.
  */
 interface LockedOut {
   readonly revoked: readonly Stored<RevocationRecord>[];
@@ -329,7 +333,8 @@ async function bucketsToDelete(core: BusCore, { replace }: RestoreOptions): Prom
 export const STILL_CONNECTED = "an operator or dashboard is connected, or fleetctl is watching";
 
 export async function isAnybodyWatching(core: BusCore): Promise<boolean> {
-  // An operator on Kubernetes watches only the device info bucket, and a dashboard only the resources bucket.
+  // Check both buckets. An operator process on Kubernetes watches only the first of them, and a dashboard only the
+  // second.
   for (const name of [BUCKETS.deviceInfo, BUCKETS.resources]) {
     if (await readStreamFacts(core, streamName(name)) !== null && await isWatched(core, name)) return true;
   }

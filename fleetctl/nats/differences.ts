@@ -8,7 +8,7 @@ import { isOlderVersion } from "../../lib/bus/nats_core.ts";
 import { ACCOUNTS, type ServerAccount, type ServerUser } from "./accounts.ts";
 import type { ServerConfig } from "./server_config.ts";
 
-/** The server's `VARZ`. It omits values that are false or 0. */
+/** The settings that NATS reports for a `VARZ` monitoring request. It omits values that are false or 0. */
 export interface ReportedSettings {
   readonly max_connections?: number;
   readonly max_control_line?: number;
@@ -25,14 +25,14 @@ export interface ReportedSettings {
   };
 }
 
-/** The server's `ACCOUNTZ` for one account. */
+/** What NATS reports about one account for an `ACCOUNTZ` monitoring request. */
 export interface ReportedAccount {
   readonly jetstream_enabled?: boolean;
   readonly mappings?: Readonly<Record<string, readonly { readonly subject: string }[]>>;
   readonly imports?: readonly { readonly subject: string; readonly account: string }[];
 }
 
-/** The server's `USER.INFO`. */
+/** What NATS reports about the logged-in user for a `USER.INFO` request. */
 export interface ReportedUser {
   readonly account?: string;
   readonly permissions?: Partial<Record<"publish" | "subscribe", { readonly allow?: readonly string[] } | null>>;
@@ -42,7 +42,7 @@ const EXAMPLES_MAX = 3;
 
 /** The first nats-server version on which each feature works, and what goes wrong in earlier versions. */
 const MINIMUM_VERSIONS = {
-  // Earlier servers encrypt their requests with the wrong key (CVE-2023-46129).
+  // Earlier servers encrypt their requests to the auth callout (the login service) with the wrong key (CVE-2023-46129).
   callout: ["2.10.4", "admits no device with a token"],
   // In 2.10.23 to 2.10.29, the server's `setSystemAccount` races with the goroutine that sends Raft messages. A server
   // that loses this race accepts clients, but stays behind until it is restarted. No setting avoids that.
@@ -101,7 +101,7 @@ export function settingDifferences(have: ReportedSettings, want: ServerConfig): 
  * export without an import has no effect.
  */
 export function accountDifferences(name: string, have: ReportedAccount, want: ServerAccount): string[] {
-  // The server adds imports from the system account by itself.
+  // Ignore imports from the system account, because the server adds them by itself.
   const imports = (have.imports ?? []).filter(({ account }) => account !== ACCOUNTS.system);
   return [
     ...checkEqual(`accounts.${name}.jetstream`, have.jetstream_enabled ? "enabled" : undefined, want.jetstream),

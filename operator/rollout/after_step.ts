@@ -1,6 +1,6 @@
 /**
- * Corrects the times of a rollout after a step (a jump) of the broker's clock, so that the rollout's rules need not
- * know about such steps.
+ * Corrects a rollout's timestamps after the NATS server's clock has jumped, so that the rollout's rules can ignore such
+ * jumps. The code calls a jump a "clock step".
  *
  * @module
  */
@@ -12,11 +12,13 @@ import type { Target } from "../../fleet/rollout/target.ts";
 import type { FleetCache } from "../cache/fleet_cache.ts";
 
 /**
- * Corrects the times in a rollout's record after the broker's clock has jumped. Trial periods (soaks) are shifted by
- * the jump, so that they keep their length. Other times are reset to now if they lie in the future, because failures
- * would otherwise be ignored until the clock had caught up.
+ * Corrects the times in a rollout's record after the NATS server's clock has jumped. Times that start a waiting period,
+ * such as a trial (`soak`), move with the clock, so that the period keeps its length.
  *
- * @param byMs The sum of the jumps that this operator has seen since the record was written
+ * Times from which failures are counted, such as `proceededAt`, are reset to now if they lie in the future. Otherwise
+ * the rollout would ignore failures until the clock had caught up.
+ *
+ * @param byMs The sum of the jumps that this operator process has seen since the record was written
  */
 export function adjustRecordForClockStep(record: RolloutRecord, byMs: number, nowMs: number): RolloutRecord {
   const adjustInstant = (instant: string, shiftMs = 0) => {
@@ -47,8 +49,8 @@ export function adjustRecordForClockStep(record: RolloutRecord, byMs: number, no
 }
 
 /**
- * Corrects a target device's times after the broker's clock has jumped. A heartbeat from before the jump is ignored,
- * and whatever the device had begun is timed from the jump.
+ * Corrects a target device's times after the NATS server's clock has jumped. A heartbeat from before the jump is
+ * ignored, and whatever the device had begun is timed from the jump.
  */
 export function adjustTargetForClockStep(target: Target, id: string, fleet: FleetCache, nowMs: number): Target {
   const mark = fleet.clockStep;
@@ -67,7 +69,8 @@ export function adjustTargetForClockStep(target: Target, id: string, fleet: Flee
     tookAtMs: tookAtMs !== undefined && isAhead(tookAtMs, nowMs) ? stepMs : tookAtMs,
     comeback: isAhead(comeback?.backAtMs ?? 0, nowMs) ? undefined : comeback,
     deferral: deferral && { ...deferral, sinceMs: since(deferral.sinceMs) },
-    // The device's trial period starts at `sinceMs`. Use the later time, so that a clock jump cannot shorten the trial.
+    // The device's trial period would start at `sinceMs`. If that is before the jump, move it up to the jump, so that
+    // the jump cannot shorten the trial.
     process: process && { ...process, sinceMs: Math.min(nowMs, Math.max(process.sinceMs, stepMs)) },
   };
 }

@@ -81,9 +81,9 @@ export class RunHistory {
   }
 
   /**
-   * Counts a run's results, ignoring any that arrived after `endMs` or after the run's deadline.
+   * Counts the results that arrived before both `endMs` and the run's deadline.
    *
-   * @returns null if the run's stored list of target devices cannot be read
+   * @returns null if the run's plan (its stored spec and list of target devices) is missing or unreadable
    */
   async #count(runId: string, endMs: number) {
     const plan = await readPlan(this.#context, runId).catch((error) => {
@@ -104,8 +104,8 @@ export class RunHistory {
   }
 
   /**
-   * Adds the failure reasons and the progress over time to a record. They are read only once, because the devices'
-   * statuses expire long before the record.
+   * Adds the failure reasons and the progress over time to a record. They are computed from the devices' statuses,
+   * which expire long before the record. So later updates reuse the details in the stored record.
    */
   async #addDetails(record: TaskHistoryRecord, stored: TaskHistoryRecord | undefined): Promise<TaskHistoryRecord> {
     if (record.progress !== undefined) return record;
@@ -121,7 +121,7 @@ export class RunHistory {
    */
   async #replace(record: TaskHistoryRecord): Promise<boolean> {
     const { runId } = record;
-    // Read first: a starting operator reconciles every ended run, and most already have their record.
+    // Read before writing. At startup, the operator process gets here for every ended run, and most need no write.
     const stored = await this.#read(runId);
     if (stored?.problem !== undefined) {
       this.#context.log.state(`history ${runId}`, "the history record of a run is malformed", { uid: runId }, "warn");

@@ -98,8 +98,8 @@ export class PodmanNetworking implements Networking {
   }
 
   /**
-   * Lets every user of a container listen on any port of the container's own network. This sysctl is not part of the
-   * hash by which the agent detects changed containers, so no existing container is recreated to add it.
+   * Adds the sysctl that lets a container's non-root users listen on low ports, such as 80. The agent ignores this
+   * sysctl when it checks whether a container has changed, so it recreates no container just to add it.
    */
   async withLowPorts(spec: ContainerSpec, { KernelVersion = "" }: PodmanVersions): Promise<ContainerSpec> {
     if (spec.networkMode === "host") return spec;
@@ -111,7 +111,8 @@ export class PodmanNetworking implements Networking {
 
   /**
    * Probes whether a container can start with the sysctl for low ports. It cannot if the device's `/proc/sys` is
-   * read-only, as in some system containers. Returns undefined if the probe fails for another reason.
+   * read-only, which happens if the device is itself a container. Returns undefined if the probe fails for another
+   * reason.
    */
   async #tryLowPorts(image: string): Promise<boolean | undefined> {
     try {
@@ -123,7 +124,10 @@ export class PodmanNetworking implements Networking {
     }
   }
 
-  /** Changes the address on which port 53 is published, so that containers can still resolve each other's names. */
+  /**
+   * Publishes port 53 on {@link UNFORWARDED_WILDCARD} instead of `0.0.0.0`. Otherwise this container would receive the
+   * DNS queries meant for Podman, and containers could not resolve each other's names.
+   */
   async #avoidDnsPortConflict(spec: ContainerSpec): Promise<ContainerSpec> {
     const taking = spec.ports.filter(({ hostIp, hostPort }) =>
       hostPort === DNS_PORT && ["", "0.0.0.0"].includes(hostIp)
@@ -172,7 +176,7 @@ export class PodmanNetworking implements Networking {
     });
   }
 
-  /** Prepares a container that never runs, and lets `read` look at it. */
+  /** Creates and initializes a temporary container without starting it, and calls `read` with its Podman API path. */
   #probe<T>(what: string, image: string, settings: object, read: (path: string) => Promise<T>): Promise<T> {
     const body = {
       name: PROBE,
@@ -200,8 +204,8 @@ export class PodmanNetworking implements Networking {
    * Whether the host name `name`, which should point to the device, has an outdated address inside the container.
    *
    * This happens after a Podman upgrade. Containers created before Podman 4.7 have the device's IP address hard-coded
-   * instead of `host-gateway`. Podman 5's network helper, pasta, claims that address for itself. Only bridge networks
-   * move to pasta, so other containers are not affected.
+   * instead of `host-gateway`. Podman 5's network helper, pasta, takes that address for itself, so the address no
+   * longer leads to the device. Only bridge networks move to pasta, so other containers are not affected.
    */
   async hasStaleGateway(id: string, name: string): Promise<boolean> {
     const { HostConfig, HostsPath = "" } = await this.#api.get(inspectRequest(id), inspectedFiles);
@@ -223,8 +227,9 @@ export class PodmanNetworking implements Networking {
     if (!own) return false;
     const paths = HostConfig.NetworkMode === "bridge" ? [own, join(own, SHARED_RESOLV_CONF)] : [own];
     const files = paths.flatMap((path) => readResolvConf(this.#machineRoot + path) ?? []);
-    // A container on the host network that has only IPv6 name servers needs no restart. Other containers do, because
-    // Podman's network helper, pasta, forwards no IPv4 if it started while the device had only IPv6.
+    // A container on the host network can work with only IPv6 name servers, so it does not count as lacking any. Other
+    // containers do count, and need a restart: Podman's network helper, pasta, forwards no IPv4 if it started while the
+    // device had only IPv6.
     const isServedByIpv6 = ({ servers, text }: ResolvConf) =>
       HostConfig.NetworkMode === "host" && servers.length === 0 && /^nameserver\s/m.test(text);
     return files.some((file) => predatesNameServers(file, device) && !isServedByIpv6(file));

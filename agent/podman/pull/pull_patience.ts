@@ -10,26 +10,29 @@ import type { PullRecord } from "./download_folder.ts";
  * After this many ms without progress on an image, the agent fetches its manifest again and lets Podman try the pull.
  */
 export const PULL_DOUBT_MS = 60 * 60_000;
-/** The pause after Podman's first try at a registry that sends no blobs, in ms. It grows fourfold with each try. */
+/**
+ * How long to wait before Podman's second try when a registry answers but delivers no layers, in ms. Each later wait is
+ * four times as long.
+ */
 const PODMAN_RETRY_MIN_MS = 60_000;
 
 /**
- * Whether to read an image's tag again although its manifest is stored.
+ * Whether to ask the registry again which manifest an image's tag points to, instead of using the stored manifest.
  *
- * @param idleMs Time since the last byte of a layer, or the last read of the tag
+ * @param idleMs Time since the last byte of a layer, or the last lookup of the tag
  */
 export function isManifestStale(
   record: Pick<PullRecord, "generation" | "isUnpacked">,
   generation: number | undefined,
   idleMs: number,
 ): boolean {
-  // Once the layers are unpacked, only Podman's final pull remains, which fetches the manifest itself. If the agent
-  // fetched it too, that could use up the one pull that the registry's rate limit still allows.
+  // Keep the stored manifest once the layers are unpacked. Only Podman's final pull remains, and Podman looks up the
+  // tag itself. Under a rate limit, a lookup by the agent could use up the pull that Podman needs.
   if (record.isUnpacked) return false;
   return record.generation !== generation || idleMs >= PULL_DOUBT_MS;
 }
 
-/** A try that the link or a server has interrupted. */
+/** What the agent knows after a network or server fault has interrupted its download of an image. */
 interface Interruption {
   /** Whether the agent has ever read this image's manifest. */
   readonly isReached: boolean;
@@ -37,7 +40,7 @@ interface Interruption {
   readonly hasLayerBytes: boolean;
   /** The number of consecutive tries in which the registry answered, but the download of a blob then failed. */
   readonly answeredTries: number;
-  /** Time since the first interruption without progress, or since Podman's last try, in ms. */
+  /** How long the download has been failing without progress, in ms. A try by Podman restarts the count. */
   readonly outageMs: number;
   /** Podman's tries since the last progress. */
   readonly podmanTries: number;
@@ -51,6 +54,7 @@ export function afterInterruption(facts: Interruption): "try-again" | "ask-podma
   // reach or trusts, so Podman should try. Back off between its tries, because a firewall may block Podman too, and
   // each try counts as several pulls against the registry's rate limit.
   if (podmanTries > 0 && outageMs < PODMAN_RETRY_MIN_MS * 4 ** (podmanTries - 1)) return "report";
-  // The agent retries once before asking Podman, because the link may simply have failed after the registry answered.
+  // Retry once before asking Podman. The whole link might have failed just after the registry answered, and a second
+  // try reveals that.
   return answeredTries === 1 ? "try-again" : "ask-podman";
 }

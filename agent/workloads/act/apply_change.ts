@@ -39,13 +39,13 @@ const MIGRATION_WAIT_MS = 60 * 60_000;
  */
 const REMOVE_TRIES_MAX = 3;
 /**
- * The base number of planning rounds allowed for finishing or undoing a switch between workloads: one to remove
- * containers, one to restore containers, and one in case a removal fails. `settle` adds one round per container.
+ * {@link settle} plans and executes steps in a loop. It gets this many iterations, plus one per container: one to
+ * remove containers, one to restore containers, and one in case a removal fails.
  */
 const SETTLE_PLANS_MAX = 3;
 /**
- * A stand-in for `MutationGate` that allows every operation. Once the real gate has allowed a switch between workloads,
- * the steps of that switch must be able to run even if the agent begins to stop.
+ * A gate that allows every operation. The real `MutationGate` blocks container changes once the agent begins to stop.
+ * The steps inside a switch use this gate instead, because the real one has already allowed the switch as a whole.
  */
 const ADMITTED: ApplyOptions["gate"] = { run: async (mutation) => ({ admitted: true, value: await mutation() }) };
 
@@ -55,7 +55,10 @@ export interface ChangeOptions extends ApplyOptions {
   readonly clock: Clock;
   /** How long the new containers must run. */
   readonly provenMs: number;
-  /** Whether the change window has closed. Checked once the images are pulled, which may take hours. */
+  /**
+   * Whether the change window (the hours in which updates are allowed) has closed. It is checked after the image pulls,
+   * because they can take hours.
+   */
   readonly isTooLate?: () => boolean;
   /**
    * Records that the switch from the old containers to the new ones begins.
@@ -67,7 +70,7 @@ export interface ChangeOptions extends ApplyOptions {
   commit(): Promise<void>;
   /** Records that the old workload stays in service. */
   abandon(outcome: Applied): Promise<void>;
-  /** Plans the steps that bring these containers in line with each deployment's current workload. */
+  /** Takes the device's existing containers, and plans the steps that make them match the workloads in service. */
   replan(containers: readonly EngineContainer[]): readonly SlotPlan[];
   /** Called when the new containers have started and only have to be verified. */
   readonly onStarted: () => void;
@@ -130,8 +133,9 @@ async function switchWorkload(
   const isRecorded = await options.begin();
   const isRemoved = (one: Outgoing) =>
     one.removal === "first" || one.removal === "early" && isRecorded && !spared.has(one);
-  // In these cases, an agent shutdown must not bring the old containers back. They could find their data half migrated,
-  // or they are the crashing containers that this switch is meant to replace.
+  // An agent shutdown normally undoes an unfinished switch. That is unsafe if the workload does not allow rollbacks or
+  // the switch was resumed, because the old containers could find their data half migrated. It is also wrong if the
+  // switch is itself a rollback, because the old containers are then the ones that crash.
   const mustGoOn = !change.workload.rollBack || change.isResumed || change.isGoingBack;
   const outlivesLoop = mustGoOn && isRecorded &&
     change.outgoing.every((one) => isRemoved(one) || one.removal === "last");
@@ -144,14 +148,14 @@ async function switchWorkload(
   } catch (error) {
     if (!(error instanceof StepFailure)) throw error;
     const { key, problem } = error;
-    // A failure to stop or remove an old container is not the new workload's fault, so it gets a quick retry. After a
-    // rollback, the retry comes much later.
+    // If an old container cannot be stopped or removed, the new workload is not at fault. So the outcome is `failed`,
+    // which is retried soon, instead of `rolled-back`, which is retried much later.
     outcome = problem.reason === "StopFailed" || problem.reason === "RemoveFailed"
       ? { kind: "failed", key, failure: problem }
       : {
         kind: "rolled-back",
         key,
-        // Older operators recognize a rollback by this phrase.
+        // Keep the start of the `error` text: older versions of the control plane recognize a rollback by it.
         failure: {
           ...problem,
           serving: "restored",
@@ -255,14 +259,15 @@ export async function removeStopped(container: EngineContainer, options: ApplyOp
 
 /** A new container that has been started. */
 interface Run {
-  /** When the container's trial began, on the monotonic clock. `first` is the container as it was first listed. */
+  /** When the container's trial began, on the monotonic clock. */
   readonly sinceMs: number;
+  /** The container as Podman first listed it in the trial. A different start time later reveals a restart. */
   readonly first: EngineContainer | undefined;
 }
 
 /**
- * Starts the new containers in dependency order, and waits until all have proved to work. A service must run for
- * `provenMs` and pass any health check. A one-off job must complete.
+ * Starts the new containers in dependency order, and waits until all have proved to work. Each must run for `provenMs`
+ * and pass any health check. A one-off job also passes by exiting with code 0.
  *
  * @returns false if an abort signal interrupted the work
  * @throws {StepFailure} if a container fails. The error is delayed while another container might be migrating data
@@ -337,8 +342,8 @@ async function areProven(
 }
 
 /**
- * Whether a change may migrate data before its health checks pass. Stopping such a change would start the old program
- * on data that is half migrated.
+ * Whether the new containers might migrate data before their health checks pass. A rollback during that time would
+ * start the old program on half-migrated data.
  */
 function mayMigrate({ incoming, isGoingBack, workload }: ChangePlan): boolean {
   if (!workload.awaitsMigration || isGoingBack) return false;
@@ -346,7 +351,8 @@ function mayMigrate({ incoming, isGoingBack, workload }: ChangePlan): boolean {
 }
 
 /**
- * Whether a new container is in its first run, does not pass its health check yet, and has time left for a migration.
+ * Whether a new container might still be migrating data. It must be alive but not yet healthy, must not have restarted,
+ * and must not have used up {@link MIGRATION_WAIT_MS}.
  */
 function isStillStarting(
   { wanted }: Incoming,
@@ -390,7 +396,7 @@ function verdictOn(
   return { reason: "ContainerUnhealthy", error: "did not pass its first health check" };
 }
 
-/** The longest a health check can take to produce its first result. */
+/** The longest that Podman can take to declare a new container healthy or unhealthy, including all retries. */
 function longestStartMs({ intervalS, retries, startPeriodS, timeoutS }: ContentHealthCheck): number {
   return (startPeriodS + (retries + 1) * (intervalS + timeoutS)) * 1_000;
 }

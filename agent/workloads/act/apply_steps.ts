@@ -24,8 +24,9 @@ import { canRepair } from "./repair_check.ts";
 export const WORKLOAD_SETTLE_MS = 5_000;
 
 /**
- * The minimum size of a container's writable layer for the agent to recreate the container to free a full disk. If less
- * space were freed, another program could use it up before the replacement container exists.
+ * On a full disk, the agent can free space by recreating a container, which discards its writable layer. It does so
+ * only if the layer has at least this many bytes. Another program could use up a smaller gain before the container
+ * exists again.
  */
 const LARGE_LAYER_BYTES = 64 * 1_024 * 1_024;
 
@@ -52,14 +53,14 @@ interface Failure {
 
 export type Applied =
   | { readonly kind: "done" }
-  /** An image is still downloading. With `hasImages`, the downloads are done but the maintenance window is closed. */
+  /** An image is still downloading. With `hasImages`, the downloads are done, but the change window is closed. */
   | { readonly kind: "waiting"; readonly hasImages?: true }
   /**
    * The work was aborted, or refused because the agent is starting or stopping. Completed steps stay in effect. A
    * half-finished replacement of containers has been undone, or will be resumed later.
    */
   | { readonly kind: "closed" }
-  /** A new container failed, and the old workload is running again unless it failed too. */
+  /** A new container failed, so the agent went back to the old containers. `isDown` means that they did not start. */
   | Failure & { readonly kind: "rolled-back"; readonly isDown?: true }
   | Failure & { readonly kind: "failed" }
   /** The engine is unreachable, so the state of the containers is unknown. */
@@ -153,8 +154,8 @@ async function isImageThere(
       `Cannot find ${image}: it is damaged or not on the device, and pullPolicy is never`,
     );
   }
-  // The pull succeeded, but the image is still missing or damaged. Someone may have pruned it, its reference may
-  // resolve differently, or a container may still hold a damaged layer.
+  // The pull succeeded, but the image is still missing or damaged. Perhaps someone pruned it, or Podman resolves its
+  // name to another image than the one it pulled, or a container still uses a damaged layer.
   if (isPulled) {
     puller.forget(key);
     throw engineError("E_ENGINE_NO_IMAGE", `Cannot find ${image}: it is damaged or missing after a successful pull`);
@@ -225,7 +226,11 @@ function requirePlanned<T>(value: T | null | undefined): T {
   return value;
 }
 
-/** Creates a container and returns its ID. @throws {StepFailure} also if a bind would expose a protected path */
+/**
+ * Creates a container and returns its ID.
+ *
+ * @throws {StepFailure} if the creation fails, or a bind mount would expose a protected path of the device
+ */
 export async function createContainer(
   { imageId, owner, wanted }: SlotPlan,
   name: string,
@@ -259,7 +264,7 @@ const REASONS = {
   remove: "RemoveFailed",
 } as const satisfies Partial<Record<Step["kind"], DeploymentReason>>;
 
-/** Error codes whose reason does not depend on the step. */
+/** The failure reason to report for these error codes, whichever step failed. Other codes use {@link REASONS}. */
 const CODE_REASONS: Readonly<Record<string, DeploymentReason>> = {
   E_ENGINE_NO_IMAGE: "ImageUnavailable",
   E_ENGINE_NAME_TAKEN: "NameTaken",

@@ -54,8 +54,8 @@ export class CrashLoops {
   }
 
   /**
-   * Whether a container's health check can be believed. A full disk fails every check, and a working container might
-   * not survive a restart then. So the check must have run again since disk space became free.
+   * Whether a failed health check justifies a restart. On a full disk, even a working container fails its check, and
+   * might not start again once stopped. So the disk must have had room for long enough that the check has run again.
    */
   #trustsHealth({ wanted }: SlotPlan): boolean {
     const check = wanted?.healthCheck && containerContent(wanted).healthCheck;

@@ -15,8 +15,8 @@ import { collectionPath, pluralOf, storeChangeOf } from "./objects.ts";
 const BOOKMARK_INTERVAL_MS = 60_000;
 
 /**
- * The timeout of each request that checks whether a disconnected watch may resume, in ms. During these checks, the
- * watch's consumer still treats its cache as up to date.
+ * The timeout of each request that checks whether a disconnected watch can resume, in ms. It is short, because the
+ * watch's consumer gets no updates during the checks, but still treats its cache as up to date.
  */
 const CHECK_TIMEOUT_MS = 10_000;
 
@@ -31,8 +31,8 @@ export interface WatchOptions {
 }
 
 /**
- * Lists a kind, and then watches it. Throws if the first list fails. After that it recovers by itself, like the watch
- * of a bucket.
+ * Lists the resources of a kind, and then watches them. Throws if the first list fails. After later failures, it lists
+ * and watches again by itself.
  */
 export async function* watchKind<K extends ResourceKind>(
   client: KubeClient,
@@ -99,16 +99,16 @@ async function* listAndWatch<K extends ResourceKind>(
   let bookmarkedMs = client.clock.monotonicMs();
   const recordBookmark = async (at: string) => {
     bookmarkedMs = client.clock.monotonicMs();
-    // Ignore a failed write, because the next bookmark event writes again. Throwing would make every outage of NATS
-    // restart the watch and list all resources.
+    // The ledger is stored in NATS. Ignore a failed write, because the next bookmark event writes again. Throwing would
+    // make an outage of NATS restart the watch and list all resources.
     await ledger?.recordBookmark(at).catch(() => {});
   };
   const mayResume = async (from: string) => {
     const reached = await trail.confirm(what, from, signal);
     if (reached === undefined) return false;
     await ledger?.requireSameCollection();
-    // Record the watch's progress here too. If the connection always broke before the server's first bookmark event,
-    // the versions that are stored to detect a restore of etcd would never be updated.
+    // The ledger detects a restore of etcd by the resource versions that it saves at each bookmark event. Save them
+    // here too, or they would go stale if the connection always broke before its first bookmark.
     if (client.clock.monotonicMs() - bookmarkedMs >= BOOKMARK_INTERVAL_MS) await recordBookmark(reached);
     return true;
   };
@@ -157,16 +157,17 @@ class WatchTrail {
   }
 
   /**
-   * Checks that etcd has not been restored from a backup. The server must have reached `version`, and must still
-   * reflect the last write and deletion that the watch saw. Each request reads only one object.
+   * Checks that etcd has not been restored from a backup. The server's `resourceVersion` must have reached `version`,
+   * and the server must still reflect the last write and deletion that the watch saw. Each request reads only one
+   * object.
    *
-   * @returns the server's version, or undefined if the caller must list the resources again
+   * @returns the server's `resourceVersion`, or undefined if the caller must list the resources again
    * @throws {FleetError} if the server does not answer
    */
   async confirm(what: string, version: string, signal: AbortSignal): Promise<string | undefined> {
     if (this.#written === null) return undefined;
     const written = this.#written;
-    // If there is no object to check, look up a dummy name. Even an empty response contains the server's version.
+    // If there is no object to check, look up a dummy name. Even an empty response has the current `resourceVersion`.
     const { items: [stored], metadata } = await this.#lookUp(what, written?.name ?? "none", signal);
     if (!isContinuous({ uid: "", version: Number(version) }, { uid: "", version: Number(metadata.resourceVersion) })) {
       return undefined;

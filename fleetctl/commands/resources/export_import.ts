@@ -118,8 +118,8 @@ async function unfinishedRuns(store: ResourceStore) {
 }
 
 /**
- * Returns one line of JSON for each resource of a kind, sorted by name. Fails on a resource of which nothing can be
- * read, because an incomplete export would pass for the whole fleet.
+ * Returns one line of JSON for each resource of a kind, sorted by name. Throws if a resource is completely unreadable,
+ * because an export without it would look complete.
  *
  * @param unreadable Collects the problems of partly readable resources, which are exported as they are stored
  */
@@ -181,7 +181,8 @@ async function importCommand(
     const deleted = new Set([...await deletedNames(store, "FleetDeployment", signal), ...pruned]);
     const kept = keep ? stored.filter(({ kind, metadata }) => !wanted.has(qualifiedName(kind, metadata.name))) : [];
     const after = [...predictImport(items, stored, fleet.nowMs()), ...kept];
-    // If the fleet does not use this store yet, devices do not run its resources, so `before` is empty.
+    // If the fleet uses another store, devices do not follow the resources in this one. The preview must then not treat
+    // them as the current state.
     return await previewTakeover(fleet, { before: fleet.isStoreUnused ? [] : stored, after, deleted });
   });
   const isConfirmed = yes || terminal.canAsk;
@@ -262,7 +263,10 @@ async function readStored(context: CommandContext) {
   return { stored: lists.flat(), unreadable };
 }
 
-/** The resources as the store would keep them. Each keeps the identity that the file gives it. */
+/**
+ * Predicts how the file's resources would look in the store. Each keeps the annotation with its original UID and
+ * generation.
+ */
 function predictImport(items: readonly MovedResource[], stored: FleetState, nowMs: number): FleetState {
   const existing = new Map(stored.map((one) => [qualifiedName(one.kind, one.metadata.name), one]));
   const created = { ...PLACEHOLDER_METADATA, creationTimestamp: new Date(nowMs).toISOString() };
@@ -304,7 +308,8 @@ async function importOne<K extends ResourceKind>(store: ResourceStore, item: Mov
 
 /**
  * Prepares an imported item to overwrite a stored resource. An annotation preserves the item's original UID and
- * generation. It depends on the store's own generation, so it is recomputed for this write.
+ * generation. It holds that generation as an offset from `metadata.generation`, so the offset is recomputed for the
+ * generation that this write will produce.
  */
 function prepareReplacement<K extends ResourceKind>(
   stored: MaybeReadable<K>,

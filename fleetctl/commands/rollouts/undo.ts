@@ -157,15 +157,16 @@ interface Choice {
 }
 
 /**
- * Returns the groups and label selector that a deployment had before its targets were edited. They are returned only
- * while the dropped devices still have the deployment's containers.
+ * Returns a deployment's earlier groups and labels, if an edit has changed them but is not in force yet. That happens
+ * while the removal of containers from dropped devices is delayed, or while the new selector is not accepted.
  */
 async function placementToRestore(resource: StagedResource, context: CommandContext) {
   if (resource.kind !== "FleetDeployment") return undefined;
   const { metadata, spec, status: { observedGeneration, placement } = {} } = resource;
   if (placement === undefined || isSamePlacement(ruleOf(placement), spec)) return undefined;
   if (observedGeneration === metadata.generation) return placement;
-  // The operator has not seen the edit yet, so this predicts whether it will delay the removal of the containers.
+  // The operator process has not seen the edit yet. Restore the earlier targets only if that process is predicted to
+  // delay the removal of the containers.
   const devices = ofKind(await readFleet(["Device"], context), "Device");
   return predictRemoval(resource, devices, context.fleet.nowMs()).reason === undefined ? undefined : placement;
 }
@@ -176,8 +177,8 @@ function targetsText({ allowedGroups, matchLabels }: AppliedPlacement): string {
 }
 
 /**
- * Returns a phrase such as "lost 3 devices…" if a deployment has lost targets since its containers were last edited.
- * The user might want those devices back, rather than the previous containers.
+ * Returns a phrase for a warning, such as "lost 3 devices…", if a deployment has no targets or has lost some since it
+ * got its current containers. The user might expect the undo to bring those devices back, which it will not do.
  */
 async function lostTargets(resource: StagedResource, context: CommandContext): Promise<string | undefined> {
   if (resource.kind !== "FleetDeployment") return undefined;
@@ -185,7 +186,7 @@ async function lostTargets(resource: StagedResource, context: CommandContext): P
   if (status?.targets === 0 && status.observedGeneration === metadata.generation) return "targets no device";
   const { uid } = resourceIdentity(metadata);
   const { found } = await context.fleet.deploymentChanges(metadata.name);
-  // Include the generation before the last edit of the containers, because the same edit could have dropped devices.
+  // The last edit of the containers could have dropped devices too. To see that, start with the spec before that edit.
   const since = workloadGenerationOf(resource) - 1;
   const earlier = found
     .filter((change) => change.uid === uid && change.generation >= since)
@@ -225,7 +226,7 @@ async function choose(
   const { stable } = await readRollbackTargets(resource, fleet);
   const newest = stable.find(({ generation }) => generation <= placement.generation);
   if (newest !== undefined) return { ...await withContent(newest, resource, fleet), isGood: true };
-  // No version from before the edit is stable, so the undo returns to the last one that was rolled out before the edit.
+  // None of the versions before the edit became stable, so use the last of them that was rolled out.
   const { uid } = resourceIdentity(resource.metadata);
   const { found } = await fleet.deploymentRollouts(resource.metadata.name);
   const given = found.find((one) => one.uid === uid && one.generation <= placement.generation);
@@ -313,8 +314,8 @@ async function withContent(
     ...changes.flatMap(({ previous, spec }) => [spec, previous]),
     ...stable.map(({ content }) => content),
     own,
-    // Older operator versions left very large specs out of the history, so the stored stable workloads are searched
-    // too.
+    // Search the stored stable workloads too, because older Harmony Fleet releases left very large specs out of the
+    // history.
     ...kind === "FleetDeployment" ? (await fleet.goodWorkloads(name, resourceIdentity(metadata).uid)).found : [],
   ].find(isWanted);
   if (content !== undefined) return { generation, content: contentOf(content) };
