@@ -112,7 +112,8 @@ function joiningOf(config: Settings, facts: DeviceFacts, notifier: Notifier, log
 }
 
 /**
- * Creates the keeper of access tokens. Returns null if no `identity` is configured.
+ * Creates the object that fetches and renews the device's access tokens. Returns null if the configuration names no
+ * token issuer (`identity`).
  *
  * @param directory Where the token is stored, if anywhere
  */
@@ -198,12 +199,12 @@ async function runSelfTest(
       if (member === null) throw new ConfigError(configPath, ["join: the device has not joined yet"], "environment");
       return config = { ...config, deviceId: member.deviceId };
     },
-    // The self-test does not use the stored token. Otherwise a release that cannot get a token would pass the test, and
-    // the device would be locked out hours later.
+    // The self-test requests a new access token instead of using the stored one. Otherwise a release that cannot get a
+    // token would pass the test, and the device would be locked out hours later, when the stored token expires.
     connector: () => {
       const auth = member ? memberAuth(member) : configuredAuth(config, tokensOf(config, silentLogger, null));
-      // Assigning to `storedRoute().route` would save on disk how NATS was reached. The self-test must write nothing,
-      // so it uses a plain copy.
+      // `storedRoute()` has a setter that saves on disk how NATS was reached. The self-test must write nothing, so it
+      // copies the object, which drops the setter.
       const lastRoute = { ...storedRoute(config.paths.agentStateDirectory) };
       return connector(config, "fleet-agent self-test", auth, { lastRoute });
     },
@@ -225,7 +226,8 @@ async function run(configPath: string, facts: DeviceFacts, startLog: Logger, sig
     if (error instanceof ConfigError) {
       for (const problem of error.problems) startLog.error("configuration problem", { problem });
       await notifier.notify({ status: formatReadinessStatus("config", error.message) });
-      // Another service may not have written the secret yet, so a later start can succeed.
+      // The fault lies with the device, so a later start can succeed. For example, the configuration can name a secret
+      // file that another service has not written yet.
       if (error.failureClass === "environment") return EXIT_CODES.environment;
     }
     throw error;

@@ -20,8 +20,8 @@ export class LoopProgress {
    * Creates a tracker of when each loop last made progress.
    *
    * @param stallMs Time without progress after which a loop counts as stalled
-   * @param isBacklogged Whether answers from NATS are queued on a slow link. Any loop may be waiting for one, and a
-   * restart would only throw away what has arrived.
+   * @param isBacklogged Whether answers from NATS are queued on a slow link. That time does not count as a stall: a
+   * loop could just be waiting for its answer, and restarting the agent would discard the data received so far.
    */
   constructor(clock: Clock, stallMs: number, isBacklogged: () => boolean = () => false) {
     this.#clock = clock;
@@ -36,8 +36,8 @@ export class LoopProgress {
 
   findStalledLoops(): string[] {
     const nowMs = this.#clock.monotonicMs();
-    // While NATS answers are queued on a slow link, the time since the last check does not count as a stall. Earlier
-    // time still counts, so that a hung loop is detected even on a link that is often slow.
+    // If answers from NATS are queued on a slow link, do not count the time since the last check as a stall. The stall
+    // timers are paused rather than reset, so that a hung loop is detected even on a link that is often slow.
     const excusedMs = this.#isBacklogged() ? nowMs - this.#checkedAtMs : 0;
     this.#checkedAtMs = nowMs;
     for (const [loop, atMs] of this.#lastProgressMs) this.#lastProgressMs.set(loop, Math.min(nowMs, atMs + excusedMs));

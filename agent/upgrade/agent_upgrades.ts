@@ -72,7 +72,10 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
   readonly #options: AgentUpgradesOptions;
   #request: UpgradeRequest | null = null;
   #mustRefresh = false;
-  /** The attempt that the updater was last seen preparing, and since when in monotonic time. */
+  /**
+   * The upgrade that the updater was last seen preparing. `sinceMs` is when the agent first saw that, in monotonic
+   * time.
+   */
   #preparation: { readonly attemptId: string; readonly sinceMs: number; isWithdrawn: boolean } | null = null;
 
   constructor(options: AgentUpgradesOptions) {
@@ -173,7 +176,7 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
   }
 
   /**
-   * Handles the updater's answer to an attempt.
+   * Handles the updater's answer to an upgrade request.
    *
    * @returns false if the answer has yet to be published
    */
@@ -202,8 +205,8 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
     // Disk space is measured only if it can change the decision.
     const decision = decideIntent(intent, { ...facts, freeBytes: null });
     if (decision.kind !== "forward") return decision;
-    // Defer the upgrade until this agent has finished starting. Whatever holds it up, such as a broken Podman, would
-    // also hold up the new agent, and a good release would be reported as failed.
+    // Defer the upgrade until this agent has finished starting. Whatever delays its start, such as a broken Podman,
+    // would also delay the new agent's start, and a good release would be reported as failed.
     if (!this.isReady) return DEFERRALS.notReady;
     const free = await space.freeFor(decision.intent.attempt);
     return decideIntent(intent, { ...facts, freeBytes: free });
@@ -255,12 +258,12 @@ export function agentIntentSource(deviceId: string, bucket: KvBucket): IntentSou
   };
 }
 
-/** Measures the disk space for an attempt's binary. */
+/** Measures the disk space that is available for installing a new agent binary. */
 export class InstallSpace {
   readonly #fs: FileSystem;
   readonly #paths: ManagedPaths;
   readonly #free: (path: string) => number | null;
-  /** The binary that was hashed last. A postponed upgrade is checked repeatedly, and need not hash it each time. */
+  /** Caches the last digest, so that repeated checks of a postponed upgrade do not hash the same binary each time. */
   #read: { readonly path: string; readonly sizeBytes: number; readonly sha256: string } | null = null;
 
   constructor(fs: FileSystem, paths: ManagedPaths, free = freeBytes) {

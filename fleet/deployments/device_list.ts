@@ -1,5 +1,5 @@
 /**
- * The devices behind each count of a deployment.
+ * Lists the devices that a deployment's status counts as ready, failed, pending or unhealthy.
  *
  * @module
  */
@@ -22,7 +22,7 @@ const ABSENT = { kind: "absent" } as const;
 /**
  * Lists a deployment's targets, sorted by id, each with its state: ready, failed or pending.
  *
- * @param devices All devices of the fleet, because `found` lacks those that have not been sent a workload yet
+ * @param devices All devices of the fleet. They are needed to list targets that have not been sent the deployment yet
  * @param catalog The stored secrets. If omitted, a device that waits for an edited secret is assumed to have it
  */
 export function targetsOfDeployment(

@@ -18,7 +18,7 @@ import type { Report } from "./reports.ts";
 import { workloadTitle } from "../display/images.ts";
 
 /**
- * The default soak (trial period) of a deployment is this many times that of an agent release. An agent checks its
+ * Multiplies the default trial period (soak) of agent releases to give that of deployments. An agent checks its
  * containers 5 seconds after a change, and then once a minute. A crash after 20 seconds thus shows only at the second
  * check, and the shorter soak could end before that.
  */
@@ -31,19 +31,23 @@ export type Part = "version" | "values";
 export interface StagedDeployment {
   readonly resource: FleetDeployment;
   /**
-   * The generation of the spec that introduced the current workload and revision. Devices are sent this number rather
-   * than the latest generation, so that pausing or editing the selector does not rewrite every device's entry.
+   * The generation (the spec's edit counter) at which the containers or `revision` last changed. Devices are sent this
+   * number rather than the latest generation. Otherwise a pause or a new selector would rewrite every device's desired
+   * state.
    */
   readonly workloadGeneration: number;
   readonly stable: readonly StableVersion[];
   readonly records: Readonly<Partial<Record<Part, RolloutRecord | undefined>>>;
-  /** Whether some device's desired state still refers to this version of a secret. Assumed true if omitted. */
+  /**
+   * Whether any device's desired state for this deployment still refers to this version of a secret. Assumed true if
+   * omitted.
+   */
   readonly isSecretInUse?: (version: string) => boolean;
-  /** When the control plane last resumed work after being restored from a backup, if known. */
+  /** When the control plane last resumed work after a restore from backup. Undefined if no restore is on record. */
   readonly resumedAtMs?: number | undefined;
 }
 
-/** The documents of one device on which the deployment is placed. */
+/** What the control plane knows about a deployment on one of the devices that it targets. */
 export interface WorkloadView {
   readonly device: Device;
   readonly isOnHold: boolean;
@@ -61,17 +65,17 @@ export interface WorkloadView {
    */
   readonly isUncounted: boolean;
   /**
-   * Where to look up the device's latest secrets and labels. Undefined if the caller may not read secrets, in which
-   * case the secrets and labels last sent to the device are assumed to be the latest.
+   * Where to look up the device's latest secrets and labels. Undefined if the caller has no permission to read secrets.
+   * In that case, the secrets and labels last sent to the device are assumed to be the latest.
    */
   readonly source: ValueSource | undefined;
   readonly heartbeatAtMs: number | undefined;
-  /** The id of the device's current boot, and when NATS received it. The device booted before that time. */
+  /** The id of the device's current boot, and when NATS received the report with that id. The boot began earlier. */
   readonly info?: { readonly boot?: number | undefined; readonly receivedAtMs: number } | null | undefined;
 }
 
 /**
- * Returns the generation at which the deployment's containers or `revision` last changed.
+ * Returns the generation (the spec's edit counter) at which the deployment's containers or `revision` last changed.
  *
  * @param before The caller's previous copy of the deployment, used while the status is out of date
  */
@@ -83,14 +87,18 @@ export function workloadGenerationOf(
   const identity = workloadIdentity(spec);
   if (before !== undefined && resourceIdentity(before.resource.metadata).uid === uid) {
     if (workloadIdentity(before.resource.spec) !== identity) return generation;
-    // Use the value in memory only until the status has caught up with the spec. Operator processes may have missed
-    // different edits and so remember different generations, whereas they all read the same one from the status.
+    // Use the generation that this process remembers only until the status has caught up with the spec. Operator
+    // processes may have missed different edits and so remember different generations, whereas they all read the same
+    // one from the status.
     if (status?.observedGeneration !== metadata.generation) return before.workloadGeneration;
   }
   return status?.rollout?.identity === identity ? status.workloadGeneration ?? generation : generation;
 }
 
-/** Names one part of a deployment, as the `subject` of a `TakenChange`. */
+/**
+ * Builds a name such as `values of <uid>`. The record of a change that a device has taken (`TakenChange`) uses it to
+ * say which part of which deployment changed.
+ */
 export function subjectOf(uid: string, part: Part): string {
   return `${part} of ${uid}`;
 }
@@ -110,7 +118,8 @@ export const deploymentChange = memoize(({ metadata, spec, status }: FleetDeploy
   content: workloadVersion(spec.podmanV0),
   settings: spec,
   defaultSoakFactor: DEFAULT_SOAK_FACTOR,
-  // Ignore `status.rollout` while `valueChange` is set: it then tracks a changed secret or label, not the containers.
+  // The status summarizes one rollout at a time. If `valueChange` is set, the summary is about an edited secret or
+  // label instead of the containers, so ignore it.
   summary: status?.valueChange === undefined ? summaryIn({ metadata, status }) : undefined,
 }));
 

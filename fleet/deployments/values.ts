@@ -1,7 +1,7 @@
 /**
  * Rolls out edits to the secrets and labels that a deployment uses, by the same rules as any other change. Each such
- * rollout is called a *round*. An edit for a single device joins the running round, if that has not reached the device
- * yet.
+ * rollout is called a *round*. An edit for a single device needs no new round if the running round has not reached that
+ * device yet.
  *
  * @module
  */
@@ -50,8 +50,8 @@ export function valuesFor(
  * Chooses the secrets and labels to send to a device along with its containers. The device normally keeps those that it
  * has, and otherwise gets the last versions that proved good.
  *
- * After a restore from a backup, the device's versions may be unknown. It then gets the newest versions, to avoid a
- * downgrade, unless their rollout has been stopped.
+ * After a restore from a backup, the device's versions can be unknown, and could be newer than the last good ones. To
+ * avoid a downgrade, the device then gets the newest versions, unless their rollout has been stopped.
  */
 export function valuesWith(
   deployment: StagedDeployment,
@@ -88,8 +88,7 @@ export function isInRound({ records }: StagedDeployment, { round = 0 }: Pick<Dev
 }
 
 /**
- * Finds an edit of a device's secrets or labels that needs a new rollout, because the current rollout does not cover
- * it.
+ * Finds an edit of a device's secrets or labels that no rollout covers yet. Such an edit needs a new rollout.
  *
  * @param isDue Whether the device has newer secrets or labels waiting that only a rollout can deliver
  */
@@ -101,8 +100,8 @@ export function unstagedEdit(
   isDue: boolean,
 ): ValueChange | undefined {
   const changes = changesBetween(entry.document.values, latest, source);
-  // Look for a secret whose newest version is not part of the current rollout. Check even the versions that the device
-  // already has, because only a rollout can mark a version as good.
+  // Look for a group's secret whose newest version is not part of the current rollout. Check even the versions that the
+  // device already has, because only a rollout can mark a version as good.
   const unlisted = [...changes, ...changesBetween(undefined, latest, source)].find(({ group, version = "" }) =>
     group !== undefined && !setOf(record?.round?.versions ?? []).has(version) &&
     source.catalog.ofVersion(version)?.versions[0]?.version === version
@@ -128,8 +127,9 @@ function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): Valu
 /**
  * Creates the record for rolling out an edited secret or label. It lists the versions of the secrets to be tested.
  *
- * Known limit: all listed versions are marked good together. Suppose that group A goes offline just after the rollout
- * starts, and group B's secret passes. Group A's devices then get an untested secret when they return.
+ * Known limit: all listed versions are marked good together. Suppose that a rollout lists new secrets for groups A and
+ * B, and all of group A then goes offline. When B's secret passes, A's is marked good too, so A's devices get an
+ * untested secret when they reconnect.
  *
  * @param present The groups with a device online. An offline group's secret is rolled out later, when a device returns
  */
@@ -151,8 +151,8 @@ export function nextRound(
   });
   return {
     id,
-    // Each edit of a secret or label is rolled out as a numbered round. `since` is the oldest round that has not yet
-    // proved good. If that is unknown, use 1, because any earlier round may have sent a bad value.
+    // `since` is the id of the first rollout (round) after the last one that proved good. If the previous round's
+    // record is lost, use 1, because any earlier round may have sent a bad value.
     since: isStable(record) ? id : round?.since ?? 1,
     revision: spec.revision ?? 1,
     change,
@@ -171,8 +171,8 @@ export function valuesChange(deployment: StagedDeployment, round: ValueRound): C
     identity: sha256Hex(`values ${round.id}`),
     content: `values.${round.since}`,
     summary: undefined,
-    // The new secrets and labels may have reached every device along with new containers. If those containers worked,
-    // nothing is left to test, so this rollout can succeed without updating any device.
+    // This rollout has no device to update if all of them got the new secrets and labels along with new containers. The
+    // containers' rollout then tests both, so this one can succeed once those containers have worked.
     needsNoTargets: hasWorked || isStableVersion(deployment),
   };
 }

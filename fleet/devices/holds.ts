@@ -1,7 +1,8 @@
 /**
  * A hold suspends changes to a device for a limited time. Retirement takes a device out of service permanently.
  *
- * Every hold has an end time, after which it is ignored. So `fleet-operator` never has to edit a spec to remove one.
+ * Every hold has an end time, after which it is ignored. An expired hold can thus stay in the Device's spec, and
+ * `fleet-operator` never has to edit a spec.
  *
  * Retiring a device sets a field instead of deleting the Device. A deleted Device would reappear when its agent next
  * reports, and group memberships stored in NATS would authorize it again.

@@ -1,5 +1,6 @@
 /**
- * How a device's status shows whether its agent follows `spec.metered`.
+ * `spec.metered` asks a device's agent to save network traffic. This module records in the device's status whether the
+ * agent does so, and formats that for display.
  *
  * @module
  */
@@ -8,8 +9,8 @@ import type { Device, DeviceStatus } from "../../contracts/membership/device_res
 import { type Cell, toned } from "../display/blocks.ts";
 
 /**
- * Copies the agent's `metered` flag (whether it is saving traffic) into the device's status. A value of false is
- * omitted unless the spec asks for metering.
+ * Copies the agent's `metered` flag (whether it is saving traffic) into the device's status. False is recorded only if
+ * the spec asks for metering, to show that the agent has not begun yet.
  */
 export function withMetered(
   next: DeviceStatus,

@@ -58,7 +58,7 @@ const WORKLOAD_HELP: Readonly<Record<string, WorkloadHelp>> = {
   InvalidWorkload: {
     steps: [commandStep("find the error in the manifest", shell`fleetctl apply --dry-run -f DEPLOYMENT.yaml`)],
   },
-  // `retries` is left out, because the agent does not run a one-off container again after it has failed.
+  // This advice does not say "keeps retrying", because the agent does not rerun a one-off container that has failed.
   ContainerFailed: { steps: INSPECT_CONTAINERS.steps },
   RolledBack: { steps: ["apply a corrected manifest; the device does not try this one again by itself"] },
   SecretMissing: { steps: missingSecretSteps([], []), retries: true },
@@ -116,7 +116,7 @@ export async function causeAdvice({ metadata, spec, status }: FleetDeployment, f
   if (found === undefined || isReportOutdated(found)) return [];
   const { phase, reason = "" } = reportedValue(found.status) ?? {};
   if (phase !== "failed" || !Object.hasOwn(WORKLOAD_HELP, reason)) return [];
-  // The deployment's own advice covers containers that fail.
+  // Failing containers are already covered by other advice in the deployment's description.
   if (reason === "ContainerFailed" || reason === "RolledBack") return [];
   const advice = { code: "DeploymentFailed", problem: `${deviceId} cannot run it because of ${reason}` };
   if (reason !== "SecretMissing") {

@@ -100,7 +100,7 @@ export function canaryAdvice(name: string, awaited: readonly Awaited[] = []): Ad
 
 const DOWNLOAD_TEXTS = { pulling: "downloading", done: "downloaded", failed: "cannot download" };
 
-/** Describes a device's advance download, such as `downloaded the next images`. */
+/** Describes a device's download of images ahead of its change window, such as `downloaded the next images`. */
 export function downloadText({ download }: DeploymentStatus): string | undefined {
   return download && `${DOWNLOAD_TEXTS[download.state]} the next images`;
 }

@@ -1,8 +1,9 @@
 /**
  * Handles jumps (steps) of the NATS server's clock. A timestamp from before a jump cannot be compared with the current
- * time, and does not reliably show that it predates the jump. So the operator writes a marker into the heartbeat bucket
- * when it notices a jump. Revision numbers only grow, so they show which heartbeats came before the marker. See
- * docs/design/control-plane.md#clock-steps.
+ * time. After a backward jump, old and new timestamps cannot even be told apart.
+ *
+ * So the operator writes a marker into the heartbeat bucket when it notices a jump. Revision numbers only grow, so they
+ * show which heartbeats came before the marker. See docs/design/control-plane.md#clock-steps.
  *
  * @module
  */
@@ -14,7 +15,7 @@ import type { Position } from "../../lib/bus/position.ts";
  */
 export const CLOCK_STEP_KEY = "_operator.clock-step";
 
-/** The smallest jump of a clock that counts as a step, in ms. Drift and the jitter of a network stay far below it. */
+/** A clock counts as having jumped only from this difference on, in ms. Drift and network jitter are far smaller. */
 export const CLOCK_STEP_MIN_MS = 2_000;
 
 /** If the NATS clock jumped after this heartbeat, returns its reading just after the jump. Otherwise undefined. */
@@ -24,7 +25,7 @@ export function steppedAtMs(heartbeat: Pick<Position, "revision">, mark: Positio
 
 /**
  * When a heartbeat was received. If the NATS clock has jumped since, the result is capped at the time just after the
- * jump, so that it does not lie in the future.
+ * jump. Otherwise a backward jump could leave the heartbeat in the future.
  */
 export function receivedByMs(heartbeat: Position, mark: Position | null): number {
   return Math.min(heartbeat.receivedAtMs, steppedAtMs(heartbeat, mark) ?? Infinity);

@@ -38,12 +38,12 @@ export function extraSilenceMs(pace: HeartbeatInterval | undefined, usualMs = HE
   return Math.max(0, (pace?.heartbeatIntervalMs ?? 0) - usualMs);
 }
 
-/** When a device turns `Stale` unless it is heard again. */
+/** When a device turns `Stale` unless another heartbeat arrives. */
 export function staleAtMs(heard: HeartbeatTime): number {
   return (heard.steppedAtMs ?? heard.atMs) + extraSilenceMs(heard) + STALE_AFTER_MS;
 }
 
-/** Time bounds of liveness, in ms. */
+/** The heartbeat interval and the timeouts that decide whether a device is online, in ms. */
 export interface LivenessBounds {
   readonly heartbeatIntervalMs: number;
   /** Silence after which a device is `Stale`. */
@@ -52,10 +52,10 @@ export interface LivenessBounds {
   readonly lostAfterMs: number;
 }
 
-/** What liveness is judged by; every time is the broker's, in ms since the epoch. */
+/** The inputs for deciding whether a device is online. Timestamps are by the broker's clock, in ms since the epoch. */
 export interface LivenessFacts extends HeartbeatInterval {
   readonly nowMs: number;
-  /** Start of the operator's unbroken connection; null during an outage. */
+  /** Since when the operator has been connected to NATS without interruption. Null during an outage. */
   readonly watchedSinceMs: number | null;
   /** When the newest heartbeat arrived, if there is one. */
   readonly heartbeatAtMs: number | null;
@@ -66,9 +66,12 @@ export interface LivenessFacts extends HeartbeatInterval {
    * when it gets a change. A heartbeat is therefore expected soon after this time.
    */
   readonly toldAtMs?: number | undefined;
-  /** The start time for the timeouts of the device's agent upgrade. Null if no upgrade is in progress. */
+  /**
+   * When the device's unfinished agent upgrade last showed progress. The timeout for `Lost` counts from then. Null if
+   * no upgrade is in progress.
+   */
   readonly openPhaseAtMs: number | null;
-  /** The last judgement, from the stored status. */
+  /** The device's previous liveness, from its stored status. */
   readonly previous: { readonly liveness: Liveness; readonly sinceMs: number } | null;
 }
 
@@ -76,7 +79,10 @@ export interface LivenessFacts extends HeartbeatInterval {
 export interface LivenessJudgement {
   readonly liveness: Liveness;
   readonly sinceMs: number;
-  /** When to judge again without an event, in the broker's time; null when only an event can change it. */
+  /**
+   * When a timeout could next change the liveness, by the broker's clock. Null if only an event, such as a new
+   * heartbeat, can change it.
+   */
   readonly recheckAtMs: number | null;
 }
 
@@ -148,8 +154,8 @@ export function overdueLiveness(
  * Whether the operator already knew a device's latest heartbeat when it marked the device as offline. If so, that
  * heartbeat must not turn the device `Online` again.
  *
- * This applies only to metered links, where heartbeats are rare. The operator marks a device there as offline when it
- * fails to answer a change, even though its next heartbeat is not due yet.
+ * This applies only to metered links, where heartbeats are rare. A metered device that does not answer a change is
+ * marked as offline before its next heartbeat is due. Its last heartbeat then still looks recent enough.
  *
  * @param knownAtMs The time by which even a lagging operator process has seen the heartbeat
  */

@@ -2,8 +2,8 @@
  * The labels, secrets and logins that a workload gets on one device.
  *
  * If a secret is no longer set, a device keeps the version that it has. Removing the secret would break a container
- * that works, and a lost bucket looks the same as a deletion. A device does not keep the secret of a group that it has
- * left.
+ * that works. Besides, the secret could be missing only because NATS has lost its data. A device does not keep the
+ * secret of a group that it has left.
  *
  * @module
  */
@@ -45,8 +45,8 @@ export const namedBy = memoize((workload: PodmanV0): UsedNames => {
 });
 
 /**
- * Whether a device's agent accepts delivered secrets. An older agent goes on using the secrets that were made on its
- * device.
+ * Whether a device's agent is new enough to receive secrets from the fleet. An older agent uses the Podman secrets that
+ * somebody has created on the device.
  */
 export function takesSecrets({ status }: Pick<ValueSource, "status">): boolean {
   return (status?.workloads?.schema ?? 0) >= VALUES_ENTRY_SCHEMA;
@@ -85,7 +85,7 @@ interface CurrentEntry {
   readonly logins?: Record<string, string>;
 }
 
-/** Lists the versions of all secrets and registry logins that a deployment currently uses on a device. */
+/** Lists the versions of all secrets and registry logins that a device has been told to use for a deployment. */
 export function versionsOf({ logins = {}, values }: CurrentEntry): string[] {
   return [...Object.values(values?.secrets ?? {}), ...Object.values(logins)];
 }
@@ -115,8 +115,8 @@ function keptVersion(name: string, source: ValueSource, current: CurrentEntry | 
  * The device keeps those that it already has. The exception is a group's secret, which advances to its newest stable
  * version.
  *
- * A secret or label that is new to the device gets its latest value. For a group's secret, the stable version is
- * preferred as long as other devices use it. Once they stop, that password or key might have been revoked.
+ * A secret or label that is new to the device gets its latest value. A group's secret gets its stable version instead,
+ * but only while other devices still use that version. A password that nobody uses might have been revoked.
  *
  * @param good The stable versions of groups' secrets: those that have passed their trial
  */
@@ -142,8 +142,8 @@ export function valuesBeforeWave(
 
 /**
  * Returns the latest version of each registry login that a workload needs on a device. Logins reach all devices at
- * once, without waves. A login that a user has deleted is dropped. If the server has merely lost a login, the device
- * keeps its current version.
+ * once, without waves. A login that a user has deleted is dropped. A deletion leaves a record, so a login without any
+ * record has been lost by the server. The device then keeps its current version.
  */
 export function latestLogins(workload: PodmanV0, source: ValueSource, current?: CurrentEntry): CurrentEntry["logins"] {
   return recordOf(

@@ -1,5 +1,5 @@
 /**
- * Findings about releases and deployments.
+ * Finds the problems (findings) with agent releases and deployments that `fleetctl status` reports.
  *
  * @module
  */
@@ -37,8 +37,8 @@ export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
 export const RELEASE_FAILING_PERCENT = 2;
 
 /**
- * Explains why devices with a failed download are unhealthy. Their reports name only the download, which by itself
- * makes no device unhealthy.
+ * Shown when unhealthy devices report only a failed download. A failed download leaves the previous containers running,
+ * so it does not explain by itself why a device is unhealthy.
  */
 const NONE_SERVE = "Their previous containers are failing too, or they have none";
 const RETRIES = "Running containers stay up, and devices retry where that can help";
@@ -55,7 +55,7 @@ export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
   ];
 }
 
-/** The findings whose headline already names the change that is being rolled out. */
+/** The findings whose headline already names the change, as long as its rollout has not succeeded. */
 const TITLED_BY_CHANGE: readonly FindingCode[] = ["DeploymentDying", "DeploymentHeld", "DeploymentRolledBack"];
 
 /**
@@ -81,7 +81,7 @@ function* releaseFailures(release: AgentRelease, view: FleetView, nowMs: number)
   if (hold !== undefined) yield hold;
   if (rolloutHoldOf(release) !== undefined) return;
   const { failed, succeeded } = tally;
-  // Quarantined devices have a finding of their own.
+  // Stop if every failed device is quarantined, because a separate finding reports quarantined devices.
   if (failed.size === counts.quarantined) return;
   const fromMs = nowMs - RELEASE_FAILING_WINDOW_MS;
   const recent = failed.countFrom(fromMs);
@@ -171,19 +171,19 @@ function unhealthyFinding(
 ): Finding | undefined {
   const { metadata, metadata: { name }, status } = deployment;
   const tally = view.deploymentTallies.get(resourceIdentity(metadata).uid);
-  // An older operator does not count health, so the reports are counted here. A failed device whose report could not be
-  // read is taken to be unhealthy.
+  // Older operator versions do not set `status.unhealthy`, so fall back to counting the devices' reports. A failed
+  // device whose report could not be read is taken to be unhealthy.
   const unread = Math.max(0, (status?.failed ?? 0) - (tally?.failed.size ?? 0));
   const unhealthy = status?.unhealthy ?? (tally?.unhealthy.size ?? 0) + unread;
   if (status === undefined || unhealthy === 0) return undefined;
   const since = status.outageSince ?? (status.failed > 0 ? failingSince : instantOf(tally?.unhealthy.failed.firstMs));
-  // Choose where to take the causes from. `tally` covers the devices on which the change failed, and also knows their
-  // common traits. Prefer it, unless the counts show that the unhealthy devices are a different set.
+  // Choose which devices' errors explain the outage. `tally` covers the devices on which the change failed, and also
+  // knows what they have in common. Prefer it, unless the counts show that the unhealthy devices are a different set.
   const causes = unhealthy > status.failed || unhealthy < (tally?.failed.size ?? 0) ? tally?.unhealthy : tally;
   const isOlderThanChange = Date.parse(status.outageSince ?? "") < Date.parse(status.rollout?.startedAt ?? "");
   const isOut = status.outageSince !== undefined || isDeploymentOut({ down: unhealthy, targets: status.targets });
-  // The hint never says that the latest change is certainly at fault. Some unhealthy devices may have been failing
-  // before the change, and others may not have received it.
+  // Do not let the hint blame the latest change outright. Some unhealthy devices may have been failing before the
+  // change, and others may not have received it.
   const remedy = remedyHint(deployment, view, isOlderThanChange ? "earlier" : "unknown");
   return withLogs({
     code: "DeploymentFailing",
@@ -200,7 +200,10 @@ function unhealthyFinding(
   }, exampleLogs(name, causes));
 }
 
-/** The action that reads one failed container's output, for the most frequent reason that leaves any output. */
+/**
+ * Suggests a command that shows the logs of one failed container. It picks the most frequent kind of failure that
+ * leaves logs.
+ */
 function exampleLogs(name: string, tally: Tally | undefined): SuggestedAction | undefined {
   return tally?.reasons().flatMap((reason) =>
     failureLogsAction(reason.deviceId, name, tally.exampleOf(reason) ?? {}) ?? []
@@ -219,7 +222,10 @@ function countRestoredDevices(tally: Tally | undefined, { devices }: FleetView):
     .filter(([id, outcome]) => isRolledBack(outcome) && devices.get(id)?.status?.liveness === "Online").length;
 }
 
-/** The deployments whose findings and progress charts need the reports of their devices. */
+/**
+ * Selects the deployments that have failed, pending or unhealthy devices. Their findings and progress charts need each
+ * device's report.
+ */
 export function talliedDeployments({ deployments }: FleetView): FleetDeployment[] {
   return [...deployments.values()].filter(({ status }) => status?.failed || status?.pending || status?.unhealthy);
 }

@@ -116,7 +116,10 @@ export function renderDeviceTable<Row>(
   return renderTable([...columns, ...hostAndSiteColumns(deviceOf)], sortedBySiteAndHost(rows, deviceOf), layout);
 }
 
-/** Returns the layout for a table. `-o wide` prints as for a pipe: with every column, and one line for each row. */
+/**
+ * Returns the layout for a table. `-o wide` ignores the terminal's width, so that every column appears and no row
+ * wraps.
+ */
 export function tableLayout(output: OutputFormat, { paint, width }: Layout): Layout {
   return { paint, width: output === "wide" ? null : width };
 }
@@ -143,11 +146,14 @@ interface DeviceTarget {
 }
 
 interface TargetFormat<T> {
-  /** The JSON members next to `items`. */
+  /** Extra top-level properties of the JSON output, which appear beside the `items` array. */
   readonly envelope: object;
   /** One item of the JSON or YAML output. */
   readonly item: (target: T) => unknown;
-  /** Builds the columns that follow `NAME`. Include `liveness`, the columns that show whether a device is online. */
+  /**
+   * Builds the columns that follow `NAME`. The result should include the `liveness` columns, which show whether a
+   * device is online.
+   */
   readonly columns: (liveness: Column<T>[], nowMs: number) => Column<T>[];
 }
 

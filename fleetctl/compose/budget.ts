@@ -1,6 +1,7 @@
 /**
- * Bounds the work of a conversion. Each file and each value has a limit of its own, but `include`, `extends`, `env_file`,
- * mounts and variables can use one of them any number of times.
+ * Limits the total work of converting a Compose project. Size limits on single files and values are not enough, because
+ * a project can reuse the same file or value any number of times through `include`, `extends`, `env_file`, mounts and
+ * variables.
  *
  * @module
  */
@@ -8,7 +9,10 @@ import { FleetError } from "../../contracts/core/errors.ts";
 
 /** Maximum size of a Compose file or an env file, in bytes. */
 export const FILE_MAX_BYTES = 1_024 * 1_024;
-/** Minimum cost of a Compose or env file, in bytes, since even an empty one takes time to open and parse. */
+/**
+ * Each Compose or env file counts as at least this many bytes toward the project's size limit, since even an empty file
+ * takes time to open and parse.
+ */
 const FILE_MIN_BYTES = 16 * 1_024;
 /** Maximum size to which a Compose project may expand, in bytes: over a hundred times the largest deployment. */
 const PROJECT_MAX_BYTES = 16 * 1_024 * 1_024;

@@ -1,6 +1,6 @@
 /**
- * Reports mounts of the project's folder that overlap. Under Docker they show the same files, but on a device each has a
- * volume or a copy of its own.
+ * Reports overlapping mounts of paths in the project's folder. Under Docker they show the same files, but on a device
+ * each has a volume or a copy of its own.
  *
  * @module
  */
@@ -19,8 +19,8 @@ export function isBelow(path: string, folder: string): boolean {
 }
 
 /**
- * Reports writable mounts that overlap `mount`. Under Docker, their writes are visible through `mount`. On a device,
- * they are not.
+ * Reports writable mounts that overlap `mount`. Under Docker, their writes are visible through `mount`. On a device
+ * they are not, because each of the mounts gets its own volume or copy.
  *
  * @param all The local mounts of all services
  * @param carried What was copied from the source of `mount` into the manifest
@@ -30,7 +30,8 @@ export function reportOverlap(
   all: readonly LocalMount[],
   carried: "file" | "files" | "nothing",
 ): void {
-  // Comparing every pair of mounts takes quadratic time, so each comparison counts towards the project's size limit.
+  // Comparing every pair of mounts takes quadratic time. To limit that time, each comparison counts as one byte toward
+  // the project's size limit.
   mount.field.file.budget.spend({ sizeBytes: all.length });
   for (const writer of all.filter(({ field, readOnly }) => !readOnly && field !== mount.field)) {
     const isInside = isBelow(writer.source, mount.source) && !isMountedWithin(writer.source, mount, all);
@@ -41,8 +42,8 @@ export function reportOverlap(
     if (!isInside && !isAround && !isCopy) continue;
     const problem = `would not show what ${serviceOf(writer)} writes to ${writer.target}`;
     const message = mount.field.file.budget.spendOnText(`${problem}; mount the same folder in both, or add :ro there`);
-    // Guess whether this service needs to see the writes. It probably does if they go to a path inside its folder. It
-    // also does if its folder is empty, since there is no other reason to mount an empty folder.
+    // Guess whether the service that has `mount` needs to see the writes. It probably does if they go to a path inside
+    // the mounted folder. It also does if that folder is empty, since only the writes would give it any content.
     const isNeeded = isInside || carried === "nothing";
     if (isNeeded && serviceOf(writer) !== serviceOf(mount)) mount.field.loss(message);
     else mount.field.note(message);

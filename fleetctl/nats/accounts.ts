@@ -84,17 +84,22 @@ export function namedUsers(users: ServerAccount["users"]): ServerUser[] {
   return users.filter((user) => "user" in user);
 }
 
-/** The viewers' JetStream API prefix. Their account maps the standard prefix to it, so clients never see it. */
+/**
+ * The subject prefix under which read-only users reach the JetStream API. Their clients use the standard prefix, and
+ * NATS rewrites it to this one.
+ */
 const VIEWER_API_PREFIX = "$JS.view.API";
 
 function readSubjects(api: string, bucket: BucketName): string[] {
   const stream = streamName(bucket);
   return [
     `${api}.DIRECT.GET.${stream}.>`,
-    // Allows reading from the bucket's leader. A lagging replica could still show a device in a group that it has left,
-    // and so authorize an upgrade. The operator also needs this subject, and PURGE, to delete obsolete entries.
+    // Allows reading from the NATS server that leads the bucket's replicas. A lagging replica could still show a device
+    // in a group that it has left, which could wrongly authorize an upgrade. The operator also uses this subject,
+    // together with PURGE, to delete obsolete entries.
     `${api}.STREAM.MSG.GET.${stream}`,
-    // Without this, a client cannot notice that its server is cut off from the cluster, and stays on that server.
+    // A client asks for the stream's info to detect that its server is cut off from the cluster. Without this
+    // permission, it would stay on that server.
     `${api}.STREAM.INFO.${stream}`,
     `${api}.CONSUMER.CREATE.${stream}.>`,
     `${api}.CONSUMER.DELETE.${stream}.*`,

@@ -1,5 +1,6 @@
 /**
- * What the operator keeps of the documents in `desired-state` and `deployment-status`.
+ * Decodes the documents in the `desired-state` and `deployment-status` buckets, and reduces them to the fields that the
+ * operator caches.
  *
  * @module
  */
@@ -20,8 +21,8 @@ import { type Interner, tryDecode } from "../runtime/documents.ts";
 const DESIRED_MAX_BYTES = documentMaxBytes(BUCKETS.desiredState);
 
 /**
- * The maximum number of characters that are cached of a device's error, so that a fleet-wide failure cannot exhaust the
- * operator's memory.
+ * A device's error message is cut to this many characters before it is cached, so that a fleet-wide failure cannot
+ * exhaust the operator's memory.
  */
 export const DEPLOYMENT_ERROR_KEPT_MAX_CHARS = 256;
 
@@ -37,7 +38,7 @@ export interface CachedReport extends Report {
   readonly revision: number;
   /** The deployment's name, if the device knows it. */
   readonly name?: string;
-  /** The boot in which the agent wrote the report; see {@link bootNumber}. */
+  /** Identifies the boot of the device during which the agent wrote the report; see {@link bootNumber}. */
   readonly boot?: number;
 }
 

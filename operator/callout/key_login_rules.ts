@@ -9,9 +9,9 @@
  * {@link stepFor} decides whether to refuse the client, use its key's record, or create a record. {@link keyStandingOf}
  * then decides whether that record allows the login.
  *
- * `key_logins.ts` checks signatures and join limits, and reads and writes the records. A recreated record (`relist`)
- * always needs approval, and a new one (`join`) only if `mustWait()` says so. Logins with a token from an external
- * issuer go to `verify_token.ts` instead.
+ * `key_logins.ts` checks signatures and join limits, and reads and writes the records. A device whose lost record is
+ * recreated (`relist`) always needs approval. For a new device (`join`), `mustWait()` in that file decides. Logins with
+ * a token from an external issuer go to `verify_token.ts` instead.
  *
  * @module
  */
@@ -61,7 +61,7 @@ export const STEP_ROWS: readonly DecisionRow<LoginEvidence, LoginStep>[] = [
   // A key that is already registered needs no other credential. A new join token matters only while the key still
   // awaits approval.
   { when: (it) => it.known !== undefined && !triesAnotherToken(it), result: { action: "useKnownRecord" } },
-  // The join still fails if the token is revoked, expired or used up.
+  // The token's secret is right. `key_logins.ts` then refuses the join if the token is revoked, expired or used up.
   { when: (it) => it.token !== null, result: { action: "join" } },
 ];
 
@@ -109,8 +109,9 @@ export function provenToken(token: string, record: TokenRecord | undefined): Pro
 
 /**
  * The fleet ID that the client's signature must cover. Undefined if the client is unknown and has no valid credential.
- * The client's credential takes precedence over the stored record, because tokens created after data loss have a new
- * fleet ID.
+ *
+ * The client signs the ID that came with its credential, so that ID takes precedence over the one in the stored record.
+ * They can differ, because join tokens created after a data loss have a new fleet ID.
  */
 export function fleetIdOf(
   { known, receipt, token }: Pick<LoginEvidence, "known" | "receipt" | "token">,
@@ -131,9 +132,9 @@ export function isForgotten(receipt: Membership, record: KeyRecord | undefined):
 /**
  * Whether a device is allowed to join again with a different token. It must still await approval and not be revoked.
  *
- * The first join still counts toward the old token's usage limit. The new token can be charged twice if the login
- * service crashes between charging it and updating the key's record. Other instances of the service do not finish that
- * update, because they only create missing records.
+ * The first join still counts toward the old token's usage limit. The second join can count twice toward the new
+ * token's limit. That happens if the login service stops after counting it, but before updating the key's record. Other
+ * instances of the service do not finish that update, because they only create missing records.
  */
 export function mayStartOver(record: KeyRecord, tokenId: string | undefined, isIdRevoked: boolean): boolean {
   return record.state === "waiting" && record.tokenId !== tokenId && !isIdRevoked;

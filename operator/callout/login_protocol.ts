@@ -14,11 +14,14 @@ import { DEVICES_ACCOUNT, JOINING_ACCOUNT } from "../../fleet/logins/callout_set
 import type { EncryptionKey, SigningKey } from "../../lib/bus/admin/callout_keys.ts";
 import type { Admission, LoginVerdict } from "./verify_token.ts";
 
-/** Maximum size of an authorization request, in bytes: the longest login and a certificate chain, in Base64. */
+/**
+ * Maximum size of an authorization request, in bytes. It leaves room for a client's longest credentials plus a
+ * certificate chain, encoded in Base64.
+ */
 export const CALLOUT_REQUEST_MAX_BYTES = 64 * 1_024;
 
 export const LOGIN_SUBJECT = "$SYS.REQ.USER.AUTH";
-/** Carries the public key with which the server sealed a request. */
+/** The message header that holds the NATS server's public key, which is needed to decrypt a request. */
 export const SERVER_KEY_HEADER = "Nats-Server-Xkey";
 
 export interface CalloutKeys {
@@ -35,7 +38,7 @@ export interface LoginRequest {
   /** The client's public key, or empty unless the client logs in by key. The server has not checked the signature. */
   readonly key: string;
   readonly signature: string;
-  /** The server's challenge to this connection. */
+  /** The random text that the server sent to this connection, for the client to sign. */
   readonly nonce: string;
   /**
    * Describes the client, but proves nothing: the client chooses its own name, and over a WebSocket its address too.
@@ -66,8 +69,8 @@ const requestClaims = object({
 /**
  * Decrypts and decodes an authorization request.
  *
- * The signature is not checked: a server signs with a key that it generates at each start, so anyone could sign. What
- * vouches for a request is that no client may publish to {@link LOGIN_SUBJECT}.
+ * The signature is not checked: a server signs with a key that it generates at each start, so anyone could sign. A
+ * request can still be trusted, because no client is allowed to publish to {@link LOGIN_SUBJECT}.
  *
  * @throws {Error} if it is malformed or meant for other keys
  */
@@ -121,8 +124,8 @@ function userClaims({ deviceId, expiresS }: Admission, nowS: number, random: num
 }
 
 /**
- * How long a device that asks to join may stay connected to read the answer, in seconds. It includes a margin for a
- * server whose clock is ahead.
+ * How long a device can stay connected to read the answer after it asks to join or asks about its approval, in seconds.
+ * It includes a margin for a server whose clock is ahead.
  */
 const ANSWER_STAY_S = 30;
 

@@ -35,8 +35,8 @@ export class Registry {
   readonly #revoked = new Set<string>();
   readonly #waiting = new Map<string, KeyRecord>();
   /**
-   * Reads only the revocations, once at startup. Logins with an access token need nothing else, so they need not wait
-   * until the keys of all devices have been read.
+   * Reads only the revocations, once at startup. A device with a token from an external issuer needs nothing else from
+   * the bucket, so its login need not wait until the keys of all devices have been read.
    */
   readonly #firstLook: Informer<BusEntry>;
   readonly #informer: Informer<BusEntry>;
@@ -48,7 +48,10 @@ export class Registry {
    * `record` is undefined but the device is still revoked.
    */
   onRevocation: (deviceId: string, record: RevocationRecord | undefined) => void = () => {};
-  /** Called when a device's key is replaced, so that the old key can no longer log in as that device. */
+  /**
+   * Called when a key loses the right to log in under `deviceId`, because the key was replaced or its device was
+   * renamed.
+   */
   onHandover: (deviceId: string) => void = () => {};
 
   constructor(source: RegistrySource, clock: Clock, log: Logger) {

@@ -26,7 +26,7 @@ const NEVER_DROPPED = /^(operator|restore)\./;
 const OF_TASKS = /^([^.]+$|tick\.)/;
 
 /**
- * Drops the oldest records if the history is crowded.
+ * Drops the oldest records if the history bucket is nearly full.
  *
  * @returns the number of entries dropped
  */

@@ -19,7 +19,7 @@ export function decodeRecord<T>(decoder: Decoder<T>, { revision, value }: BusEnt
 }
 
 /**
- * Writes a record over the one that was read, if any.
+ * Writes a history record by compare-and-set. `stored` is the record that the caller read under this key, if any.
  *
  * @returns false if somebody else has written the key since
  */

@@ -50,7 +50,7 @@ export class ContainerFiles {
       return await create(secrets);
     } finally {
       for (const { Source } of secrets) this.#inUse.delete(Source);
-      // If this removal fails, the leftover secrets are removed after the next container is created.
+      // If this removal fails, the leftover secrets are removed after the next container with files is created.
       await this.#removeUnused().catch(() => {});
     }
   }

@@ -1,7 +1,7 @@
 /**
- * Reserves disk space and inodes for the day on which the disk is full. Podman writes to the disk in order to start,
- * and for every change to a container, so nothing could free the disk otherwise. `reserve_loans.ts` decides when the
- * reserve is used.
+ * Reserves disk space and inodes for use when the disk is full. Podman must write to the disk to start, and for every
+ * change to a container. Without a reserve, it could not even remove something to free space. `reserve_loans.ts`
+ * decides when the reserve is used.
  *
  * A file holds the space, and a folder of empty files holds the inodes. A failure of the file system only leaves the
  * reserve smaller or larger than was asked for.
@@ -14,8 +14,8 @@ import { dirname } from "node:path";
 import { isSameDisk, readDiskSpace, type Room } from "./disk_space.ts";
 
 /**
- * The size of the reserve. It is far more than Podman needs for one step, because root may go on writing to a disk that
- * is full for other users.
+ * The size of the reserve. It is far more than Podman needs for one operation, because some of the released space can
+ * be lost to root's processes. They can go on writing to a disk that is full for other users.
  */
 export const RESERVE: Room = { bytes: 16 * 1_024 * 1_024, inodes: 512 };
 const CHUNK_BYTES = 256 * 1_024;
@@ -82,7 +82,7 @@ export class DiskReserve {
 
   async #addBytes(bytes: number): Promise<void> {
     if (bytes <= 0) return;
-    // Random bytes take their space also on a file system that compresses.
+    // Write random bytes, because zeros would take up almost no space on a file system that compresses.
     const chunk = randomBytes(CHUNK_BYTES);
     for (let left = bytes; left > 0; left -= CHUNK_BYTES) {
       await appendFile(this.#file, chunk.subarray(0, left), { mode: 0o600 });

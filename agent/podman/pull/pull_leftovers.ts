@@ -1,5 +1,5 @@
 /**
- * Keeps a record of what each pull may leave in Podman's storage, and removes that once nothing wants it.
+ * Records the layers that each image pull could leave in Podman's storage, and removes them once they are not needed.
  *
  * Podman keeps each layer as soon as it is unpacked. If the pull then fails, those layers belong to no image, so no
  * listing shows them and no prune removes them. Podman 4.3 cannot remove a layer by itself, and the `system check` of
@@ -33,13 +33,13 @@ import {
 } from "../disk/podman_storage.ts";
 import type { OnPulled } from "../port.ts";
 
-/** What the cleanup needs of the engine. */
+/** The Podman operations that the cleanup uses. */
 export interface LeftoverStorage {
   readonly api: PodmanApi;
   /** How long Podman may take to unpack an image, in ms. */
   readonly unpackTimeoutMs: number;
   locate(): Promise<StorageLocation | undefined>;
-  /** The ID of the image that a reference names, even of a damaged one. */
+  /** Resolves a reference such as `app:1.4` to the ID of a local image, even if that image is damaged. */
   lookUp(image: string): Promise<string | null>;
   removeImage(id: string): Promise<boolean>;
 }
@@ -94,8 +94,8 @@ export class PullLeftovers {
   }
 
   /**
-   * Runs `request`, in which Podman fetches downloaded layers from the agent. The saved `openRequests` count is raised
-   * until Podman finishes, so that a later cleanup knows if Podman could still be writing layers.
+   * Runs `request`, in which Podman fetches downloaded layers from the agent. Until Podman finishes, the pull's record
+   * on disk counts the request as open. This tells a later cleanup that Podman could still be writing layers.
    */
   async whileOffering<T>(record: PullRecord, request: (watcher: PullWatcher) => Promise<T>): Promise<T> {
     const { openRequests = 0 } = record;
@@ -147,8 +147,8 @@ export class PullLeftovers {
       ...blankRecord(id, image),
       layers: [...known].slice(-OCI_LAYERS_MAX),
       openRequests: openRequests + 1,
-      // Note the image's ID before the pull, to tell later whether the agent added the image. If an earlier request may
-      // still be running, keep the ID noted then, because that request may have added the image since.
+      // Note the image's ID before the pull, to tell later whether the agent added the image. If an earlier pull could
+      // still be running, keep the ID from before that pull, because it may have added the image since.
       formerId: openRequests > 0 ? formerId : await this.#storage.lookUp(image),
     };
     await this.#trySave(record);
@@ -195,8 +195,8 @@ export class PullLeftovers {
     // Delete the downloaded files first, because Podman needs a little free space even to remove something.
     await this.#folder.keepOnly(records, kept);
     if (ended.length === 0) return [];
-    // Remove the pulls' temporary images first. Podman answers only after it has finished any layer that it is still
-    // unpacking, so the search for unused layers below finds that layer too.
+    // Remove the temporary images before searching for unused layers. Podman finishes the layer that it is unpacking
+    // before it answers the removal, so the search finds that layer too.
     for (const { id } of matching) await this.#removeCarrier(id);
     let isClean = await this.#removeStrayLayers(ended, kept);
     for (const record of ended) {

@@ -1,5 +1,6 @@
 /**
- * Detects bind mounts that would expose a protected path. Symlinks are resolved on both sides.
+ * Detects bind mounts that would expose a protected path. Symlinks are resolved in both the mount's source and the
+ * protected paths.
  *
  * @module
  */
@@ -19,7 +20,9 @@ async function resolveSymlinks(path: string): Promise<string> {
   }
 }
 
-/** Protects the managed paths, the device's secrets and the Podman socket. */
+/**
+ * Creates the check for bind mounts. It protects the fleet's own paths, the device's credentials and the Podman socket.
+ */
 export function exposedBinds({ identity, nats, podman, root }: AgentConfig): ExposedBinds {
   const own = [...protectedPaths(root), ...natsSecretFiles(nats).map(({ path }) => path)]
     .concat(identity?.keyFile ?? [], podman?.socket ?? [], podman?.registryAuthFile ?? []);

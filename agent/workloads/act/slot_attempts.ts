@@ -13,7 +13,7 @@ import type { Problem } from "../plan/plan_containers.ts";
 import { slotKey, type SlotPlan } from "../plan/plan_slots.ts";
 
 /**
- * How often a container update is tried before retries slow down to once a day. Each failed try interrupts the old
+ * How many times a container update is tried before retries slow down to once a day. Each failed try interrupts the old
  * container for seconds, so this is just enough to get past a transient fault.
  */
 export const REPLACE_TRIES_MAX = 3;
@@ -106,7 +106,8 @@ export class SlotAttempts {
   }
 
   /**
-   * Forgets containers that are gone, and resets the retry count of those that run stably. `nowMs` is monotonic time.
+   * Forgets containers that are gone, and resets the retry count of those that run stably. All times in this class are
+   * monotonic.
    */
   observe(slots: readonly SlotPlan[], nowMs: number): void {
     const keys = new Set(slots.map(({ key }) => key));
@@ -148,7 +149,7 @@ export class SlotAttempts {
 
   /**
    * Allows an immediate retry of the updates that were rolled back because the new container did not start. Called
-   * after another container is removed, which could have freed a port that they need.
+   * after another update or a removal succeeds, since that could have freed a port that they need.
    */
   retryStarts(nowMs: number): void {
     for (const { rollback } of this.#slots.values()) {
@@ -159,7 +160,8 @@ export class SlotAttempts {
   /**
    * Clears retry delays when a fix could have arrived.
    *
-   * @param renewed The deployments with a new revision, secret or label. All their containers can be retried at once
+   * @param renewed The deployments with a possible fix, such as a new revision, secret or label. All their containers
+   * can be retried at once
    * @param hasNewLogin Whether there is a new registry login. If so, failed pulls can be retried at once
    */
   renew({ hasNewLogin, renewed }: { hasNewLogin: boolean; renewed: readonly string[] }): void {
@@ -187,8 +189,8 @@ export class SlotAttempts {
   recordFailure(slot: SlotPlan, failure: Problem, nowMs: number): void {
     const attempts = this.#ensureAttempts(slot);
     attempts.failure = failure;
-    // After a rollback, retries are rare so as not to disturb the old container. If that container does not start
-    // either, there is nothing to disturb, so drop the long delay.
+    // After a rollback, the update is retried rarely, because each try interrupts the old container. If the old
+    // container does not start either, there is nothing to interrupt, so drop the long delay.
     if (failure.reason === "StartFailed") attempts.rollback = null;
     attempts.unstableMs = nowMs;
     this.#pause(attempts, nowMs, attempts.tries++);
@@ -202,7 +204,7 @@ export class SlotAttempts {
     attempts.rollback = { generation, problem, tries, notBeforeMs: nextTryMs(tries, nowMs) };
   }
 
-  /** Whether this replacement was rolled back and is not yet due for a retry. */
+  /** Whether the update to this version of a container was rolled back and is not yet due for a retry. */
   isRolledBack(owner: Ownership, nowMs: number): boolean {
     const attempts = this.#slots.get(slotKey(owner.deploymentId, owner.container));
     if (attempts?.target !== digestsOf(owner) || attempts.rollback?.generation !== owner.generation) return false;

@@ -13,13 +13,17 @@ import type { DeploymentRecord, Workload } from "../kept_workloads.ts";
 import { belongsTo, containerOf, isNamed, type Owned, runOf, seemsInService } from "./deployment_record.ts";
 
 export type Step =
-  /** Ensures that the image is on the device. `meanwhile` is the ID of a stopped container to run during the pull. */
+  /**
+   * Ensures that the image is on the device. `meanwhile` is the ID of a stopped container that awaits repair. It is
+   * started so that the application can run during the pull.
+   */
   | {
     readonly kind: "pull";
     readonly image: string;
     /**
-     * When to pull. `probe` is like `missing`, but a successful pull is enough even if the image is still damaged. A
-     * repair uses it to check that the registry is reachable before removing a container.
+     * When to pull. `missing` pulls unless the device has an intact copy of the image. `probe` does the same, but
+     * succeeds after the pull even if the image is still damaged. A repair uses `probe` to check that the registry is
+     * reachable before it removes a container.
      */
     readonly policy: "missing" | "always" | "never" | "probe";
     readonly meanwhile: string | null;
@@ -59,7 +63,10 @@ export interface SlotPlan {
 /** What inspecting a container has shown. */
 export interface Inspection {
   readonly volumes: readonly AnonymousVolume[];
-  /** What a power failure has damaged: the container, which then cannot start, or files of its image. */
+  /**
+   * What a power failure has damaged. `container` means that the container cannot start. `image` means that files of
+   * its image are damaged.
+   */
   readonly damage: "container" | "image" | null;
 }
 
@@ -173,8 +180,8 @@ export function planUpkeep(
     const removal = leaving.get(slot.key)?.steps;
     if (removal === undefined) return slot;
     leaving.delete(slot.key);
-    // Remove the leftover container first and postpone the other steps, so that two versions never exist side by side.
-    // If the removal has already failed, stop postponing, because the current version must still run.
+    // Remove the leftover container first and postpone the other steps, to avoid having two versions side by side. If
+    // an earlier removal has failed, go ahead with the other steps anyway, because the current version must still run.
     const isStuck = removal.every((step) => step.kind === "remove" && facts.resistsRemoval(step.id));
     const steps = isStuck ? slot.steps.filter(({ kind }) => kind !== "rename") : [];
     return { ...slot, state: STALE, steps: [...steps, ...removal] };
@@ -232,8 +239,8 @@ function planUnrecorded(record: DeploymentRecord, aim: Workload | undefined, own
   const slot = { key: slotKey(owner.deploymentId, owner.container), owner, wanted };
   if (aim === undefined || next === undefined) return planRunning(slot, record, own);
   if (belongsTo(aim, own)) return planPresent(slot, record, own);
-  // A repair removes the container, and without its specification the agent cannot recreate it. So the container is
-  // repaired only as a last resort, if it cannot run.
+  // A repair removes the container. The agent has no record of this container's specification, so it could not recreate
+  // it. It therefore repairs the container only as a last resort, if it cannot run.
   const mayServe = container.phase === "running" || inspection?.damage === "image" && !hasEnded(container, next) &&
       !facts.lacksImage(slotOf(owner.deviceId, record, aim, next).owner);
   const repair = mayServe ? [] : repairSteps(own, next);
@@ -264,14 +271,14 @@ export function pullOf({ image, pullPolicy }: WorkloadContainer): Step {
   return { kind: "pull", image, policy: pullPolicy ?? "missing", meanwhile: null };
 }
 
-/** Whether a container is a job that has ended, well or not. */
+/** Whether a container has exited for good, successfully or not: its restart policy does not start it again. */
 export function hasEnded(container: EngineContainer, wanted: WorkloadContainer): boolean {
   return container.phase === "exited" && !shouldStart(container, wanted);
 }
 
 /**
- * Whether the agent should start a container. Podman restarts exited containers by their policy; the agent covers the
- * rest: never started, down after a reboot or a manual stop, or abandoned by Podman.
+ * Whether the agent should start a container. Podman normally applies the restart policy itself. The agent steps in if
+ * the container has never started, is down after a reboot or a manual stop, or was abandoned by Podman.
  */
 export function shouldStart(container: EngineContainer, { restartPolicy = "always" }: WorkloadContainer): boolean {
   if (container.phase === "created") return true;
@@ -284,7 +291,10 @@ export function hasSucceeded(container: EngineContainer): boolean {
   return container.phase === "exited" && container.exitCode === 0 && !wasInterrupted(container);
 }
 
-/** Whether a power failure or a shutdown has ended a container's run. Its exit time is then before its start. */
+/**
+ * Whether a power failure or a shutdown has ended a container's run. Podman then records no exit time for that run, so
+ * the exit time that it reports precedes the start time.
+ */
 export function wasInterrupted({ exitedAtS, phase, startedAtS }: EngineContainer): boolean {
   return phase === "exited" && exitedAtS < startedAtS;
 }

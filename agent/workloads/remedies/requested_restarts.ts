@@ -30,7 +30,7 @@ interface RequestedRestartsOptions extends ListingOptions {
   readonly onRestart: (deploymentId: string) => void;
 }
 
-/** What the agent does to a container of its own accord. */
+/** A restart or recreation of a container that the agent decides on by itself, to fix a problem. */
 export interface Remedy {
   readonly recreate: boolean;
   /** The reason, worded to follow "restarting containers" in the log. */
@@ -91,7 +91,7 @@ export class RequestedRestarts {
     return switchRefusal(deployment, this.#changes.records.values());
   }
 
-  /** Waits `provenMs` after a restart, and reports an `Exited` problem if any restarted container has exited again. */
+  /** Waits a while after a restart, and adds an `Exited` problem to the answer if a container has not stayed up. */
   async #verifyStarted(target: RestartTarget, outcome: RestartOutcome, signal: AbortSignal): Promise<RestartAnswer> {
     const { answer, started } = outcome;
     if (answer.problem !== undefined || started.size === 0) return answer;
@@ -136,7 +136,7 @@ export class RequestedRestarts {
     }
   }
 
-  /** Restarts one container for a reason of the agent's own. @returns whether it has succeeded */
+  /** Restarts or recreates one container to fix a problem that the agent has found. Returns whether that succeeded. */
   async restartSlot(
     { owner: { container, deployment } }: SlotPlan,
     { recreate, why }: Remedy,

@@ -57,7 +57,10 @@ interface Options extends ChangeOptions {
 interface Context extends CommandContext {
   readonly bus: Bus;
   readonly logins: KvBucket;
-  /** The control plane's configuration folder. Set only if it is local and holds the old device's NATS password. */
+  /**
+   * The control plane's configuration folder. Set only if it is on this machine and holds the old device's NATS
+   * password.
+   */
   readonly passwordFolder: Folder | undefined;
   /** How long to wait for the login service, fleet-callout, to disconnect a device. */
   readonly timeoutMs: number;
@@ -104,17 +107,17 @@ async function handOver(options: Options, context: Context): Promise<ExitCode> {
   const token = (await TOKENS.get(logins, successor.record.tokenId))?.record;
   const plan = planHandover(old, fresh, successor, token?.groups ?? []);
   const mayBeConnected = !needsApproval(successor.record);
-  // Renaming needs a current version of the login service, fleet-callout, which is recognized by its heartbeat. The
-  // renamed device can present proof of enrollment under its former id, and an older service would wrongly conclude
-  // that the server had lost the device's record.
+  // Renaming needs a current version of the login service, fleet-callout. Older versions write no heartbeat. The
+  // renamed device can reconnect with proof of admission under its former id, and an older version would wrongly
+  // conclude that the device's record was lost.
   if (mayBeConnected && await logins.get(CALLOUT_HEARTBEAT_KEY) === null) {
     throw conflictError("replace", "Device", old.id, "no callout of this release runs; start or upgrade fleet-callout");
   }
   if (!plan.isDone || passwordFolder !== undefined) await review(old.device, fresh, plan, options, context);
   if (options.dryRun) return EXIT.ok;
   if (passwordFolder !== undefined) {
-    // The command stops after deleting the old device's password, because the NATS servers accept that password until
-    // they are restarted.
+    // Delete the old device's password and stop here. The NATS servers accept that password until they are restarted,
+    // so the user must restart them and then repeat the command.
     const activation = await deletePassword(passwordFolder.path, old.id, context);
     await note(terminal, `${old.id}: its password is deleted, but still works. ${activation}`);
     await note(terminal, "repeat this command afterwards");
@@ -177,7 +180,10 @@ async function review(
   if (!options.dryRun && !willAsk(options, terminal)) await noteRemovals(removals, terminal);
 }
 
-/** Whether a device is online. Its heartbeats are checked too, because no operator may be updating its status. */
+/**
+ * Whether a device is online. Its heartbeats are checked too, because its status goes out of date while the operator is
+ * down.
+ */
 async function isHeard({ metadata: { name }, status }: Device, { fleet }: Context): Promise<boolean> {
   const heard = (await fleet.heartbeatTimes([name])).found.get(name);
   if (heard === undefined) return status?.liveness === "Online";
@@ -186,8 +192,8 @@ async function isHeard({ metadata: { name }, status }: Device, { fleet }: Contex
 }
 
 /**
- * Whether the replacement must stop because the device might still be connected. Unresponsive NATS servers are
- * tolerated, so that devices can be replaced while part of a cluster is down.
+ * Whether the command must stop because the device could not be disconnected. A NATS server that does not answer is no
+ * reason to stop, so that devices can be replaced while part of a cluster is down.
  */
 function isStuck(eviction: Eviction | undefined): boolean {
   return eviction === undefined || eviction === "password";

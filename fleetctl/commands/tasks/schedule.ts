@@ -169,10 +169,10 @@ async function whyNotNow(schedule: TaskSchedule, fleet: FleetAccess): Promise<st
   return `the run requested for ${requestedAt} has not started yet; is fleet-operator running?`;
 }
 
-/** Sets a schedule's `runRequestedAt`. Returns the name that the run will have. */
+/** Requests a run by setting `spec.runRequestedAt` on the schedule. Returns the name that the run will have. */
 async function requestRun({ metadata }: TaskSchedule, fleet: FleetAccess): Promise<string> {
-  // The operator ignores a request that is dated before the schedule's creation. The current time could be such a date,
-  // because the clock of Kubernetes may be ahead of the NATS server's.
+  // Never date the request before the schedule's creation, or the operator would ignore it. The creation time can lie
+  // in the future if it came from a Kubernetes API server whose clock is ahead of the NATS server's.
   const dueAt = new Date(Math.max(fleet.nowMs(), Date.parse(metadata.creationTimestamp))).toISOString();
   const changedSincePreviewError = () =>
     conflictError("run", KIND, metadata.name, "it was changed or deleted after the preview");
