@@ -67,7 +67,9 @@ export interface AgentPorts {
    * What the agent needs to follow the fleet to a new server address. If absent, it only uses the configured servers.
    */
   readonly moves?: MovePorts;
-  /** Set if the agent gets its own access tokens. */
+  /**
+   * Tells when failing token renewals will lock the device out. Set only if the agent fetches its own access tokens.
+   */
   readonly tokens?: Pick<TokenKeeper, "lockoutMs"> | null;
   readonly client: UpdaterClient;
   /** The container engine. Null when the agent manages no workloads. */
@@ -97,7 +99,7 @@ interface SessionOptions {
   readonly buckets: AgentBuckets;
   readonly reporter: ReadinessReporter;
   readonly lastDrain: LastDrain | null;
-  /** Starts since boot by the agent's own count. */
+  /** How many times the agent has started since boot, by its own count. Used if `ports.restarts` is undefined. */
   readonly starts: number | undefined;
 }
 
@@ -133,7 +135,7 @@ export class Session {
   readonly #closed = Promise.withResolvers<never>();
   readonly #probe: SupportProbe;
   #support: WorkloadSupport | undefined;
-  /** The desired state as it applies to this device. */
+  /** The desired state after {@link plainState} has resolved this device's variables and secrets in it. */
   #plain = NO_DESIRED_STATE;
   #binarySha256: string | undefined;
   #isForwardingFirst = false;
@@ -251,8 +253,9 @@ export class Session {
   }
 
   /**
-   * Hands a pending agent upgrade to the updater before any loop starts, because a loop might crash this agent again.
-   * Once the updater has accepted the upgrade, it needs no agent to finish.
+   * Hands a pending agent upgrade request (an *intent*) to the updater. An agent that seems to be crashing calls this
+   * before it starts its loops, because one of them might cause the crash. Once the updater has accepted the upgrade,
+   * it needs no agent to finish.
    */
   async forwardIntentFirst(signal: AbortSignal): Promise<void> {
     const { config: { bounds }, ports: { clock } } = this.#options;
@@ -388,7 +391,7 @@ export class Session {
       blocked: () => this.#blockedReason(),
       publishInfo: async () => {
         await this.publishInfo();
-        // On a slow link, the heartbeat must not wait for the package list.
+        // Not awaited, because on a slow link the upload of the package list would delay the heartbeat.
         void this.#packages.publish();
       },
       onProgress: () => this.progress.record("heartbeat"),

@@ -16,7 +16,7 @@ import { LogService } from "./log_service.ts";
 import { hostLinesWithoutSecrets } from "./without_secrets.ts";
 
 interface DeviceLogs {
-  /** The logger that the agent must use. */
+  /** The agent must log through this logger, so that `service` can serve the agent's own lines. */
   readonly log: Logger;
   readonly service?: LogService;
   /** Saves the last lines of containers. Its `save` must be called before a container is removed. */
@@ -44,7 +44,8 @@ export function deviceLogs(
   const host: HostOutput = async (query, signal) => {
     const found = await fromUpdater(query, signal);
     if (socket === null || home === undefined) return found;
-    // Podman is not asked for its storage folder, because the kernel's log is needed most when Podman hangs.
+    // The secrets to redact are read from Podman's storage folder. Assume the default path instead of asking Podman,
+    // because the kernel's log is needed most when Podman hangs.
     const storage = `${home}/.local/share/containers/storage`;
     return { ...found, lines: await hostLinesWithoutSecrets(query.log, found.lines, storage, fileSystem) };
   };

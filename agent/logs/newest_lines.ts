@@ -51,7 +51,7 @@ export class NewestLines {
   }
 }
 
-/** Like `bounded`, but keeps the end: that is the newest output of a progress display. */
+/** Shortens a text like `bounded`, but keeps the end. A progress bar appends to one line, so its end is the newest. */
 function endOf(text: string, maxChars: number): string {
   if (text.length <= maxChars) return text;
   return `…${text.slice(1 - maxChars).replace(/^[\udc00-\udfff]/, "")}`;

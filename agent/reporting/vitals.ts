@@ -1,7 +1,8 @@
 /**
  * The device's health as heartbeats report it: disk space, memory, heat, clock skew, restarts and expiring credentials.
  *
- * Sizes are read synchronously: the kernel has them cached, and each call through the runtime's pool wakes two threads.
+ * File and disk sizes are read synchronously. That is fast, because the kernel has them cached, whereas each
+ * asynchronous call would wake two threads.
  *
  * @module
  */
@@ -22,7 +23,8 @@ import type { AgentConfig } from "../config.ts";
 import { readDiskSpace, STEP_ROOM } from "../podman/disk/disk_space.ts";
 
 /**
- * Maximum number of entries scanned in the binaries directory, which is never pruned; the total size covers only these.
+ * The maximum number of entries scanned in the binaries directory. A limit is needed because the directory is never
+ * pruned. Further entries are missing from the reported size.
  */
 export const BINARIES_LISTED_MAX = 4_096;
 
@@ -41,7 +43,7 @@ interface VitalsSource {
   /** Whether the NATS login crosses the network unencrypted. */
   readonly loginInClear: boolean;
   readonly machine?: MachineReadings & Pick<Vitals, "diskPct" | "diskUse">;
-  /** The machine's uptime, in ms; null if the device has no kernel of its own. */
+  /** The machine's uptime, in ms. Null if the device is a container, whose kernel would report the host's uptime. */
   readonly uptimeMs?: number | null;
 }
 
@@ -123,8 +125,8 @@ export function gatherVitals(source: VitalsSource): Vitals {
 }
 
 /**
- * Matches a JWT and captures its payload. The pattern is anchored at a word start, or a long text without a dot would
- * take quadratic time.
+ * Matches a JWT and captures its payload. A match can begin only at the start of a word. Without that rule, searching a
+ * long text without a dot would take quadratic time.
  */
 const JWT_REGEXP = /(?<![A-Za-z0-9_-])[A-Za-z0-9_-]+\.([A-Za-z0-9_-]+)\.[A-Za-z0-9_-]+/;
 

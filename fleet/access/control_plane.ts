@@ -1,5 +1,6 @@
 /**
- * Reads the state of the control plane: the operators' alarms, and what a client can see without an operator.
+ * Reads the state of the control plane: the alarms that `fleet-operator` has raised, and the problems that a client can
+ * detect even if `fleet-operator` is not running.
  *
  * @module
  */

@@ -1,6 +1,7 @@
 /**
- * Opens the resource store, and records in NATS which store contains the fleet. Operators on different stores would
- * overwrite each other's desired state, so only those on the active store work.
+ * Opens the resource store, and records in NATS which store contains the fleet (the *active* store). An operator
+ * process manages the fleet only if it uses that store. Otherwise two processes with different stores would overwrite
+ * each other's desired state.
  *
  * @module
  */
@@ -105,7 +106,7 @@ export async function claimStore(bus: Buckets, own: StoreId): Promise<StoreId> {
   return (await bucket.create(KEY, encode(claimed))).ok ? claimed : await claimStore(bus, own);
 }
 
-/** Hands the fleet over to another store's operators. */
+/** Makes `store` the active store, so that the operator processes that use it take over the fleet. */
 export async function activateStore(bus: Buckets, store: StoreId): Promise<void> {
   const bucket = await bus.bucket(BUCKETS.resources);
   // Forget what the control plane last saw in Kubernetes. Otherwise, a resource that was removed from the cluster while

@@ -134,8 +134,8 @@ export async function readDeployments(bus: Bus, scope: DeploymentScope): Promise
 }
 
 /**
- * Reads the desired-state entries that match a filter. Most devices have identical entries, which may be large.
- * Identical bytes are decoded once, and are not kept.
+ * Reads the desired-state entries that match a filter. Most devices have identical entries, which can be large. So
+ * identical entries are decoded once and share the result, and the raw bytes are not kept.
  */
 async function readDesiredEntries(bucket: KvBucket, filter: string) {
   const found = new Map<string, Pick<DeploymentOnDevice, "desired" | "entry">>();

@@ -1,6 +1,6 @@
 /**
- * Reads which versions of one source package the devices have. Devices with the same packages share one download, and no
- * list is kept.
+ * Reads which versions of one source package the devices have. If several devices have the same package list, it is
+ * downloaded once. Only the requested versions stay in memory, not the lists.
  *
  * @module
  */

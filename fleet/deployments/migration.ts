@@ -7,7 +7,7 @@ import type { FleetDeployment } from "../../contracts/deployments/fleet_deployme
 import { resourceIdentity } from "../../contracts/resources/resource_identity.ts";
 import type { StagedDeployment } from "./staged_deployment.ts";
 
-/** Finds the last generation of a deployment that worked, in an old status that has no list of stable versions. */
+/** Finds the generation of the last stable workload, for a deployment that has no list of stable versions yet. */
 export function rememberedGeneration({ metadata, status }: FleetDeployment): number | undefined {
   if (status?.rollout !== undefined || status?.observedGeneration === undefined) return status?.lastGoodGeneration;
   // This status is from an operator version that predates staged rollouts and sent each spec to all devices at once.

@@ -18,7 +18,10 @@ import { resourceIdentity } from "../../contracts/resources/resource_identity.ts
 import { conditionOf, isRefusal } from "../resources/conditions.ts";
 import { isSamePlacement, placementDigest } from "../resources/placement.ts";
 
-/** How long a suspicious removal waits, in ms: enough to alert somebody, and for a revert to pass a pipeline. */
+/**
+ * How long a removal is delayed if the edit looks like a typo, in ms. That leaves time to alert somebody, and for them
+ * to revert the edit through a CI pipeline.
+ */
 export const REMOVAL_DELAY_MS = 3_600_000;
 
 export interface RemovalVerdict {
@@ -29,8 +32,10 @@ export interface RemovalVerdict {
   readonly placement: AppliedPlacement | undefined;
   readonly retained?: RetainedDevices | undefined;
   /**
-   * Why the spec's groups and selector have not taken effect. `undecided` means that the groups of some devices are not
-   * known yet.
+   * Why the spec's groups and selector have not taken effect:
+   * - `notAccepted`: the selector uses `matchExpressions`, which is not supported.
+   * - `unconfirmed`: the edit looked like a typo, so the removal is delayed.
+   * - `undecided`: the groups of some devices are not known yet.
    */
   readonly reason?: "notAccepted" | "unconfirmed" | "undecided";
 }
@@ -43,8 +48,8 @@ export interface RemovalFacts {
   readonly nowMs: number;
   readonly hasSeenAllDevices: boolean;
   /**
-   * Whether any device matches the given groups and selector. Like `countRunning`, this scans every device, so it is
-   * called only while an edit of the targets has not taken effect.
+   * Whether any device matches the given groups and selector. This and `countRunning` are slow, because they scan the
+   * fleet. So they are called only while an edit of the targets has not taken effect.
    */
   readonly hasTarget: (rule: PlacementRule) => boolean;
   readonly countRunning: (isCounted: (subject: PlacementSubject) => boolean) => number;
@@ -63,8 +68,8 @@ export function decideRemoval(deployment: FleetDeployment, facts: RemovalFacts):
   const inForce = { placement: placementOf(deployment) };
   if (placement !== undefined && isSamePlacement(ruleOf(placement), spec)) return inForce;
   if (isConfirmed(deployment, placement)) return inForce;
-  // If the status already schedules a removal, keep its time. The exception is a status that reports an unreadable
-  // spec: then the delay starts over.
+  // Keep the removal time that the status already has, so that each call does not restart the delay. The delay does
+  // start over if the status says that the spec was unreadable (`isRefusal`).
   const waiting = status && !isRefusal(status) && status.retained?.removeAt ? status.retained : undefined;
   const removeAtMs = waiting?.removeAt ? Date.parse(waiting.removeAt) : nowMs + REMOVAL_DELAY_MS;
   // Once a removal has been delayed, it stays delayed while the spec's groups and selector are unchanged, even if the
@@ -118,7 +123,7 @@ export function recordedPlacement(deployment: FleetDeployment): AppliedPlacement
   return isAccepted(spec) && (generation === 1 || isInForce) ? placementOf(deployment) : undefined;
 }
 
-/** Whether the control plane has finished assigning the current spec to its target devices, according to the status. */
+/** Whether the status says that the current spec has been *placed*, which means assigned to its target devices. */
 export function wasPlaced({ metadata, status }: FleetDeployment): boolean {
   if (status?.observedGeneration !== metadata.generation || isRefusal(status)) return false;
   return conditionOf({ status }, "Ready")?.reason !== "Placing";

@@ -8,8 +8,9 @@ import type { DeviceStatus } from "../../contracts/membership/device_resource.ts
 import { GOOD_BINARIES_MAX } from "../../contracts/rollouts/wave_limits.ts";
 
 /**
- * Adds `goodBinaries` to a device's next status. A binary is judged when the device switches away from it, because only
- * then is it known whether the binary ran well to the end.
+ * Adds `goodBinaries`, the digests of the agent binaries that have worked on the device, to its next status. A binary
+ * is judged when the device switches away from it, because only then is it known whether the binary ran well to the
+ * end.
  *
  * @param status The next status, still without the list
  */
@@ -32,8 +33,8 @@ export function withGoodBinaries(status: DeviceStatus, previous: DeviceStatus | 
  */
 function outgoingBinary({ agentVersion, binarySha256, upgrade }: DeviceStatus, next: DeviceStatus): string | undefined {
   const hasMovedOn = upgrade?.attemptId !== next.upgrade?.attemptId || agentVersion !== next.agentVersion;
-  // Another operator process may have stored a newer upgrade report than this one has seen. The two statuses then
-  // differ although the device has not switched binaries.
+  // `next` can be based on an older upgrade report than the stored status, if this operator process lags behind
+  // another. The two statuses then differ although the device has not switched binaries.
   const isBehind = (next.upgrade?.updatedAt ?? "") < (upgrade?.updatedAt ?? "");
   if (!hasMovedOn || isBehind) return undefined;
   // Older agent versions do not report `binarySha256`, so fall back on the digest of the upgrade that installed them.

@@ -1,6 +1,6 @@
 /**
- * The `Device` kind. Devices report far more than their resource stores, so the description continues in
- * `sections.ts` and `advice.ts`.
+ * Defines how `Device` resources are listed and described. Devices report far more than their resource stores, and
+ * `sections.ts` and `advice.ts` add those details to the output of `fleetctl describe`.
  *
  * @module
  */
@@ -138,7 +138,7 @@ const LIVENESS_TONES = { Online: "good", Stale: "busy", Lost: "bad", Unknown: "f
 const OPERATOR_SILENT =
   "fleet-operator has not updated liveness, so it is derived from the latest heartbeat; is the operator running?";
 
-/** `LIVENESS` and `SEEN`, for any table with one device per row. */
+/** Builds the columns `LIVENESS` and `SEEN` (the age of the last heartbeat), for any table with one device per row. */
 export function livenessColumns<Row>(
   nowMs: number,
   deviceOf: (row: Row) => ResourceRow<Device> | undefined,
@@ -156,8 +156,8 @@ function livenessCell(device: Device | undefined): Cell {
 }
 
 /**
- * Corrects a device's online status from its last heartbeat, if the control plane is overdue in updating it. Otherwise
- * returns the same object.
+ * Recomputes a device's liveness (such as `Online` or `Lost`) from its last heartbeat, if the control plane is late in
+ * updating it. Returns `device` itself if no correction is needed.
  */
 function withCurrentLiveness(device: Device, heard: HeartbeatTime | undefined, nowMs: number): Device {
   if (device.status === undefined || heard === undefined) return device;

@@ -48,7 +48,8 @@ function countedAs({ status }: Device): string | undefined {
 }
 
 /**
- * The error to show for a device. Another release's error is shown only if this release counts the device as failing.
+ * Returns the upgrade error to show for a device in the list of `release`. The error can stem from a different release.
+ * It is then shown only if `release` counts the device as failing too.
  */
 function errorOf({ status }: Device, release: string): string | undefined {
   if (status === undefined) return undefined;
@@ -87,7 +88,7 @@ export function deviceReason({ status }: Device): string | undefined {
   if (desiredReason === "Conflict") return joined(tiedReleases);
   const hasFailed = quarantined || desiredReason === "Failed" || desiredReason === "RolledBack";
   if (upgrade !== undefined && !isTerminalPhase(upgrade.phase)) {
-    // The bare reason `Updater` (it names who stopped the agent) would mean nothing to a user, so spell it out.
+    // The reason `Updater` means that the updater stopped the agent. A user could not guess that, so spell it out.
     return upgrade.reason === "Updater" ? "Updater is replacing the agent" : upgrade.reason;
   }
   return status !== undefined && hasFailed ? failureOf(status)?.reason : undefined;

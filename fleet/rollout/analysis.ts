@@ -26,22 +26,25 @@ import { fellSilent, hasFailedByChange, isOffAsUsual, isOnProbation, type Silenc
 /** A change is blamed if devices with it fail more than this many times as often as devices without it. */
 const UNLIKE_FACTOR = 2;
 /**
- * How far back the analysis looks at installs, in ms. The limit applies to rollouts that have succeeded, and to those
- * without a recorded start time.
+ * How far back the analysis looks at installs, in ms. For a new rollout, it normally counts back from the rollout's
+ * start. Once the rollout has succeeded, it counts back from now. See {@link judgedSinceMs}.
  */
 export const LOOK_BACK_MS = 86_400_000;
 
 export interface Analysis {
   readonly problem?: Problem | undefined;
   /**
-   * How many devices went silent or keep crashing after the change. This field and the next three are copied into the
-   * `RolloutRecord` fields of the same names.
+   * How many devices went silent or keep crashing after the change. Set only if they make the change suspect. This
+   * field and the next three are copied into {@link RolloutRecord}, which documents them.
    */
   readonly dying?: number | undefined;
   readonly doubtedAt?: string | undefined;
   readonly crashes?: Crashes | undefined;
   readonly outageAt?: string | undefined;
-  /** True if devices without the change crash too, which points to a general outage rather than a bad change. */
+  /**
+   * True if many devices without the change crash too, and those with it do not fail much more often. That points to a
+   * general outage rather than a bad change.
+   */
   readonly isOutage: boolean;
 }
 
@@ -62,8 +65,8 @@ interface Comparison {
 }
 
 /**
- * Returns the cutoff time for the analysis: installs before this time are ignored. After a rollout has succeeded,
- * installs also expire with age, unless a problem has stopped the rollout.
+ * Returns the cutoff time for the analysis: installs before this time are ignored. Once a rollout has succeeded, the
+ * cutoff is at most {@link LOOK_BACK_MS} ago. That limit does not apply while a problem stops the rollout (`hold`).
  */
 export function judgedSinceMs({ content, hold, phase, proceededAt }: RolloutRecord, nowMs: number): number {
   const oldestMs = phase === "Succeeded" && hold === undefined ? nowMs - LOOK_BACK_MS : 0;
@@ -115,7 +118,8 @@ function compare(record: RolloutRecord, { nowMs, targets }: RolloutFacts): Compa
   for (const member of targets) {
     const { isOnHold, stage, tookAtMs } = member[1];
     if (isOnHold) continue;
-    // A device that was last heard from in the middle of its download may have installed the change since.
+    // Keep a device out of the baseline if it was last heard from in the middle of its download (`underWay`). It might
+    // have installed the change since.
     if (tookAtMs === undefined && stage !== "underWay") baseline.push(member[1]);
     if (tookAtMs === undefined || tookAtMs < sinceMs) continue;
     changed.push(member);
@@ -149,7 +153,8 @@ function judgeCrashes(
 }
 
 /**
- * Returns the devices that went offline unexpectedly soon after they installed the change.
+ * Returns the devices that went offline soon after they installed the change, except those that are usually off at this
+ * hour.
  *
  * If offline devices have already stopped the rollout, the result includes those that only just came back. Otherwise a
  * power cycle would resume the rollout, and the change would spread until they failed again.
@@ -171,7 +176,7 @@ function judgeSilence(
   const { change: { title }, nowMs, overdueMs } = facts;
   const counted = new Set(silent);
   const expected = changed.filter((member) => counted.has(member) || !isOffAsUsual(member[1], nowMs));
-  // Normally the change is suspected when a tenth of its devices go offline. In the `Observing` phase it takes a
+  // Normally the change is suspected when over a tenth of its devices go offline. In the `Observing` phase it takes a
   // majority, because too few unchanged devices remain to show how many would go offline anyway.
   const limit = record.phase === "Observing" ? areMost : areMany;
   for (const group of blamedGroups(expected, silent, facts, limit)) {
@@ -217,8 +222,8 @@ function brakeProblem(
 }
 
 /**
- * Detects a bad change in a very small rollout, where too few devices fail to trigger the automatic stop. Returns
- * `dying`, the number of offline or crashing devices, if they are the majority in such a rollout.
+ * Detects a bad change in a very small rollout. Returns `dying`, the number of offline or crashing devices, if they are
+ * too few to stop the rollout but are most of the `changed` devices. Such a change has not succeeded.
  */
 function fewDying(dying: number, changed: number): number | undefined {
   return dying < BRAKE_FAILURES_MIN && 2 * dying > changed ? dying : undefined;
@@ -265,8 +270,8 @@ function countText({ cohort, hit, members, trait }: Group, devices = "devices"):
 }
 
 /**
- * Returns a note for the message about offline devices. It says how many have come back but are not trusted yet, and is
- * empty if none has.
+ * Returns a note that explains why a `DevicesSilent` message counts devices that are online again. They are on
+ * probation: they count until they have stayed online long enough. Empty if there are no such devices.
  */
 function probationText({ hit }: Group): string {
   const back = hit.filter(([, { isOnline }]) => isOnline).length;

@@ -1,6 +1,6 @@
 /**
- * Everything that a status report is made from. `readFleetView` fills it once; a long-running client can feed it from
- * watches instead. Devices are counted as they change, so a report never walks the fleet.
+ * Holds the data from which a status report is made. `readFleetView` fills it once; a long-running client can feed it
+ * from watches instead. Each change to a device updates the totals, so a report never has to loop over all devices.
  *
  * @module
  */
@@ -34,7 +34,10 @@ export interface OverdueWork {
 }
 
 export class DeploymentTally extends Tally {
-  /** The devices that received the deployment long ago and are still not ready, but report no error. */
+  /**
+   * The devices that received the deployment long ago and are still not ready, although nothing else is wrong with
+   * them.
+   */
   readonly stuck: string[] = [];
   /** Counts the online devices on which the deployment is unhealthy, whichever version of it they run. */
   readonly unhealthy = new Tally();
@@ -46,14 +49,17 @@ export class FleetView {
   readonly deployments = new Map<string, FleetDeployment>();
   readonly runs = new Map<string, TaskRun>();
   readonly schedules = new Map<string, TaskSchedule>();
-  // The tallies are keyed by UID. Without its tally, a run or deployment is reported from its status alone.
+  // A tally sums up the devices' results for one run or deployment, and is keyed by that resource's UID. If a tally is
+  // missing, the report uses only the resource's status.
   readonly runTallies = new Map<string, RunTally>();
   readonly deploymentTallies = new Map<string, DeploymentTally>();
-  /** Why resources cannot be decoded, by their qualified names. */
+  /** The decoding error of each unreadable resource, keyed by kind and name, such as `agentrelease/NAME`. */
   readonly unreadable = new Map<string, string>();
 
   buckets: ReadonlyMap<BucketName, BucketUsage> = new Map();
-  /** Overdue work of the operator that the resources alone do not show, such as its missed heartbeats. */
+  /**
+   * Work that the operator process is late with, such as its own heartbeat. Lists only what the resources do not show.
+   */
   overdue: OverdueWork[] = [];
   /** The UIDs of the tasks and schedules that the operator is too old to read. */
   tooNewForOperator: ReadonlySet<string> = new Set();
@@ -74,19 +80,22 @@ export class FleetView {
    */
   recentChanges: ReadonlyMap<string, readonly RecentChange[]> = new Map();
   /**
-   * For each stopped or suspect rollout, what the troubled devices installed shortly before their trouble. The keys
-   * look like `deployment/web`. For a device that is still online, the period ends when the rollout stopped.
+   * Like `recentChanges`, but separately for each stopped or suspect rollout. The keys look like `deployment/web`. For
+   * a device that is still online, it lists what was installed shortly before the rollout stopped.
    */
   changesBeforeRolloutHolds: ReadonlyMap<string, FleetView["recentChanges"]> = new Map();
 
-  /** Findings about images and registries. They are cached, because finding them needs every status. */
+  /**
+   * Findings about images and registries. They are cached, because computing them reads every deployment's status on
+   * every device.
+   */
   imageFindings: readonly Finding[] = [];
 
   readonly counts = new FleetCounts();
   readonly releaseCounts = new ReleaseCounts();
   /** What the silent devices have in common. */
   readonly silence = new Tally();
-  /** Counts the devices that are down. Each is recorded as a failure, with the reason that its status gives. */
+  /** Counts the devices whose application is down. The tally lists each as failed, with the reason from its status. */
   readonly down = new Tally();
   readonly #devices = new Map<string, Device>();
   readonly #affected = new Map<DeviceProblemCode, AffectedDevices>();
@@ -124,7 +133,7 @@ export class FleetView {
     return devices;
   }
 
-  /** Since when each upgrading device has been in its phase, by name. See {@link upgradingSinceMs}. */
+  /** Maps each upgrading device's name to the time when its current phase began. See {@link upgradingSinceMs}. */
   get upgradingSinceMs(): ReadonlyMap<string, number> {
     return this.#upgradingSinceMs;
   }
@@ -140,7 +149,7 @@ export class FleetView {
     yield* this.#listedAt(this.#silent, times.sort((a, b) => b - a));
   }
 
-  /** The devices that are behind with their patches, the longest first. The caller takes as many as it needs. */
+  /** Lazily yields the devices that are behind with their patches, starting with the one that fell behind first. */
   *behindWithPatches(nowMs: number): Generator<Device> {
     const times = this.#behind.keys().filter((atMs) => atMs <= nowMs).toArray();
     yield* this.#listedAt(this.#behind, times.sort((a, b) => a - b));

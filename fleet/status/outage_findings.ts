@@ -1,5 +1,6 @@
 /**
- * Findings about outages of sites and of the fleet, and about silent or down devices that are too few for an outage.
+ * Builds the status findings for outages of a site or of the whole fleet. Also reports smaller numbers of devices that
+ * are silent (they send no heartbeats) or down (their application fails).
  *
  * @module
  */
@@ -108,8 +109,8 @@ function fleetSilenceFinding(outages: Outages, view: FleetView, nowMs: number): 
 }
 
 /**
- * Returns lines that help explain an outage. They count the devices that are overdue after a routine absence, and list
- * what was recently installed on the devices that went silent at or after `fromMs`.
+ * Returns lines that help explain an outage. The first lines count devices that are often switched off, but have not
+ * come back when expected. The rest list recent installs on the devices that went silent at or after `fromMs`.
  */
 function evidenceLines(view: FleetView, fromMs: number, nowMs: number): string[] {
   const { intermittentReturns, usualReturns } = view.counts.states;

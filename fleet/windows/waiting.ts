@@ -56,7 +56,7 @@ export interface WorkloadDigests {
   readonly values?: string | undefined;
 }
 
-/** The device's present or next window. Undefined without a window, or a known time zone. */
+/** The device's present or next window. Undefined if the spec has no window, or the time zone is unknown. */
 export function windowOf({ window }: FleetDeploymentSpec, { status }: Device, nowMs: number): Wait["window"] {
   const timeZone = window?.timeZone ?? status?.inventory?.timeZone;
   if (window === undefined || timeZone === undefined || !isTimeZone(timeZone)) return undefined;
@@ -79,8 +79,9 @@ export function recoverInWindow(deployment: StagedDeployment, stored: WorkloadVi
 }
 
 /**
- * Which change the device reports that it could not start before its window closed: the workload, or its secrets and
- * labels. An expired deadline alone does not show this, because a silent device may have started in time.
+ * Returns what the device was too late to install in its window: the workload (`version`), or its secrets and labels
+ * (`values`). Only the device's report can tell. An expired deadline is no proof, because a silent device might have
+ * started in time.
  */
 export function missedPart(deployment: StagedDeployment, { entry, report }: WorkloadView): Part | undefined {
   if (entry === undefined || report?.missed === undefined || report.missed !== entry.document.startBy) return undefined;
@@ -93,8 +94,8 @@ function isFirstInstall({ entry, unknown }: WorkloadView): boolean {
 
 /**
  * Whether the device should get a fix without waiting for its change window. It should if an unproven change broke it,
- * or if it could not even start its containers. Other failures of a proven version do not count: one brief failure
- * would then let any change bypass the window.
+ * or if it could not even try to run its containers, as when an image is missing. Other failures of a proven version do
+ * not count: one brief failure would then let any change bypass the window.
  */
 function needsFix(deployment: StagedDeployment, view: WorkloadView): boolean {
   return couldNotTry(view) || isBrokenByChange(deployment, view);
@@ -106,9 +107,9 @@ function couldNotTry({ report }: WorkloadView): boolean {
 }
 
 /**
- * Whether the device might be running working containers that the control plane does not know about. There are two
- * cases. An apparent first install could mean that the server has lost its data. And a device that reports a failed
- * download does not say whether its old containers still work.
+ * Whether only the agent can tell if a change would replace working containers. There are two cases. What looks like a
+ * first install might not be one, if the server has lost its data. And a device that reports a failed download does not
+ * say whether its old containers still work.
  */
 export function mayStillServe(view: WorkloadView): boolean {
   return isFirstInstall(view) || couldNotTry(view);
@@ -175,8 +176,8 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
   const needs = partsNeedingWindow(deployment, view, standing);
   const isInside = canStart(deployment, view, nowMs);
   const wait = needs.version || needs.values ? waitOf(deployment, view, nowMs) : undefined;
-  // Older agents ignore the `startBy` deadline, so a device that was offline could install the change at any hour. To
-  // prevent that, the code below sets `isOutsideWindow` once the change window closes, which withdraws the change.
+  // If a change was sent but an offline device never got it, the code below withdraws it by setting `isOutsideWindow`.
+  // Otherwise an older agent, which ignores the `startBy` deadline, would install it whenever it reconnects.
   const hasDeadline = (view.entry?.document.startBy ?? EXPIRED_START_BY) !== EXPIRED_START_BY;
 
   const targetInWindow = (part: Part): Target | undefined => {

@@ -1,7 +1,7 @@
 /**
- * Resolves the NATS servers and login, and the cluster. Options override environment variables, which override the configuration file.
- * An empty variable counts as unset. Secrets are read only from files, because other users can see command lines, and child
- * processes inherit variables.
+ * Resolves the NATS servers and login, and the cluster. Options override environment variables, which override the
+ * configuration file. An empty variable counts as unset. Secrets are read only from files, because other users can see
+ * command lines, and child processes inherit variables.
  *
  * @module
  */
@@ -63,7 +63,7 @@ export interface ConnectionFlags extends Omit<ConnectionConfig, "servers"> {
 
 export interface ConnectionSettings {
   readonly servers: readonly string[];
-  /** Where the servers were set, for error messages. */
+  /** Which source supplied `servers`, such as `--server` or `FLEETCTL_SERVERS`. Error messages name it. */
   readonly serversFrom: string;
   readonly auth: BusAuth;
   readonly caFile?: string;
@@ -71,7 +71,8 @@ export interface ConnectionSettings {
   /** Set if the resources are in Kubernetes. */
   readonly cluster?: ClusterAccess;
   /**
-   * An administrator's configuration file that was found on this machine but not used. A connection error suggests it.
+   * An administrator's configuration file that was found on this machine but not used. If the connection fails, the
+   * error message advises using this file.
    */
   readonly unusedConfig?: string;
 }
@@ -142,8 +143,8 @@ async function adminConfigIn(controlFolder: string): Promise<string | undefined>
 }
 
 /**
- * Reads the access to Kubernetes, if a kubeconfig, context or namespace is set. `KUBECONFIG` alone selects no cluster:
- * it is set on many machines whose fleet uses the embedded store.
+ * Reads the Kubernetes server and login from a kubeconfig, if fleetctl was given a kubeconfig, context or namespace.
+ * `KUBECONFIG` alone selects no cluster: it is set on many machines whose fleet uses the embedded store.
  */
 async function clusterOf(flags: ConnectionFlags, environment: Environment, config: ConnectionConfig | null) {
   const [file, context, namespace] = (["kubeconfig", "context", "namespace"] as const).map((name) =>
@@ -211,8 +212,8 @@ export function parseServers(lists: readonly string[], from: string) {
 }
 
 /**
- * Validates a server's URL, and completes `host` or `host:port`. Errors never quote the value, which may contain a
- * password.
+ * Validates a server's URL, and adds `nats://` to a bare `host` or `host:port`. Errors never quote the value, which
+ * might contain a password.
  */
 function serverUrl(server: string, from: string): string {
   const full = server.includes("://") ? server : `nats://${server}`;
@@ -227,7 +228,10 @@ function serverUrl(server: string, from: string): string {
   throw inputError(`${from}: expected nats://, tls:// or wss://, got ${url.protocol}//`);
 }
 
-/** Looks up a login setting in one place, along with the name it has there. */
+/**
+ * Looks up a login setting in one source: the options, the environment or the configuration file. `name` is what that
+ * source calls the setting, such as `--user` or `FLEETCTL_USER`.
+ */
 type LoginSource = (field: keyof typeof LOGIN_NAMES) => { name: string; value: string | undefined };
 
 /**

@@ -1,6 +1,6 @@
 /**
- * The control plane's own CA, and the servers' certificates. ECDSA makes the cheapest handshake for a server that a
- * whole fleet reconnects to. All keys and certificates are PEM.
+ * Creates and checks the control plane's own CA and the servers' certificates. Generated keys are ECDSA, because its
+ * cheap handshake helps a server when the whole fleet reconnects. All keys and certificates are PEM.
  *
  * @module
  */
@@ -39,7 +39,7 @@ async function loadX509Library() {
 }
 
 function publicKey(privateKey: string) {
-  // `openssl ecparam` puts another block first, which the runtime does not skip.
+  // Extract the key's PEM block. `openssl ecparam` writes another block first, which `createPublicKey` does not skip.
   const [pem = privateKey] = /-----BEGIN [A-Z ]*PRIVATE KEY-----[^-]+-----END [A-Z ]+-----/.exec(privateKey) ?? [];
   return new Uint8Array(createPublicKey(pem).export({ type: "spki", format: "der" }));
 }
@@ -59,7 +59,8 @@ export async function certify(
   const certificate = await x509.X509CertificateGenerator.create({
     issuer: AUTHORITY_NAME,
     subject: server === undefined ? AUTHORITY_NAME : "CN=Harmony Fleet NATS server",
-    // A device without a clock battery starts in 1970, or on the day on which its image was built.
+    // Valid from 1970, so that a device with a wrong clock accepts it. Without a clock battery, a device boots in 1970,
+    // or on the day on which its image was built.
     notBefore: new Date(0),
     notAfter: new Date(nowMs + DAY_MS * (server === undefined ? AUTHORITY_VALID_DAYS : CERTIFICATE_VALID_DAYS)),
     signingAlgorithm: ALGORITHM,
@@ -85,8 +86,8 @@ export async function certify(
 }
 
 /**
- * Wraps a device's RSA key in a self-signed certificate, for issuers that accept only certificates. An issuer trusts
- * the certificate because an administrator uploads it.
+ * Wraps a device's RSA key in a self-signed certificate, for identity providers that do not accept a bare public key.
+ * The provider trusts the certificate because an administrator uploads it.
  */
 export async function createSelfSigned(key: string, deviceId: string): Promise<string> {
   const x509 = await loadX509Library();
@@ -209,7 +210,7 @@ export async function anchorsOf(chain: string, authorities: string): Promise<str
   const [first, ...others] = await parseCertificates(chain);
   const path = new Set(first && [first]);
   const anchors: string[] = [];
-  // The loop also visits what it adds.
+  // A Set's iterator also visits items added during the loop, so this follows the chain from issuer to issuer.
   for (const certificate of path) {
     for (const other of others) if (await isSignedBy(certificate, other)) path.add(other);
     // Parsing all public CAs is slow, so only those whose raw bytes contain the issuer's name are parsed.
@@ -231,8 +232,9 @@ export async function lastIssuer(chain: string): Promise<string> {
 }
 
 /**
- * Returns why an agent would reject the server's certificate, or null if it would accept it. The check is a real TLS
- * handshake on loopback, so it uses the same rules and built-in public CAs as the agent.
+ * Returns why an agent that trusts the CAs in `authorities` would reject the server's certificate, or null if it would
+ * accept it. The check is a real TLS handshake on loopback, so it uses the same rules and built-in public CAs as the
+ * agent.
  */
 export async function findRejectionReason(
   server: CertifiedKey,

@@ -15,13 +15,13 @@ import type { Clock } from "../../lib/deadline.ts";
 import type { OperatorContext } from "../controller/context.ts";
 import { documentBytes } from "../runtime/documents.ts";
 
-/** Returns the alarm that is due now, if any. If it throws a `FleetError`, the previous answer stands. */
+/** Returns the alarm to raise, or undefined if all is well. If it throws a `FleetError`, the alarm stays as it was. */
 export type Check<T extends AlarmTopic> = () => AlarmOf[T] | undefined | Promise<AlarmOf[T] | undefined>;
 
 export interface AlarmContext {
   readonly bus: Pick<Bus, "bucket">;
   readonly clock: Clock;
-  /** Receives the alarms that are raised, for the metrics. */
+  /** `maintainAlarm` stores the current alarms in this object, and the metrics read them from it. */
   readonly raised: Alarms;
 }
 

@@ -50,14 +50,14 @@ export class Joins {
   readonly #refusalInformer: Informer<BusEntry>;
   /** The public keys of devices that have no Device yet, by id. */
   readonly #joined = new Map<string, string>();
-  /** Maps a device id to the join token that the device used and the time when it joined. */
+  /** Maps a device id to the join token and the time with which the device's current key joined. */
   readonly #joins = new Map<string, DeviceStatus["joined"]>();
   /** The device keys that await approval. This map and the next three are indexed by NATS key, not by device id. */
   readonly #waiting = new Map<string, KeyRecord>();
   readonly #tokens = new Map<string, TokenRecord>();
   readonly #revocations = new Map<string, RevocationRecord>();
   readonly #refusals = new Map<string, RefusalsRecord>();
-  /** The revision of the last key record that the watch has delivered. */
+  /** The bucket revision of the last device key record that the watch delivered. `isJoining` reads on from there. */
   #revision = 0;
   /** Called when a revocation ends. */
   onUnrevoked: (id: string) => void = () => {};
@@ -86,9 +86,9 @@ export class Joins {
       onDelete: (key) => this.#waiting.delete(key),
     }, informing);
     const collect = <T>(name: string, records: Records<T>, into: Map<string, T>, onGone = (_name: string) => {}) =>
-      // Watch with `>`, so that this filter differs from the one that the login service (auth callout) uses.
-      // `fleetctl token create` looks for that service's filter to check that it is running, and must not find ours
-      // instead.
+      // Use the NATS wildcard `>`, so that this filter differs from that of the login service (auth callout).
+      // `fleetctl token create` checks that the service is running by looking for a watch with the service's filter. It
+      // must not mistake this watch for that one.
       new Informer(bucketSource(name, bucket, records.key(">")), {
         cachedKeys: () => new Set(into.keys()),
         onPut: (entry) => {

@@ -1,6 +1,7 @@
 /**
- * Observe mode: a read-only decorator of the store and the buckets. Reads pass through. Each write is printed as one JSON
- * line and then refused like a lost compare-and-set, so no cache ever keeps something that was not stored.
+ * Implements observe mode, in which the operator process prints its writes instead of making them. Reads work as usual.
+ * Each write is printed as one JSON line. It then fails like a compare-and-set conflict, so that the caller does not
+ * cache a value that was never stored.
  *
  * @module
  */
@@ -27,7 +28,7 @@ export const OBSERVED_WRITES_BASE = 10_000;
 
 const OBSERVED = { ok: false, why: "conflict" } as const;
 
-/** Whether observe mode refused a write. Unlike a real conflict, that is not worth retrying. */
+/** Whether observe mode refused a write. The refusal looks like a conflict, but a retry would be refused too. */
 export function wasObserved(result: { readonly ok: boolean }): boolean {
   return result === OBSERVED;
 }
@@ -35,21 +36,24 @@ export function wasObserved(result: { readonly ok: boolean }): boolean {
 /** One JSON line of output. Scripts parse it, so the field names and the values of `write` must not change. */
 interface Line {
   readonly write: string;
-  /** The resource's name, or the key. */
+  /** The name of the resource, or the bucket key, that would have been written. */
   readonly name: string;
   readonly [member: string]: unknown;
 }
 
 type Report = (line: Line | null) => Promise<typeof OBSERVED>;
 
-/** Timestamps that differ on every reconcile when nothing is stored. They do not make a write a new one. */
+/**
+ * Timestamp fields that are ignored when checking whether a write was already printed. Observe mode stores nothing, so
+ * they differ on every reconcile.
+ */
 const VOLATILE_MEMBERS: ReadonlySet<string> = new Set(["livenessSince", "lastTransitionTime"]);
 
 /**
  * Wraps a bus and a store so that nothing can be written through them.
  *
  * @param print Receives one line per write; a write that repeats unchanged is printed once
- * @param fleetSize Bounds how many writes are remembered; past that, each may be printed again
+ * @param fleetSize Sizes the cache of printed writes. A full cache is emptied, so repeated writes are printed again
  */
 export function makeReadOnly(
   { bus, store }: { readonly bus: Bus; readonly store: ResourceStore },
@@ -163,8 +167,8 @@ const DELETIONS: Readonly<Partial<Record<BucketName, string>>> = {
 };
 
 /**
- * Builds the output line for a write to a bucket, or returns null if the write is not worth printing. Random ids and
- * timestamps are left out, so that a retry of the write gives the same line.
+ * Builds the output line for a write to a bucket, or returns null if the write is not worth printing. Ids, nonces and
+ * times that change on each try are left out, so that a retry gives the same line.
  */
 function describePut(bucket: BucketName, name: string, value: Uint8Array, overRevision: number | null): Line | null {
   const document: Record<string, unknown> = JSON.parse(new TextDecoder().decode(value));
@@ -189,7 +193,8 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
       const { canaries, documents, expiresAt, incapable, targets } = document;
       const runId = String(document.runId);
       if (name === runId) return { write: "writePlan", name, targets, canaries, incapable, expiresAt };
-      // The list of devices that a run skips is written as several chunks and an index. Print only the index.
+      // A run's plan and its list of skipped devices are written in chunks. Print only the documents that point to
+      // them.
       return name === leftOutKey(runId, null, 0) ? { write: "writeLeftOut", name: runId, documents } : null;
     }
     case BUCKETS.systemUpgradeIntent:

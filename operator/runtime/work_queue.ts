@@ -2,7 +2,8 @@
  * A deduplicating work queue. A key added twice is handled once; a key added while it is being handled is handled again
  * afterwards. No key is handled concurrently with itself, and no `add` is lost.
  *
- * Handlers must be level-triggered, and callers must bound the number of distinct keys.
+ * A handler must act on the current state, because one call can stand for many events. The queue has no size limit, so
+ * callers must bound the number of distinct keys.
  *
  * @module
  */
@@ -21,7 +22,7 @@ export const RECONCILE_CONCURRENCY = 32;
 export const RECONCILE_SLICE_MS = 10;
 /** Initial delay before a failed reconciliation is retried, in ms. */
 export const RECONCILE_RETRY_MIN_MS = 500;
-/** Maximum delay before a failed reconciliation is retried, in ms: an outage that ends is noticed within it. */
+/** Maximum delay before a failed reconciliation is retried, in ms. After an outage, work resumes within this time. */
 export const RECONCILE_RETRY_MAX_MS = 30_000;
 
 /** How the operator's queues and informers back off and share the event loop. */
@@ -67,7 +68,7 @@ class KeyQueue extends Set<string> {
   readonly #next = this.values();
 
   take(): string | undefined {
-    // An iterator that has ended would miss later keys.
+    // Do not advance the iterator of an empty set. It would end for good, and miss the keys that are added later.
     const key = this.size === 0 ? undefined : this.#next.next().value;
     if (key !== undefined) this.delete(key);
     return key;
@@ -108,7 +109,7 @@ export class WorkQueue {
     return this.#failures.size;
   }
 
-  /** Enqueues a key. A key that is waiting already keeps its place, unless its priority rises. */
+  /** Enqueues a key. If the key is already queued, it keeps its place, unless this call raises its priority. */
   add(key: string, priority: Priority = "normal"): void {
     if (this.#running.has(key)) this.#again.add(key);
     else if (!this.#waiting.normal.has(key)) {
@@ -122,7 +123,7 @@ export class WorkQueue {
   addAfter(key: string, delayMs: number): void {
     const dueMs = this.#clock.monotonicMs() + Math.max(0, delayMs);
     this.#delayed.add(key, dueMs);
-    // Events arrive in bursts, so wake the loop only if it would oversleep.
+    // Wake the loop only if its timer would fire too late for this key. That saves wake-ups in a burst of events.
     if (dueMs < (this.#alarm?.dueMs ?? Infinity)) this.#wake?.();
   }
 
@@ -169,7 +170,7 @@ export class WorkQueue {
     const key = (this.#isLowNext ? low.take() : undefined) ?? normal.take() ?? low.take();
     if (key === undefined) return;
     this.#isLowNext = !this.#isLowNext;
-    // The handler's result replaces any earlier delay.
+    // Cancel any delayed run of this key. The handler runs now, and its return value says when to run again.
     this.#delayed.delete(key);
     // Mark the key as running before the handler starts, in case the handler adds it again.
     const started = Promise.withResolvers<void>();

@@ -41,13 +41,14 @@ export function readDiskSpace(path: string): FileSystemSpace | null {
 }
 
 /**
- * Compares two disks by their sizes, because subvolumes and overlays share a disk although their device numbers differ.
+ * Guesses whether two file systems are on the same disk, by comparing their total sizes. Device numbers would not work,
+ * because subvolumes and overlays on one disk have different numbers.
  */
 export function isSameDisk(one: FileSystemSpace, other: FileSystemSpace): boolean {
   return one.totalBytes === other.totalBytes;
 }
 
-/** What Podman needs to create or start a container, with a margin. */
+/** The free space and inodes that Podman needs to create or start a container, with a margin. */
 export const STEP_ROOM: Room = { bytes: 1_024 * 1_024, inodes: 64 };
 
 /** Whether a disk with this much free room may be too full for Podman to create or start a container. */

@@ -21,15 +21,18 @@ const PODMAN_PULL_LINE_MAX_BYTES = 64 * 1_024;
  */
 export const PODMAN_METADATA_IDLE_MAX_MS = 3 * 60_000;
 /**
- * How long Podman may report nothing once it downloads layers, in ms. Podman is also silent while it unpacks a layer,
- * and giving up loses the download.
+ * Once Podman has begun to download layers, the pull fails after this long without output, in ms. The limit is
+ * generous, because Podman is also silent while it unpacks a layer, and giving up loses the download.
  */
 export const PODMAN_LAYERS_IDLE_MAX_MS = 30 * 60_000;
 
 export interface PullWatcher {
-  /** Called with the digest of each blob that Podman names, or with the beginning of that digest. */
+  /** Called with the digest of each blob in Podman's progress output. The digest can be abbreviated. */
   readonly onLayer?: (digest: string) => void;
-  /** Called once Podman has ended the pull, however it went. Podman may go on with a pull that was aborted. */
+  /**
+   * Called when Podman ends the pull, with or without success. An abort does not count, because Podman might keep
+   * pulling.
+   */
   readonly onEnd?: () => void;
 }
 
@@ -43,13 +46,13 @@ interface PullImageOptions {
   readonly timeoutMs: number;
   /** If set, Podman pulls this reference from a registry on localhost instead of from the image's own registry. */
   readonly from?: string;
-  /** Called whenever Podman begins another step. */
+  /** Called whenever Podman begins another step. `isAtLayers` is true if that step copies a layer. */
   readonly onStep?: (isAtLayers: boolean) => void;
 }
 
 /**
- * Makes Podman pull an image. Progress comes without byte counts, so this best suits an image whose layers are already
- * on this device.
+ * Makes Podman pull an image whose layers are already on this device. This API reports steps but no byte counts, so a
+ * long download would look like a stalled one.
  *
  * @returns the image's ID
  */

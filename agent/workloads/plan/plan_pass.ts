@@ -1,8 +1,10 @@
 /**
- * Decides what one iteration of the workload loop changes, downloads, cancels and prunes. It has no side effects.
+ * Decides what one iteration (a *pass*) of the workload loop changes, downloads, cancels and prunes. It has no side
+ * effects.
  *
  * `plan_containers.ts` finds the steps that each container needs, and this file adds two restrictions. Containers of an
- * update on trial are left alone. And nothing is pruned while any desired deployment is unknown.
+ * update on trial are left alone. And nothing is pruned while a desired deployment is missing or unusable, because it
+ * could need any image or volume.
  *
  * @module
  */
@@ -27,7 +29,7 @@ export interface Trial {
 /** The desired and actual state of the device, as read by one iteration of the workload loop. */
 export interface Observed {
   readonly desired: DesiredState;
-  /** Every container that may be the agent's. */
+  /** The containers that Podman lists and that might belong to this agent. */
   readonly containers: readonly EngineContainer[];
   /**
    * The updates that were on trial when `containers` was read, by deployment ID. They run in the background, so their
@@ -42,25 +44,26 @@ export interface Observed {
 }
 
 export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "desired" | "trials"> {
-  /** The part of `slots` that is safe to execute now. It omits containers that an update on trial is changing. */
+  /** The per-container plans (`slots`) that are safe to execute now, because they do not interfere with a trial. */
   readonly upkeep: readonly SlotPlan[];
   /** The deployment updates that are either on trial or waiting to start. */
   readonly changes: readonly ChangePlan[];
   /** The items of `changes` whose trial has not started yet. */
   readonly pendingChanges: readonly ChangePlan[];
-  /** The IDs of the deployments that were removed or changed again, so that their update on trial must be cancelled. */
+  /** The IDs of the deployments whose trial must be cancelled. See {@link isUnwanted}. */
   readonly cancelledTrials: readonly string[];
   /** Identifies the image pulls that must keep running, because planned containers need their images. */
   readonly pullKeys: readonly string[];
   /** Maps each image that a current or planned container needs to the generation of its deployment. */
   readonly wantedImages: ReadonlyMap<string, number>;
   /**
-   * Whether the agent could read every desired deployment. If not, it cannot tell which images or volumes are unused.
+   * Whether the list of desired deployments is complete, and each of them is usable. If not, the agent cannot tell
+   * which images or volumes are unused.
    */
   readonly isAllKnown: boolean;
   /**
-   * Whether unused images, networks and volumes may be removed. False during a trial, which may need them for a
-   * rollback, or use them in containers that the listing lacks.
+   * Whether it is safe to remove unused images, networks and volumes. False during a trial. The trial might need them
+   * for a rollback, or use them in containers that it created after `containers` was read.
    */
   readonly mayPrune: boolean;
   /** Whether a container waits for something that Podman will soon finish by itself, such as a first health check. */
@@ -69,8 +72,8 @@ export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "
 
 export function planPass(deviceId: string, observed: Observed): PassPlan {
   const { containers, damage, desired, isSaved, records, trials } = observed;
-  // Damaged containers are repaired only if `workloads.json` is saved. A repair removes a container before it creates
-  // the replacement, and in between only that file records the container's anonymous volumes.
+  // Repair damaged containers only once `workloads.json` lists their volumes (`isSaved`). A repair removes a container
+  // before it creates the replacement, and in between only that file records the container's anonymous volumes.
   const plan = planContainers(deviceId, desired, containers, records, isSaved ? damage : withoutRepairs(damage));
   const upkeep = slotsOutside(trials, plan.slots);
   const changes = changesOf(plan, trials);
@@ -116,7 +119,7 @@ export function successorsWith(
 
 /**
  * Whether an update that can migrate data is waiting for its new containers' first health check results. The loop must
- * poll for those results: a failed check does not abort a migration, so nothing would wake the loop.
+ * poll to report those results. Such an update's trial continues after a failed check, so it does not wake the loop.
  */
 function awaitsFirstChecks(change: ChangePlan, listed: readonly EngineContainer[]): boolean {
   return change.workload.awaitsMigration === true && successorsWith("starting", change, listed).length > 0;
@@ -136,7 +139,8 @@ function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPl
 
 /**
  * Whether an update on trial must be cancelled, because its deployment was removed or a newer version has arrived. A
- * newer version does not cancel an update that might be migrating data, which `switching.next` indicates.
+ * newer version does not cancel the update if the plan still records it as being installed (`record.switching.next`).
+ * The plan does so for an update that might be migrating data.
  */
 function isUnwanted(onTrial: ChangePlan, desired: DesiredState, plan: ContainerPlan): boolean {
   if (isRemoved(desired, onTrial.deploymentId)) return true;
@@ -149,7 +153,7 @@ function imagesOf(slots: readonly SlotPlan[]): Map<string, number> {
   return new Map(slots.flatMap(({ owner, wanted }) => wanted ? [[wanted.image, owner.generation] as const] : []));
 }
 
-/** Whether the container is running but has no health check result yet. */
+/** Whether the container has a health check and is running, but the check has no result yet. */
 function awaitsHealth({ state, wanted }: SlotPlan): boolean {
   if (wanted?.healthCheck === undefined || state.kind !== "present") return false;
   const { health, phase } = state.container;

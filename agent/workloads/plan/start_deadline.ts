@@ -10,11 +10,12 @@ import type { DeploymentRecord } from "../kept_workloads.ts";
 import type { ChangePlan } from "./plan_change.ts";
 
 /**
- * Whether it is too late to start a change, because the hours allowed for it are over. Rollbacks and changes already in
- * progress are exempt.
+ * Whether it is too late to start a change, because the hours allowed for it are over. A rollback that the device makes
+ * by itself is exempt, and so is a change already in progress.
  *
- * Failing containers do not lift the deadline: otherwise a brief failure could start a night-time change at noon. To
- * fix failing containers, the operator sends the change without a deadline.
+ * Failing containers do not lift a window's deadline: otherwise a brief failure could start a night-time change at
+ * noon. To fix failing containers, the operator sends the change without a deadline. They do lift the special deadline
+ * {@link EXPIRED_START_BY}.
  */
 export function hasMissedWindow(
   change: ChangePlan,

@@ -12,7 +12,7 @@ import { bodyChunks, readJsonBody } from "../../../lib/http/response_body.ts";
 import { type ClusterAccess, OR_KUBECTL_PROXY } from "./kubeconfig.ts";
 import { KubernetesLogin } from "./login.ts";
 
-/** How long a request may take, retries included, in ms: the API server's own limit. */
+/** Timeout of a request, retries included, in ms. It equals the API server's own timeout. */
 const KUBE_REQUEST_TIMEOUT_MS = 60_000;
 /**
  * The page size for list requests. 500 devices are about 1 MB of JSON, and only one raw page is in memory at a time.
@@ -23,7 +23,10 @@ export const KUBE_PAGE_ITEMS = 500;
  * healthy watch an event every minute, even if nothing changes.
  */
 const KUBE_WATCH_STALL_MS = 150_000;
-/** Shortest lifetime of a watch, in s. Each asks for up to twice this, so that they do not end together. */
+/**
+ * Shortest lifetime of a watch, in s. Each watch asks for a random lifetime of up to twice this, so that the watches do
+ * not all end together.
+ */
 const KUBE_WATCH_MIN_S = 300;
 /**
  * The maximum delay before the first retry of a failed watch, in ms. A watch that ends within this time of its start
@@ -125,8 +128,8 @@ export class KubeClient {
   }
 
   /**
-   * Yields the pages of a consistent, current list. The request names no version: with `resourceVersion=0` the server
-   * would ignore the limit.
+   * Yields the pages of a consistent, current list. The request omits `resourceVersion`, because with
+   * `resourceVersion=0` the server would ignore the page size.
    */
   async *pages(what: string, path: string, signal?: AbortSignal): AsyncGenerator<KubePage> {
     let next = "";
@@ -237,7 +240,8 @@ export class KubeClient {
       if (response.ok) return response;
       const code = response.status;
       const status: KubeStatus = { ...await readJsonBody<KubeStatus>(response, signal).catch(() => null), code };
-      // The API server's 404 for an unknown group is plain text, like a proxy's, but carries an audit id.
+      // Detect a 404 that did not come from Kubernetes. The body alone cannot tell, because Kubernetes also answers in
+      // plain text for an unknown API group. But its answer has an `audit-id` header.
       if (code === 404 && status.kind !== "Status" && !response.headers.has("audit-id")) {
         const problem = "a proxy or another server answered with status 404; check the server's URL and its path";
         throw transientError("E_STORE_UNREACHABLE", `Cannot ${request.what} at ${this.#server}: ${problem}`);
@@ -277,8 +281,9 @@ export function transientError(code: string, message: string): FleetError {
 }
 
 /**
- * Explains why a connection failed. The runtime is stricter than kubectl, which also trusts a certificate that is
- * pinned or is its own CA.
+ * Explains why a connection failed. Two certificate errors get advice, because Deno rejects setups that kubectl
+ * accepts: the server presents a CA certificate as its own, or the kubeconfig names the server's certificate instead of
+ * its issuer.
  */
 function connectionProblem(error: unknown): string {
   const text = errorText(error).replace(/^.*client error \(\w+\): /, "");
@@ -298,7 +303,8 @@ function statusError(request: Request, { code, details, message = `HTTP status $
   const text = `Cannot ${request.what}: ${message}`;
   if (code === 401 || code === 403) return transientError("E_STORE_AUTH", text);
   if (code === 404) {
-    // A missing CRD must never look like a missing resource.
+    // A 404 that names no object means that the CRD is missing. It gets its own error code, because callers must not
+    // conclude that the resource was deleted.
     if (!details?.name) {
       return transientError("E_STORE_NOT_INSTALLED", `Cannot ${request.what}: its CRD is not installed`);
     }

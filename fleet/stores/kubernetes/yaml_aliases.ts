@@ -1,8 +1,9 @@
 /**
- * Expands the aliases of a YAML file within a limit, for kubeconfigs and for `fleetctl`'s manifests.
+ * Expands the aliases of a YAML file within a size limit, for kubeconfigs and for `fleetctl`'s manifests.
  *
- * The library's own limit counts uses of scalars, so it misses anchors that double an empty list. The library also
- * searches the whole document for each alias, which takes quadratic time.
+ * The `yaml` library has its own limit, but that counts only uses of scalars. It misses a file that grows exponentially
+ * from an empty list: `a: &a []`, `b: &b [*a, *a]`, `c: &c [*b, *b]` and so on. The library also searches the whole
+ * document for each alias, which takes quadratic time.
  *
  * @module
  */

@@ -88,8 +88,8 @@ async function noteAmbiguity(error: unknown, { terminal }: CommandContext): Prom
 }
 
 /**
- * Reports that a resource does not exist, or that the device waits for approval. `fleetctl status` names such devices,
- * although they have no resource yet.
+ * Reports that a resource does not exist, or that the device waits for approval. A waiting device has no resource yet,
+ * but `fleetctl status` shows its name, so a user might try to describe it.
  */
 async function explainAbsence(kind: ResourceKind, name: string, context: CommandContext, known?: readonly Device[]) {
   const joins = kind === "Device" ? (await context.fleet.controlPlane(true)).found.joins : undefined;

@@ -79,7 +79,10 @@ export async function deploymentDevicesCommand(options: DevicesOptions, context:
   });
 }
 
-/** Reads the secret catalog. Undefined if no device can be waiting for a secret, or the login may not read secrets. */
+/**
+ * Reads the secret catalog. Undefined if no device can be waiting for a secret, or the user lacks permission to read
+ * secrets.
+ */
 async function awaitedSecrets({ spec, status }: FleetDeployment, { secrets }: FleetAccess) {
   if (!status?.waiting || namedBy(spec.podmanV0).secrets.length === 0) return undefined;
   try {
