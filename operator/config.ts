@@ -64,7 +64,7 @@ export const STATUS_WRITE_INTERVAL_MS = 1_000;
  */
 export const FOREIGN_WRITE_SETTLE_MS = 2_000;
 
-/** The compiled limits, which `bounds` may lower. */
+/** The built-in timings. The `bounds` setting in `operator.json` can lower them. */
 export const DEFAULT_BOUNDS = {
   natsConnectTimeoutMs: NATS_CONNECT_TIMEOUT_MS,
   natsRequestTimeoutMs: NATS_REQUEST_TIMEOUT_MS,
@@ -164,7 +164,7 @@ export async function loadConfig(path: string): Promise<OperatorConfig> {
 }
 
 /**
- * Loads the access to the Kubernetes cluster, or returns undefined for the embedded store.
+ * Loads the Kubernetes cluster's address and credentials. Returns undefined if the resources are stored in NATS.
  *
  * @throws {FleetError} `E_CONFIG`
  */

@@ -21,7 +21,7 @@ interface ConnectorWindow {
 }
 
 /**
- * Connects to NATS, retrying for `window.windowMs`, and then throws the last error. Once connected, the client
+ * Connects to NATS. Throws the last error if no attempt succeeds within `window.windowMs`. Once connected, the client
  * reconnects forever.
  */
 export type Connector = (window: ConnectorWindow) => Promise<Bus>;
@@ -37,8 +37,8 @@ interface ConnectOptions {
 export function stepOf(error: unknown, clock: Clock): ReadinessStep {
   if (clockProblem(clock.nowMs()) !== null) return "clock";
   if (!(error instanceof BusConnectError)) return "nats";
-  // An older updater would blame the release for a step that it does not know, so these two steps are reported as
-  // `network`. The error message still names the proxy or the WebSocket.
+  // Report proxy and WebSocket failures as `network`. An older updater does not know these two values, and would blame
+  // the new agent release for the failure. The error message still names the real cause.
   return error.step === "proxy" || error.step === "websocket" ? "network" : error.step;
 }
 
@@ -76,8 +76,9 @@ export async function connectNats(options: ConnectOptions, signal: AbortSignal):
 }
 
 /**
- * Returns an error if the device's clock has never been set, which explains why certificates are rejected. An unset
- * clock alone does not fail the agent's startup, because containers can run without the time.
+ * Returns an error if the device's clock has never been set. The error helps to explain failed connections: with such a
+ * clock, no certificate is valid yet. An unset clock alone does not fail the agent's startup, because containers do not
+ * need the correct time.
  */
 export function clockProblem(nowMs: number): FleetError | null {
   if (nowMs >= CLOCK_EARLIEST_MS) return null;

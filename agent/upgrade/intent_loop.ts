@@ -1,10 +1,12 @@
 /**
- * The one loop that takes upgrade intents from NATS to the updater, for agent upgrades and system upgrades alike.
+ * Passes upgrade requests, called *intents*, from NATS to the updater. One loop handles both agent upgrades and system
+ * upgrades.
  *
- * {@link IntentLoop} polls the updater and passes its state to one {@link IntentReconciler} per kind of upgrade, which
- * publishes that state and then rejects, defers or sends each intent in its {@link IntentCache}. Every pass starts
- * from the current state, so nothing is lost to an outage, a restart or a reboot.
- * When nothing is left to do, the loop polls rarely and has the updater tell it of a change.
+ * {@link IntentLoop} polls the updater and passes its state to one {@link IntentReconciler} per kind of upgrade. The
+ * reconciler publishes that state, and then rejects, defers or sends each intent in its {@link IntentCache}. Every
+ * iteration starts from the current state, so nothing is lost to an outage, a restart or a reboot.
+ *
+ * When nothing is left to do, the loop polls rarely, and asks the updater to notify it of changes.
  *
  * @module
  */
@@ -52,7 +54,7 @@ export interface Rejection<Reason> {
 }
 
 export type Decision<Attempt, Reason> =
-  /** The updater already has the attempt. */
+  /** The updater has already received this upgrade attempt. */
   | { readonly kind: "known" }
   /** The attempt's final status is already in NATS. */
   | { readonly kind: "answered" }
@@ -80,7 +82,7 @@ interface IntentLoopOptions {
 export class IntentLoop {
   readonly #options: IntentLoopOptions;
   readonly #wakeUp: WakeUp;
-  /** Whether the updater is busy. The last value is kept while the updater is unreachable. */
+  /** Whether the updater was busy when it last answered a poll. */
   #isBusy = false;
   #isWatching = false;
   #nextWatchMs = -Infinity;
@@ -149,10 +151,10 @@ export class IntentLoop {
   }
 
   /**
-   * Asks the updater to wake the loop when its state changes. An older updater answers at once, so it is asked only
-   * occasionally.
+   * Sends the updater a long-poll request, which wakes the loop when the updater's state changes. An older updater has
+   * no long polling and answers at once. The requests are therefore rate-limited, or the loop would spin.
    *
-   * @returns whether such a request is open
+   * @returns whether such a request is waiting for its answer
    */
   #watch(signal: AbortSignal): boolean {
     const { clock, updater } = this.#options;
@@ -178,8 +180,8 @@ export interface ReconcilerOptions extends IntentCacheOptions {
 }
 
 /**
- * The handling of upgrade requests that agent upgrades and system upgrades share. Each subclass decides when its
- * upgrades can run, and publishes their statuses.
+ * The base class that handles intents (upgrade requests) for both agent upgrades and system upgrades. Each subclass
+ * decides when its upgrades can run, and publishes their statuses.
  */
 export abstract class IntentReconciler<Attempt, Reason> {
   readonly intents: IntentCache<Intent<Attempt, Reason>>;
@@ -214,10 +216,10 @@ export abstract class IntentReconciler<Attempt, Reason> {
     lastDeferral: Deferral | undefined,
   ): Promise<Decision<Attempt, Reason>>;
   protected abstract reject(intent: Intent<Attempt, Reason>, rejection: Rejection<Reason>): Promise<unknown>;
-  /** Sends an upgrade request to the updater. Calls {@link postpone} if the updater refuses it temporarily. */
+  /** Sends an intent (an upgrade request) to the updater. Calls {@link postpone} if the updater refuses it for now. */
   protected abstract send(intent: ValidIntent<Attempt>, signal: AbortSignal): Promise<void>;
 
-  /** The oldest upgrade request that has had to wait. It will run next. */
+  /** The oldest intent (upgrade request) that is still waiting. It is the next to run. */
   get deferred(): DeferredIntent | undefined {
     return this.#deferred;
   }
@@ -267,9 +269,9 @@ export abstract class IntentReconciler<Attempt, Reason> {
   }
 
   /**
-   * Rejects or postpones each upgrade request, or sends it to the updater.
+   * Rejects or defers each intent (upgrade request), or sends it to the updater.
    *
-   * @returns true if no request needed any action
+   * @returns true if every intent was already known to the updater or had a final status
    */
   async #handleIntents(state: UpdaterState | null, signal: AbortSignal): Promise<boolean> {
     const intents = this.intents.all;

@@ -1,11 +1,13 @@
 /**
- * Rebuilds a device's entry (the document that tells it what to run) from its last report, after a restore from backup
- * or the loss of a bucket. The rollout logic then treats the rebuilt entry like a stored one. Whatever cannot be
- * rebuilt is marked as `unknown`.
+ * Rebuilds a device's entry (the document that tells it what to run) from its last report. This is needed after a
+ * restore from backup or the loss of a bucket. The rollout logic then treats the rebuilt entry like a stored one.
+ * Whatever cannot be rebuilt is marked as `unknown`.
  *
- * A report may be as old as the backup, even if the device is online: an agent sends its heartbeat before it corrects
- * its reports, and a restarted agent reports nothing until it has an entry. So a rebuilt entry is stored only if it has
- * the current workload and the latest secrets and labels. Any other entry could downgrade the device.
+ * A rebuilt entry is stored only if it has the current workload and the latest secrets and labels. Any other entry
+ * could downgrade the device, because the report might be as old as the backup.
+ *
+ * Even an online device can have such an old report. An agent sends its heartbeat before it corrects its reports, and a
+ * restarted agent reports nothing until it has an entry.
  *
  * @module
  */
@@ -18,8 +20,8 @@ import { entryContent, reportedEntry } from "./entries.ts";
 import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 
 /**
- * A restore from backup forgets recent changes, so users apply them again. If a rollout starts within this many ms of a
- * restore, we assume that devices might already be running its change.
+ * A restore from backup forgets recent changes, so users apply them again. For this many ms after the control plane
+ * resumes work, we assume that devices might already be running the change of a new rollout.
  */
 const REPEATED_WITHIN_MS = 24 * 3_600_000;
 
@@ -31,8 +33,9 @@ export function recover(deployment: StagedDeployment, view: WorkloadView): Workl
   }
   const running = reportedEntry(deployment, view, report);
   if (running?.version !== deploymentChange(deployment.resource).content) {
-    // The device reports a different workload than the spec has. If the server lost the device's desired state
-    // (`isUncounted`), the report could still be true. Otherwise it is an old leftover, and is ignored.
+    // The device does not report the workload that the spec asks for. If NATS has lost the device's desired state
+    // (`isUncounted`), the device might really run the reported one. Otherwise the report is ignored: it is left over
+    // from an earlier time when the deployment targeted the device.
     return isUncounted ? { ...view, unknown: "version" } : view;
   }
   const content = entryContent(running);

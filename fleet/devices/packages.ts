@@ -1,6 +1,6 @@
 /**
- * Finds the devices that have some versions of a source package, as in `openssl<3.0.15-1`. People use the answer to
- * decide that a fleet is patched, so it also says what it cannot know.
+ * Finds the devices whose version of a Debian source package matches a query such as `openssl<3.0.15-1`. People use the
+ * result to decide that a fleet is patched, so it also counts the devices that have not reported.
  *
  * @module
  */
@@ -24,7 +24,7 @@ const RELATIONS: Readonly<Record<string, readonly number[]>> = {
   ">": [1],
   ">>": [1],
 };
-/** The maximum number of devices that a warning lists by name. */
+/** The maximum number of unreported devices that the summary lists by name. */
 const NAMED_MAX = 3;
 
 /** Describes a valid query, for an error message that begins with "Expected". */
@@ -34,7 +34,8 @@ export const PACKAGE_QUERY_FORM =
 export interface PackageQuery {
   readonly name: string;
   /**
-   * The query's version, and which versions match it: -1 for older, 0 equal, 1 newer. If absent, all versions match.
+   * The query's version condition. Absent if every version matches. `signs` says which installed versions match: -1 for
+   * older than `version`, 0 for equal, 1 for newer. For example, `<=` gives `[-1, 0]`.
    */
   readonly bound?: { readonly signs: readonly number[]; readonly version: string };
 }
@@ -51,7 +52,7 @@ export interface PackageAnswer {
   readonly warning: string | undefined;
 }
 
-/** Parses a query. Null if it does not have {@link PACKAGE_QUERY_FORM}. */
+/** Parses a query such as `openssl<3.0.15-1`. Returns null if it is invalid; see {@link PACKAGE_QUERY_FORM}. */
 export function parsePackageQuery(text: string): PackageQuery | null {
   const [written = "", relation, version = "", ...rest] = text.split(/([<>=!]+)/).map((part) => part.trim());
   const name = written.toLowerCase();
@@ -105,8 +106,8 @@ function examplesText(ids: readonly string[]): string {
 }
 
 /**
- * Warns if a query has no epoch but an installed version has one. Upstream advisories give no epoch, so `openssh<9.8`
- * would find none of the devices that have `1:9.2p1-2`.
+ * Warns if an installed version has a Debian epoch (a prefix such as `1:`) but the query has none, as is usual in
+ * upstream advisories. The epoch is compared first, so `openssh<9.8` would miss the devices that have `1:9.2p1-2`.
  */
 function epochWarning({ bound }: PackageQuery, installed: readonly string[]): string | undefined {
   const example = installed.find((version) => /^[1-9]\d*:/.test(version));

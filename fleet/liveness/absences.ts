@@ -14,21 +14,27 @@ import type { Opening } from "../../lib/window_times.ts";
  */
 const LONG_ABSENCE_MS = 30 * 60_000;
 
-/** The longest time online between two absences of one reboot loop, in ms. */
+/** Two short absences count as one reboot loop if the device was online for at most this many ms between them. */
 const LOOP_UPTIME_MAX_MS = 3_600_000;
 
 const DAY_MS = 86_400_000;
-/** How many days an absence stays relevant. A shop's weekends are still on record after a three-week closure. */
+/**
+ * For how many days an absence stays relevant. Five weeks are enough to remember two of a shop's normal weekends after
+ * it has been closed for three weeks.
+ */
 const MEMORY_DAYS = 35;
 /**
- * The schedules on which a device can be routinely switched off: daily or weekly. Each is detected from the `latest`
- * offline periods in the last `withinDays`. The daily one looks back only a week, so that two outages in a month do not
- * look like a routine.
+ * The two routines in which a device can be switched off: daily and weekly. `withinDays` is how far to look back for
+ * matching offline periods, and `latest` is how many of the newest to use. The daily routine looks back only a week, so
+ * that two outages in a month do not look like a routine.
  */
 const HABITS = [{ periodDays: 1, latest: 3, withinDays: 7 }, { periodDays: 7, latest: 2, withinDays: MEMORY_DAYS }];
 /** The minimum number of similar offline periods that count as a pattern. One alone may be an outage or a holiday. */
 const HABIT_ABSENCES_MIN = 2;
-/** How far a device may stray from its usual hours, in ms: half an hour for the staff, and an hour for summer time. */
+/**
+ * How far a device's on and off times can shift and still count as usual, in ms. It allows half an hour for staff who
+ * are early or late, plus an hour for daylight saving time.
+ */
 export const USUAL_HOURS_SLACK_MS = 90 * 60_000;
 
 type Absence = NonNullable<DeviceStatus["absences"]>[number];
@@ -38,7 +44,8 @@ type Absence = NonNullable<DeviceStatus["absences"]>[number];
  * that time, it counts as unexpectedly offline.
  *
  * There are two estimates, and the later one wins. The daily estimate is the earliest return among the last three
- * absences that began at about this hour. The weekly estimate does the same with the last two on this weekday.
+ * absences that began at about this hour. The weekly estimate uses the last two that began at this hour on this
+ * weekday. The result includes {@link USUAL_HOURS_SLACK_MS}.
  *
  * @returns undefined if the device is online, or has gone offline at an unusual time
  */
@@ -86,8 +93,8 @@ export function absencesSince(status: DeviceStatus, sinceMs: number): { fromMs: 
 }
 
 /**
- * Adds the device's absences to its next status. They change only when the device comes back, which rewrites the status
- * anyway.
+ * Copies the lists of offline periods from `previous` into `status`, and adds a period if the device has just come
+ * back. Keeping the lists costs no extra write, because coming back changes the status anyway.
  */
 export function withAbsences(previous: DeviceStatus | undefined, status: DeviceStatus): DeviceStatus {
   if (previous === undefined) return status;
@@ -107,7 +114,7 @@ function listsOnReturn(silent: DeviceStatus, until: string) {
   const short = [...silent.shortAbsences ?? []];
   const ageMs = ({ from }: Absence) => Date.parse(until) - Date.parse(from);
   if (ageMs(ended) >= LONG_ABSENCE_MS) long.push(ended);
-  // The time before a new device's first heartbeat, when it has no `agentVersion` yet, is not recorded as an absence.
+  // A short wait for a new device's first heartbeat is not an absence. Such a device has no `agentVersion` yet.
   else if (ageMs(ended) > 0 && silent.agentVersion !== undefined) short.push(ended);
 
   const isRelevant = (absence: Absence) => ageMs(absence) <= MEMORY_DAYS * DAY_MS;

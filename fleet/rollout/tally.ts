@@ -41,7 +41,7 @@ export interface Outcome {
   readonly atMs: number;
   readonly reason?: string | undefined;
   readonly error?: string | undefined;
-  /** For a deployment that has failed: which workload serves on the device. */
+  /** For a failed deployment: which containers are in use on the device, such as the desired or the previous ones. */
   readonly serving?: DeploymentStatus["serving"];
 }
 
@@ -51,7 +51,7 @@ export interface Standing<Count extends string = never> {
   readonly counts?: Readonly<Partial<Record<Count, number>>>;
   /** The device's result. Undefined if the device has not finished. */
   readonly outcome?: Outcome | undefined;
-  /** The device, if its architecture, system and labels are to be compared with those of the other devices. */
+  /** If set, {@link Tally.commonTrait} takes this device's architecture, operating system and labels into account. */
   readonly device?: Device | undefined;
 }
 
@@ -189,7 +189,8 @@ export class Tally<Count extends string = never> {
   }
 
   /**
-   * Finds a trait, such as an architecture or a label, that most failed devices have and most successful ones lack.
+   * Finds the trait, such as an architecture or a label, that best separates failed devices from successful ones.
+   * Returns undefined if none does so clearly.
    *
    * @param ignored Traits to skip because success itself changes them, such as the kernel version in a system upgrade
    */

@@ -21,7 +21,7 @@ import { KINDS, qualifiedName } from "../kinds/registry.ts";
 import type { MalformedChange, ResourceOf, ResourceStore, UnreadableResource } from "../ports/resource_store.ts";
 import { commandStep } from "../display/suggestions.ts";
 
-/** The parts of a document before they are encoded; spec and status as they came, unknown members included. */
+/** The parts of a resource, not yet encoded. `spec` and `status` are kept as received, including unknown fields. */
 export interface DocumentParts<K extends ResourceKind> {
   readonly kind: K;
   readonly metadata: Omit<StoredMetadata, "annotations" | "resourceVersion"> & { readonly annotations?: object };
@@ -88,9 +88,9 @@ function salvage(
 }
 
 /**
- * Extracts the readable parts of a resource from the error that reading it threw.
+ * Takes the error from a failed read, and returns the parts of the resource that could still be read.
  *
- * @throws the error itself, unless it is about a resource of which something is left
+ * @throws `error` itself if it carries no such parts
  */
 export function readablePartsOf<K extends ResourceKind>(error: unknown): UnreadableResource<K> {
   if (error instanceof UnreadableError) return error.remains as UnreadableResource<K>;

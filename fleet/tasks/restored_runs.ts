@@ -1,10 +1,10 @@
 /**
- * Tells a new run from a restored copy of an old run. Backup tools create resources again with new UIDs and no status,
- * so that a finished run looks like a new one.
+ * Distinguishes a new task run from a restored copy of an old one. Backup tools recreate resources with new UIDs and no
+ * status, so a finished run looks new.
  *
- * The operator could mark the runs that it has seen, but it promises never to write their metadata. It looks for signs
- * of a restore instead. A run that an unknown tool restores among existing devices looks like a run that was created
- * again on purpose, and starts.
+ * `fleet-operator` could mark the runs that it has seen, but it promises never to write their metadata. It looks for
+ * signs of a restore instead. This can miss a copy if an unknown tool restores it into a cluster that still has its
+ * devices. Such a copy looks as if a user recreated it on purpose, so it starts.
  *
  * @module
  */
@@ -12,13 +12,17 @@ import type { TaskRun, TaskRunStatus } from "../../contracts/tasks/task_run.ts";
 import { SCHEDULE_UID_LABEL } from "../../contracts/tasks/task_schedule.ts";
 
 /**
- * The label that Velero, and the tools built on it, put on everything that they restore. A run with this label is never
- * started, because the history that would show whether it has already run may be lost too. This rarely blocks a run
- * that never ran: the backup would have to date from the few seconds between the run's creation and its start.
+ * The label that Velero, and the backup tools built on it, put on everything that they restore.
+ *
+ * A run with this label is never started. We cannot check whether it has already run, because the task history might be
+ * lost too. It almost certainly has, because a run starts within seconds of its creation.
  */
 const RESTORE_LABEL = "velero.io/restore-name";
 
-/** A run that is created within this time of a cluster's oldest device may have been restored along with it, in ms. */
+/**
+ * How long a cluster's restore is assumed to take, in ms. A run might have been restored with the devices if it was
+ * created less than this long after the oldest Device.
+ */
 const REBUILD_MS = 3_600_000;
 
 /**
@@ -50,7 +54,8 @@ export interface RunOrigins {
 }
 
 /**
- * Checks whether a seemingly new task run is really an old run restored from a backup. If so, returns an error text.
+ * Checks whether a task run that has no plan yet is really a copy of an old run, such as one from a backup. If so,
+ * returns the error with which the run fails instead of starting.
  */
 export async function whyNotToStart({ metadata, status }: TaskRun, origins: RunOrigins): Promise<string | undefined> {
   const { creationTimestamp, labels = {}, name } = metadata;

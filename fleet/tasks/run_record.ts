@@ -73,8 +73,8 @@ interface DeletedRunFacts {
 }
 
 /**
- * The record of a run that was deleted while it was running. It needs only the plan, so even an operator that never saw
- * the run can write it.
+ * Builds the history record of a run that was deleted while it was running. It uses the run's stored plan instead of
+ * the deleted resource, so even a `fleet-operator` process that never saw the run can write it.
  */
 export function recordOfInterruptedRun(manifest: TaskPlanManifest, facts: DeletedRunFacts): TaskHistoryRecord {
   const { canaries, deletedAtMs, lastError, others } = facts;

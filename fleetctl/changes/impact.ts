@@ -22,8 +22,8 @@ import type { RolloutSources } from "./rollout_targets.ts";
 import { findVolumeExchanges, type VolumeExchange } from "./volume_exchanges.ts";
 
 /**
- * The field from which a dry run reads each device's groups. The JSON output states this, because the operator can be
- * configured to read groups elsewhere and would then act differently.
+ * The field from which a dry run reads each device's groups. The JSON output names the field, because `fleet-operator`
+ * can be configured to read groups elsewhere. The prediction could then be wrong.
  */
 export const GROUPS_FROM = "Device.spec.groups";
 
@@ -63,7 +63,7 @@ export interface ReleaseImpact extends TargetChanges {
   others: Partial<Record<DesiredReason, number>>;
   /** Devices on which another release has the same priority. */
   tied: number;
-  /** The releases of higher priority that take matching devices away from this release. Absent if there are none. */
+  /** The higher-priority releases that win on some devices that this release matches. Absent if there are none. */
   outrankedBy?: string[];
   /** How many targeted devices are labeled as canaries. `canariesOnline` counts the canaries that can start now. */
   canaries: number;
@@ -88,7 +88,7 @@ export interface DeploymentImpact extends TargetChanges {
 
 export interface DeviceImpact {
   readonly device: string;
-  /** The device's release and state, as text. */
+  /** The device's release and upgrade state before the change, such as `stable (upgrade to 1.2.0)`. */
   readonly before: string;
   readonly after: string;
   readonly wouldUpgrade: boolean;
@@ -169,7 +169,7 @@ function startsUpgrade({ was, will }: OutlookChange, courses: ReadonlyMap<string
   const course = courses.get(qualifiedName("AgentRelease", will.release ?? ""));
   const version = comingVersion(will);
   if (version === undefined || course?.isStopped) return false;
-  // A device whose upgrade was already pending counts only if it now gets another version, or its rollout is unblocked.
+  // If the device was already waiting for this version, the change causes the upgrade only if it unblocks the rollout.
   return version !== comingVersion(was) || course?.isRenewed === true;
 }
 
@@ -177,7 +177,8 @@ function changesContainers(change: OutlookChange, courses: ReadonlyMap<string, R
   const { device, will, deployments: { changed, gained } } = change;
   const affected = [...will.deployments].filter(([name, { status }]) => {
     const course = courses.get(qualifiedName("FleetDeployment", name));
-    // A newly targeted device first gets the last good version, so it changes even if the rollout is stopped.
+    // A newly targeted device runs the last good version, if there is one, until its wave starts. In that case it
+    // changes even if the rollout is stopped.
     if (gained.includes(name)) return !course?.isStopped || status?.lastGoodGeneration !== undefined;
     if (course === undefined || change.relabeled.includes(name)) return changed.includes(name);
     return !course.isStopped && course.isAltered(device.metadata.name) && (changed.includes(name) || course.isRenewed);

@@ -1,5 +1,5 @@
 /**
- * Shows what `import` and `nats resume` would do to devices, and asks on a terminal.
+ * Shows what `import` and `nats resume` would do to devices, and asks for confirmation if there is a terminal.
  *
  * @module
  */
@@ -29,9 +29,10 @@ import { readCatalog } from "./unset_secrets.ts";
 export type Handover = Pick<Takeover, "before" | "after" | "deleted" | "deletedDevices" | "restoredAt">;
 
 /**
- * Writes the preview to standard error. Without a terminal it never stops the command, so that scripts keep working.
+ * Writes the preview to standard error, and asks for confirmation. Without a terminal, the command goes ahead
+ * unconfirmed, so that scripts keep working.
  *
- * @param action Such as "Import"
+ * @param action The verb for the question, such as "Import"
  * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
  */
 export async function reviewTakeover(
@@ -53,7 +54,7 @@ export async function reviewTakeover(
   if (!dryRun && !yes) await confirmChange(question, [], terminal);
 }
 
-/** The names whose deletion the store still remembers. */
+/** Lists the names of deleted resources for which the store still has a deletion marker. */
 export async function deletedNames(
   store: FleetAccess["store"],
   kind: "Device" | "FleetDeployment",
@@ -146,8 +147,11 @@ export async function previewTakeover(fleet: FleetAccess, handover: Handover): P
 }
 
 /**
- * Finds the devices that have sent no container report since a restore, and groups them: the agent has `restarted`, it
- * sends only heartbeats (`unchanged`), or it is `silent`.
+ * Finds the devices that have sent no container report since a restore, and sorts them into three sets:
+ *
+ * - `restarted`: the agent has sent new device info, as it does when it starts.
+ * - `unchanged`: the agent has sent only heartbeats.
+ * - `silent`: the agent has sent neither.
  */
 async function withoutFreshReports(
   fleet: FleetAccess,
@@ -160,8 +164,8 @@ async function withoutFreshReports(
   const old = [...reports].filter(([, { deployments }]) => !deployments.some((one) => isFresh(one.receivedAtMs)));
   const { found: heard } = await fleet.heartbeatTimes(old.map(([id]) => id));
   for (const [id, { receivedAtMs }] of old) {
-    // A fresh report about the device itself means that its agent has restarted. Such an agent reports on containers
-    // only after it has received their desired state again.
+    // An agent publishes its device info when it starts, so fresh info is taken as a restart. A restarted agent reports
+    // on containers only after it has received their desired state again.
     if (isFresh(receivedAtMs)) found.restarted.add(id);
     // Heartbeats without a new report suggest that nothing has changed: a reconnecting agent resends only changed
     // reports.
@@ -192,7 +196,8 @@ function effectLines(affected: readonly DeviceEffects[]): string[] {
 }
 
 /**
- * Predicts the tasks that would run right away: unfinished tasks that would continue, and scheduled tasks that are due.
+ * Predicts the tasks that would run right away: unfinished tasks that would start or continue, and scheduled tasks that
+ * are due.
  */
 async function startingRuns(fleet: FleetAccess, { after, before, restoredAt }: Handover, devices: readonly Device[]) {
   const nowMs = fleet.nowMs();

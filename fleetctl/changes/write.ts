@@ -80,7 +80,8 @@ async function retryUntilWritten<T>(
 /**
  * Sets fields of a spec. Returns null if the resource does not exist.
  *
- * @param fields Must return null once there is nothing to change, because it is called again after an unanswered write
+ * @param fields Returns the fields to set, or null if the resource already has them. If the reply to a write is lost,
+ * `fields` is called again, and null then shows that the write succeeded
  */
 export function changeFields<K extends ResourceKind>(
   verb: string,
@@ -116,8 +117,8 @@ export function applyInput(
   const { generation: _generation, resourceVersion: _resourceVersion, ...unconditional } = input;
   let maybeWritten: ApplyResult | undefined;
   return retryOverwrite("apply", store, kind, name, async (stored) => {
-    // An earlier attempt whose reply was lost may have succeeded. If the resource now matches the document, that
-    // attempt's result is returned, because its own write would otherwise be reported as a conflict.
+    // An earlier attempt might have succeeded although its reply was lost. If the resource now matches the document,
+    // return that attempt's result. Otherwise we could report a conflict with our own write.
     if (maybeWritten && planApply(unconditional, stored).result.action === "unchanged") return maybeWritten;
     const { wanted, result } = planApply(input, stored);
     if (result.action === "unchanged") return result;

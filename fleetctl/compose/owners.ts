@@ -1,5 +1,6 @@
 /**
- * Lets a service that does not run as root write to what it mounts, or says why it cannot.
+ * Chooses owners for mounted files and volumes, so that a non-root Compose service can write to them. Where that is not
+ * possible, it tells the user why.
  *
  * @module
  */
@@ -10,7 +11,7 @@ import type { Field } from "./field.ts";
 
 const GUIDE = "see docs/guides/compose.md#users-other-than-root";
 
-/** What these functions read of an item of a service's `volumes`. */
+/** One item of a Compose service's `volumes`, with the service's settings that affect who can write to it. */
 interface Mount {
   readonly field: Field;
   readonly source: string;
@@ -37,8 +38,8 @@ function ownerOf(user = "root"): Owner | undefined {
 }
 
 /**
- * Makes the service's user the owner of the project files in a writable mount. Other services are unaffected, because
- * each container has its own copies.
+ * Makes the service's user, if possible, the owner of the local files that are copied into a writable mount. Other
+ * services are unaffected, because each container has its own copies.
  */
 export function assignFileOwners(files: ContainerFile[], mount: Mount, shown: string): ContainerFile[] {
   if (files.length === 0 || mount.readOnly) return files;
@@ -62,7 +63,7 @@ function fileOwner({ field, hasReadOnlyRoot, user }: Mount, shown: string): Owne
 }
 
 /**
- * Chooses the user and group that own a volume. The volume replaces a project folder that the Compose file mounts.
+ * Chooses the user and group that own a volume. The volume replaces a mount of a local folder, such as `./data`.
  *
  * @param mounts The mounts of all services
  */
@@ -82,7 +83,7 @@ export function folderOwner(mount: Mount, mounts: readonly Mount[], shown: strin
   return {};
 }
 
-/** What a person must do to a path of the device, so that the service can use it. */
+/** Returns advice on how to prepare a bind-mounted host path on each device, so that the service can use it. */
 export function devicePathAdvice({ readOnly, source, user }: Mount): string {
   const exists = `${source} must exist on each device`;
   if (user === undefined || isRoot(user)) {

@@ -15,7 +15,7 @@ import {
 import type { Field } from "./field.ts";
 import { parseBoolean, parseDecimal, parseMebibytes, parseSeconds, splitCommand } from "./units.ts";
 
-/** Capabilities that stacks add to act on the host, which a rootless container cannot do. */
+/** Linux capabilities that Compose files add to control the host. A rootless container gets no such control. */
 const HOST_CAPABILITIES = ["SYS_BOOT", "SYS_MODULE", "SYS_NICE", "SYS_RAWIO", "SYS_TIME"];
 
 /** Completes a name as Docker does: `redis` is `docker.io/library/redis:latest`. */
@@ -87,8 +87,8 @@ function restartPolicyOf(service: Field): string | undefined {
     service.note(
       "has no restart, so it gets on-failure; give a server 'restart: always', to start at boot without the agent",
     );
-    // Compose's default is `no`. But nobody is there to start a crashed server, and `always` would repeat a job for
-    // ever.
+    // Use `on-failure` as a compromise. Compose's default, `no`, would leave a crashed server down on an unattended
+    // device. `always` would repeat a one-off job forever.
     return "on-failure";
   }
   const [name = "", attempts] = field.text()?.split(":") ?? [];
@@ -130,7 +130,7 @@ export function resourcesOf(service: Field) {
       field.loss("a device runs one container per service; write one for each");
     }
   }
-  // With one container per device, `global` and `replicated` are the same.
+  // Mark `mode` as read, and ignore it. With one container per device, `global` and `replicated` are the same.
   deploy.get("mode");
   const reserved = deploy.get("resources").get("reservations");
   for (const field of reserved.members()) {

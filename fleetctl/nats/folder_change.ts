@@ -1,8 +1,9 @@
 /**
- * Changes the control plane's folder, one command at a time and all or nothing. A change is first saved as a whole in
- * one file, from which the next command finishes it after a crash.
+ * Changes the control plane's configuration folder, one command at a time and all or nothing. A command first saves its
+ * whole change in one file. If the command crashes, the next command finishes the change from that file.
  *
- * Renaming a new folder into place would lose the files' groups, and files that a person has added.
+ * We do not build a new folder and rename it into place. That would lose the files' Unix groups, and any files that a
+ * person has added.
  *
  * @module
  */
@@ -21,8 +22,8 @@ export const LOCK_FILE = ".lock";
 const PENDING_FILE = ".pending.json";
 const LOCK_POLL_MS = 25;
 /**
- * How far a file's `ctime` must be after its `mtime` for it to count as a copy, in ms, on a file system without
- * creation times. A smaller gap may only mean that the installer has changed the file's owner.
+ * On a file system without creation times, a file counts as a copy if its `ctime` is more than this many ms after its
+ * `mtime`. A smaller gap could just mean that the installer changed the file's owner.
  */
 const COPY_GAP_MS = 3_600_000;
 
@@ -107,9 +108,11 @@ async function finish(folder: Folder): Promise<void> {
 }
 
 /**
- * Returns a notice if the folder is a restored backup or a copy, and otherwise null. Archivers restore a file's old
- * modification time, so a restored file was modified before it was created. The server's configuration changes with
- * every added login, so its time shows how old the backup's logins are.
+ * Returns a notice if the folder is a restored backup or a copy, and otherwise null.
+ *
+ * Tools such as `tar` give a restored file its old modification time, which is then earlier than its creation time. We
+ * check the NATS server's configuration file for that. Every added login rewrites this file, so its modification time
+ * also shows how old the backup's logins are.
  */
 function restoreNotice({ path }: Folder): string | null {
   const folder = new Folder(path);

@@ -75,8 +75,8 @@ export function parsePath(text: string): Path {
 }
 
 /**
- * Compiles one step of a path. A union like `[0,2]` gives several functions. As in kubectl, all matches of the first
- * come before those of the next.
+ * Compiles one step of a path. A union such as `[0,2]` gives one function per index. As in kubectl, the output lists
+ * all matches of `[0]` before any match of `[2]`.
  */
 function parseStep([, descent, field, filter, subscript]: RegExpExecArray): Path[] {
   if (descent !== undefined) return [withDescendants];

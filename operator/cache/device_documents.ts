@@ -1,5 +1,5 @@
 /**
- * The documents that each device has in the buckets, reduced to the members that decisions need.
+ * Decodes each device's NATS documents for the cache, and keeps only the fields that `fleet-operator` needs.
  *
  * @module
  */
@@ -26,7 +26,7 @@ interface DocumentOf {
 }
 /** A bucket with one document per device. */
 export type DeviceBucket = keyof DocumentOf;
-/** The per-device buckets, in the order in which they are first listed. */
+/** The per-device buckets, in the order in which they are loaded at startup. */
 export const DEVICE_BUCKETS: readonly DeviceBucket[] = [
   BUCKETS.deviceInfo,
   BUCKETS.deviceHeartbeat,
@@ -50,7 +50,7 @@ export interface CachedDocument<B extends DeviceBucket = DeviceBucket> {
 type Read<B extends DeviceBucket> = Pick<CachedDocument<B>, "beat"> & { readonly value: DocumentOf[B] };
 type Reader<B extends DeviceBucket> = (entry: BusEntry, deviceId: string, interner: Interner) => Read<B>;
 
-/** Decodes a document for the cache. A malformed one is cached as its problem. */
+/** Decodes a document for the cache. If it is malformed, the result has a null `value`, and `problem` says why. */
 export function decodeDeviceDocument<B extends DeviceBucket>(
   bucket: B,
   entry: BusEntry,

@@ -1,5 +1,6 @@
 /**
- * Tells a device whose groups were lost from one that was taken out of its groups. Only the second may lose containers.
+ * Distinguishes two reasons why a device has no groups: the data was lost, or a user removed the groups. A data loss
+ * must not make the device remove its containers.
  *
  * @module
  */
@@ -31,8 +32,8 @@ export function requireGroupsNotLost(groups: GroupSource, cache: DeploymentCache
 }
 
 /**
- * Whether a device is still waiting to be put in groups, as opposed to having been removed from them. Device resources
- * are created automatically without groups, both for new devices and after a data loss.
+ * Whether a device is still waiting to be put in groups. `fleet-operator` creates a Device resource without groups,
+ * both for a new device and after a data loss. So an empty list does not always mean that a user removed the groups.
  */
 export function awaitsGroups(groups: GroupSource, fleet: Pick<FleetCache, "device" | "lost">, device: Device): boolean {
   if (groups !== deviceSpecGroups) return false;

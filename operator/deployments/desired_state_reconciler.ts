@@ -67,7 +67,7 @@ const GENERATION_SCHEMA = 1;
 /** Thrown to abandon a reconcile when another process has changed the data first. It is always caught in this file. */
 const LOST_RACE = Symbol("lost race");
 
-/** Reconciles desired state, by device id. */
+/** Keeps each device's desired state in NATS in line with the deployments that target the device. */
 export class DesiredStateReconciler {
   readonly #context: Context;
   readonly #cache: DeploymentCache;
@@ -141,8 +141,10 @@ export class DesiredStateReconciler {
   /**
    * Returns the groups and labels that decide which deployments a device gets, or null if the device was deleted.
    *
-   * Returns undefined, meaning "change nothing", in two cases. If the Device resource vanished without a deletion, the
-   * store might have lost it. If it was deleted while the device still reports, it will be recreated without groups.
+   * Returns undefined, meaning "change nothing", if it is not certain that the device is gone:
+   *
+   * - The Device resource is missing, but no deletion is recorded. The store might have lost it.
+   * - The resource was deleted, but NATS has device info from its agent. It will be recreated, without groups.
    */
   #placementSubject(id: string, device: Device | null, names: readonly string[]): PlacementSubject | null | undefined {
     const { fleet, groups } = this.#context;
@@ -206,7 +208,10 @@ export class DesiredStateReconciler {
     return isStored;
   }
 
-  /** Encodes an entry. The result is cached, because most devices get the same entry, which may be large. */
+  /**
+   * Encodes a deployment's desired-state entry. The result is cached, because most devices get the same entry, and it
+   * can be large.
+   */
   #encodeEntry(entry: StagedEntry) {
     const encode = () => ({ bytes: documentBytes(entry), content: entryContent(entry) });
     // Entries with these fields may differ on every device, so they are not cached.
@@ -235,14 +240,15 @@ export class DesiredStateReconciler {
   /**
    * Delivers the secrets that the device is missing, and deletes those that it no longer needs.
    *
-   * @param hasChanged True if the caller has just written the device's desired state, which proves the cache is current
+   * @param hasChanged Whether the caller has just written entries. The checks for those writes have shown that the
+   * cache is current, so it is not checked again
    */
   async #syncSecrets(id: string, subject: PlacementSubject | null, hasChanged: boolean): Promise<void> {
     const { bucket, fleet, secrets } = this.#context;
     const [device, recipient] = [fleet.device(id)?.device ?? null, { id, groups: subject?.groups ?? [] }];
     const [{ entries, generation }, documents] = [this.#cache.desiredState(id), this.#documentsOf(id)];
-    // Note the cached revisions before any `await`. They are compared with the bucket below, and by then the cache may
-    // be newer than `documents`.
+    // Note the cached revisions before any `await`, because the cache can change during one. Comparing these revisions
+    // with NATS shows whether the decision to delete a secret was based on stale entries.
     const planned = new Set([...entries.values(), generation].map((one) => one?.revision));
     // After writing entries, write their secrets again: another operator may have deleted one as unneeded just before
     // the entry that uses it was stored.

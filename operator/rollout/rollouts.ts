@@ -49,13 +49,16 @@ import { SharedDocuments } from "./shared_documents.ts";
  */
 const ROLLOUT_STEP_MS = 100;
 /**
- * The pause between steps grows by 1 ms for this many targets, because a step looks at every target. That makes one
- * step a second for 100,000 targets.
+ * The pause between evaluations of a rollout is 1 ms per this many targets, because each evaluation looks at every
+ * target. With 100,000 targets, that makes one evaluation a second.
  */
 const TARGETS_PER_PAUSE_MS = 100;
 /** The factor by which the pause between evaluations of a rollout grows once no device is waiting for its wave. */
 const OPEN_PAUSE_FACTOR = 5;
-/** How long a new rollout on Kubernetes waits before it chooses its canaries, in ms. */
+/**
+ * How long a new rollout on Kubernetes waits before it chooses its canaries, in ms. The same `kubectl apply` might
+ * still be adding canary labels to devices.
+ */
 const KUBECTL_SETTLE_MS = 2_000;
 
 export interface RolloutContext extends OperatorContext {
@@ -86,10 +89,10 @@ export interface RolloutKind<R> {
     onOutcome(name: string, outcome: RolloutOutcome): void;
   };
   /**
-   * Computes the rollout's targets from the caches.
+   * Computes the state of each targeted device from the caches.
    *
-   * @param polled Devices whose heartbeats matter. A routine heartbeat triggers no update, so these targets must be
-   * computed again
+   * @param polled Devices to recompute even if no event has marked them as changed. The rollout needs their latest
+   * heartbeats, and a routine heartbeat triggers no event
    */
   targets(resource: R, polled: Iterable<string>): Promise<Targets>;
   /**
@@ -98,13 +101,16 @@ export interface RolloutKind<R> {
    * @throws {FleetError} if the device or its groups cannot be read
    */
   readTarget(resource: R, deviceId: string): Promise<Target | undefined>;
-  /** Lists the changes to containers, secrets and labels that a device has installed. */
+  /** Lists the changes that a device has applied. Each is a change of containers, or of secrets and labels. */
   workloadsOn(deviceId: string): TakenChange[];
-  /** Whether a second rollout advances only when this one is evaluated. If so, evaluations are not slowed down. */
+  /**
+   * Whether another rollout advances only when this one is evaluated, as a deployment's unfinished rollout of secrets
+   * and labels does. If so, this one keeps its normal pace even after it has succeeded.
+   */
   hasOtherWork?(resource: R): boolean;
 }
 
-/** The last completed step of a rollout. */
+/** The result of a rollout's latest evaluation by {@link Rollouts.step}. */
 interface Step {
   /** The resource's `metadata.generation` when its rollout was evaluated, or 0 to force another evaluation. */
   readonly generation: number;
@@ -146,7 +152,9 @@ export class Rollouts<R extends StagedResource> {
     return await this.stable?.write(resource, { schema: STABLE_VERSIONS_SCHEMA, uid, versions }) ?? false;
   }
 
-  /** The record of the rollout of a resource's current change, or undefined until that change has a record. */
+  /**
+   * Returns the resource's rollout record. Undefined if there is none yet for the change that the spec now asks for.
+   */
   of(resource: R): RolloutRecord | undefined {
     const [record, change] = [this.records.of(resource.metadata.name), this.#kind.change(resource)];
     return record !== undefined && change !== undefined && isRolloutOf(change, record) ? record : undefined;
@@ -173,7 +181,7 @@ export class Rollouts<R extends StagedResource> {
     const { generation, name } = resource.metadata;
     const { versions } = this.#kind;
     await this.stable?.load(name);
-    // Rebuild the list of known-good versions if it is missing. Store it even if empty, to avoid rebuilding it again.
+    // Rebuild the list of stable versions if it is missing. Store it even if empty, to avoid rebuilding it again.
     const isMissing = versions !== undefined && this.stableOf(resource) === undefined;
     if (isMissing && !await this.writeStable(resource, await versions.rebuild(resource))) return LOST_RACE_PAUSE_MS;
     const { steppedMs, value: stored } = await this.records.load(name);
@@ -224,9 +232,9 @@ export class Rollouts<R extends StagedResource> {
   }
 
   /**
-   * Updates the list of known-good versions with the rollout's outcome.
+   * Updates the list of stable (successfully rolled-out) versions with the rollout's outcome.
    *
-   * @returns false if nothing was written because this process has stale data
+   * @returns false if this process has stale data, or another process wrote the list first
    */
   async #followStable(resource: R, present: StableVersion, record: RolloutRecord): Promise<boolean> {
     const versions = this.stableOf(resource) ?? [];
@@ -235,7 +243,7 @@ export class Rollouts<R extends StagedResource> {
     return await this.records.matchesBucket(resource.metadata.name, true) && await this.writeStable(resource, next);
   }
 
-  /** Deletes the record of a resource that is gone. */
+  /** Deletes the rollout record and the list of stable versions of a resource that is gone. */
   async remove(kind: R["kind"], name: string): Promise<void> {
     this.#steps.delete(name);
     await this.records.remove(kind, name);
@@ -288,8 +296,9 @@ export class Rollouts<R extends StagedResource> {
     const { targets, unreadable } = await this.#rereadTargets(resource, facts.targets, ids);
     const differs = (id: string, ...members: (keyof Target)[]) =>
       members.some((member) => targets.get(id)?.[member] !== facts.targets.get(id)?.[member]);
-    // A rollout can be stopped by an analysis of many devices' reports. To detect a stale cache, check only the device
-    // that the stop names: reports arrive in order, so a cache with that report has all earlier ones too.
+    // An analysis of many devices' reports can stop a rollout. The resulting `hold` names one device, the witness.
+    // Checking the witness is enough to detect a stale cache: every process gets reports in the same order, so a cache
+    // with the witness's report has all earlier ones too.
     const isAnalyzed = [before, guess].some(({ hold }) => holdRule(hold)?.source === "analysis");
     if (isAnalyzed && witnesses.some((id) => differs(id, "stage", "fault", "isOnline"))) return undefined;
     for (const id of freedSlots.filter((id) => differs(id, "reportRevision"))) {
@@ -363,8 +372,8 @@ function soakingIn({ cohorts = [], members }: RolloutRecord): string[] {
 }
 
 /**
- * Lists the devices whose heartbeats a rollout polls: the canaries, the first wave, and the first devices to succeed.
- * They must still be reporting before the change goes to more devices.
+ * Lists the devices whose heartbeats a rollout polls: the canaries, any first wave in progress, and the first devices
+ * to succeed in each cohort. They must still be reporting before the change goes to more devices.
  */
 function polledIn(record: RolloutRecord | undefined): string[] {
   const soaking = record?.cohorts?.flatMap(({ started, wave }) => wave === 1 ? started : []) ?? [];
@@ -377,8 +386,8 @@ function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, tar
   const { cohorts = [], doubtedAt, hold, soaking, stableAt } = record;
   const isSoaking = soaking !== undefined || record.phase === "Canaries" || cohorts.some(({ passedAt }) => passedAt);
   if (awaitsLabels || doubtedAt !== undefined || (isSoaking && hold === undefined)) return pollMs;
-  // Poll for two things that trigger no event: a device becoming overdue, and a routine heartbeat that completes a
-  // device's trial period and so lets a held rollout continue.
+  // Keep polling, because two things trigger no event. A device can become overdue. And a routine heartbeat can
+  // complete a device's trial period (its soak), which can let a stopped rollout continue.
   const isAwaited = targets.values().some((target) =>
     isPresent(target) && (target.stage === "due" || target.deferral !== undefined)
   );

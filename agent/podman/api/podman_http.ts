@@ -12,8 +12,8 @@ import { engineError } from "../engine_error.ts";
 /** Timeout for a short Podman request, in ms: it may wait on a lock held by another client. */
 export const PODMAN_REQUEST_TIMEOUT_MS = 30_000;
 /**
- * Maximum size of one response from Podman, in bytes: a list of {@link DEVICE_CONTAINERS_MAX} containers with the
- * labels of their images.
+ * The maximum size of one response from Podman, in bytes. It is large enough to list {@link DEVICE_CONTAINERS_MAX}
+ * containers, including the labels of their images.
  */
 export const PODMAN_ANSWER_MAX_BYTES = 8 * 1_024 * 1_024;
 

@@ -53,7 +53,7 @@ async function answerTo(
 ): Promise<RestartAnswer> {
   try {
     const request = decodeBytes(restartRequest, data, RESTART_REQUEST_MAX_BYTES);
-    // The device's own clock may be wrong by years.
+    // Check the request's expiry against the NATS server's clock, because the device's clock can be wrong by years.
     const skewMs = await bus.clockSkewMs() ?? 0;
     const leftMs = Date.parse(request.expiresAt) - (clock.nowMs() - skewMs);
     if (leftMs <= 0) return refusal("Busy", "the request arrived too late; try again");

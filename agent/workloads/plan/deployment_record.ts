@@ -1,8 +1,9 @@
 /**
- * What a device remembers about a deployment: the workload in service, the one before it, and a change under way. Pure.
+ * Computes the record that a device keeps for each deployment. The record holds the workload (set of containers) in
+ * service, the previous workload, and any *switch* to another workload that is under way. This module does no I/O.
  *
- * A workload that is not in service is kept as its specification and image IDs, never as containers, because Podman
- * starts every container with the restart policy `always` at boot, even a stopped one.
+ * A workload that is not in service is kept as its spec and image IDs. Keeping its stopped containers would not work:
+ * at boot, Podman starts every container that has the restart policy `always`.
  *
  * @module
  */
@@ -60,8 +61,9 @@ export function isNamed({ container, owner }: Owned): boolean {
 }
 
 /**
- * Guesses from a container's name whether it is the active one. A container with a temporary name can count too if no
- * other fills its role, because an older agent may have stopped just before renaming it.
+ * Guesses from a container's name whether it is in service. A container with its final name is. One with a temporary
+ * name can be too, if no other container exists for the same item of the spec: an older agent might have stopped just
+ * before renaming it.
  */
 export function seemsInService(one: Owned, { switching }: DeploymentRecord, own: readonly Owned[]): boolean {
   if (isNamed(one)) return true;
@@ -87,8 +89,8 @@ export function targetWorkloadOf(record: DeploymentRecord, desired: Workload | u
   if (desired === undefined) return next;
   if (current === undefined) return desired;
   if (sameContainers(current, desired)) return undefined;
-  // A workload with `rollBack: false` may be migrating data, so its trial finishes before a newer workload is applied.
-  // Interrupting the trial would start the old program on half-migrated data.
+  // If the workload now on trial (`next`) has `rollBack: false`, it might be migrating data. Let its trial finish
+  // before applying a newer workload. Interrupting the trial would start the old program on half-migrated data.
   return next?.rollBack === false && !sameContainers(next, desired) ? next : desired;
 }
 
@@ -118,8 +120,8 @@ function isOutdated({ current, switching }: DeploymentRecord, desired: Workload 
   if (current === undefined) return false;
   const right = new Set(own.filter((one) => belongsTo(current, one)).map(({ owner }) => owner.container));
   const strangers = own.filter((one) => isNamed(one) && !right.has(one.owner.container));
-  // `strangers` are containers that do not match the record, so they normally prove it outdated. There is one
-  // exception: while an update is in progress, containers that it drops from the deployment still exist.
+  // A container that does not match the record (a stranger) normally proves that the record is outdated. The exception
+  // is a container that an unfinished update has dropped from the spec, because the update removes those last.
   if (strangers.some(({ owner }) => switching === undefined || containerOf(current, owner) !== undefined)) return true;
   if (desired === undefined || switching?.next !== undefined || sameContainers(current, desired)) return false;
   return own.length === desired.containers.length && own.every((one) => isNamed(one) && belongsTo(desired, one));
@@ -137,9 +139,10 @@ function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Ow
   if (!isWithdrawn && known.includes(revisionOf(desired))) return kept;
   const record = defined({ ...kept, takenBack: undefined, watch: isWithdrawn ? undefined : kept.watch });
   if (isSame) return { ...record, current: { ...current, ...desired } };
-  // Record `desired` as the current workload if there is nothing to replace: either no containers exist, or an older
-  // agent already created matching ones without keeping a record. Unrecorded containers that do not match have an
-  // unknown spec, so the device cannot roll back to them later.
+  // Record `desired` as the current workload if there is nothing to replace. Either no containers exist, or an older
+  // agent created matching ones without keeping a record.
+  // If that agent's containers do not match, their spec stays unknown. Once they have been replaced, a late crash
+  // therefore cannot be rolled back.
   const isFirst = own.length === 0 ||
     current === undefined && own.every((one) => belongsTo(desired, one) || !seemsInService(one, kept, own));
   if (!isFirst || switching !== undefined) return record;
@@ -147,8 +150,8 @@ function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Ow
 }
 
 /**
- * Drops the saved previous workload if its secrets were delivered under an earlier ID of this device. The device then
- * no longer tries to roll back to that workload.
+ * Drops the saved previous workload if it uses a secret that was delivered when this device had a different ID. This
+ * also cancels any rollback to that workload.
  */
 export function withoutFormerSecrets(record: DeploymentRecord, deviceId: string): DeploymentRecord {
   if (!record.previous?.containers.some((container) => hasFormerSecret(container, deviceId))) return record;
@@ -181,7 +184,10 @@ export function beginRestart(record: DeploymentRecord, stopped: readonly EngineC
   return { ...record, switching: { stopped: stoppedRuns(record, stopped) } };
 }
 
-/** Cancels the update in a deployment's record. It keeps the list of stopped containers, so that they are restarted. */
+/**
+ * Returns the deployment's record with the switch to a new workload cancelled. The record still lists the containers
+ * that the switch stopped, so that the agent starts them again.
+ */
 export function abandonSwitch(record: DeploymentRecord): DeploymentRecord {
   return { ...record, switching: { stopped: record.switching?.stopped ?? [] } };
 }
@@ -201,14 +207,14 @@ export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: nu
   const done = { deploymentId, name, current: next, switching: { stopped: [] } };
   if (takenBack !== undefined) return { ...done, takenBack };
   const hasCrashed = Object.values(record.watch?.containers ?? {}).some(({ restarts }) => restarts > 0);
-  // Choose the workload to roll back to: normally the one being replaced. If that one was itself applied recently and
-  // is unhealthy or has crashed, keep the workload before it.
+  // Choose the workload to roll back to: the one being replaced, unless it is unhealthy or has crashed. In that case,
+  // keep its own rollback target if it was applied recently. Otherwise there is nothing to roll back to.
   const previous = current?.wasHealthy && !hasCrashed ? current : record.watch && record.previous;
   if (previous === undefined || sameContainers(previous, next)) return done;
   return { ...done, previous, ...next.rollBack && { watch: { endsMs: nowMs + WATCH_MS, containers: {} } } };
 }
 
-/** What the agent observed when it last checked a deployment's current containers. */
+/** The observed state of a deployment's current containers. */
 export interface SeenInService {
   /** The workload's containers. If one failed and Podman did not restart it, `failedRunS` is when that run started. */
   readonly containers: readonly (Owned & { readonly failedRunS: number | undefined })[];
@@ -244,8 +250,8 @@ export function afterListing(
     if (startedAtS === 0) continue;
     const last = Object.hasOwn(containers, name) ? containers[name] : undefined;
     // A new start time means a crash only if Podman restarted the container or the previous run failed. Reboots and
-    // manual starts reset Podman's restart count, so they are ignored. That is deliberate: a reboot is far more likely
-    // to come from a power cut than from a rootless container.
+    // manual starts reset Podman's restart count, so they are ignored. We deliberately do not blame the container for a
+    // reboot: power cuts are common, and a rootless container can rarely bring a device down.
     const hasCrashed = last?.id === id && last.startedAtS !== startedAtS &&
       ((container.restarts ?? 0) > 0 || last.startedAtS === failedRunS);
     const restarts = (last?.restarts ?? 0) + Number(hasCrashed);

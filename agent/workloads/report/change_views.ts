@@ -84,8 +84,8 @@ function rollbackOf(deploymentId: string, plan: PassPlan, { records }: ChangeFac
 }
 
 /**
- * Returns lookups for the state of each container. If one of `changes` covers a container, the answer describes that
- * change. For any other container, the answer comes from `serving`.
+ * Returns functions that look up a container's failure, restarts and download. For a container that is being updated,
+ * they describe its replacement. For any other container, they delegate to `serving`.
  */
 function slotFactsDuring(
   changes: readonly ChangePlan[],
@@ -130,7 +130,7 @@ function failureOfBoth({ isBlocked }: ChangePlan, ofNew: Problem | null, ofOld: 
 /**
  * Reports a workload that was rolled back as failed, even if the previous workload runs well.
  *
- * @param goingBack Undefined once the rollback is complete
+ * @param goingBack The plan of the rollback in progress. Undefined once the rollback is complete
  */
 function rolledBackView(
   view: DeploymentView,

@@ -1,7 +1,6 @@
 /**
- * Keeps a deployment `ready` while containers that were restarted through no fault of their own wait for health checks
- * or for each other. If the deployment left `ready` and came back, the operator would count a crash, and hold the
- * rollout.
+ * Keeps a deployment `ready` during an expected restart, while its containers wait for health checks or for each other.
+ * If the deployment left `ready` and came back, `fleet-operator` would count a crash and stop the rollout.
  *
  * @module
  */

@@ -64,7 +64,7 @@ export class KubernetesLogin {
     return await (this.#renewing ??= this.#renew().finally(() => this.#renewing = undefined));
   }
 
-  /** Reports that the server did not accept a session. */
+  /** Call this when the server rejects a session. If it is still the current one, the next request logs in again. */
   expire(session: KubernetesSession): void {
     if (session === this.#session) this.#expiresAtMs = 0;
   }
@@ -78,7 +78,8 @@ export class KubernetesLogin {
       if (token && !/^[\x20-\x7e]+$/.test(token)) throw new Error("the token is not one line of ASCII text");
       this.#closed.throwIfAborted();
       const caCerts = ca === undefined ? readTrustedAuthorities(undefined) : [ca];
-      // Over HTTP/2, a few watches with unread data use up the connection's window and block every other request.
+      // Use HTTP/1.1. Over HTTP/2, all requests share one flow-control window. A few watches with unread data would
+      // fill it and block every other request.
       const options = defined({ caCerts, cert, key, http2: false });
       let client = this.#session?.client;
       if (client === undefined || JSON.stringify(options) !== this.#clientOptions) {
@@ -114,7 +115,8 @@ function createClient(
   options: Parameters<typeof Deno.createHttpClient>[0],
 ): Deno.HttpClient {
   try {
-    // As with kubectl, a SOCKS proxy resolves the server's name, and no proxy variable applies to loopback.
+    // Match kubectl in two ways. A SOCKS proxy does the DNS lookup itself (`socks5h`). Variables such as `HTTPS_PROXY`
+    // are ignored for a server on loopback.
     if (proxyUrl !== undefined) return createClientThrough(proxyUrl.replace(/^socks5:/, "socks5h:"), options);
     if (isLoopbackUrl(server)) return createClientThrough(undefined, options);
     if (server.startsWith("http:")) return Deno.createHttpClient(options);

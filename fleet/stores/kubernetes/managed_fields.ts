@@ -15,7 +15,10 @@ import { KINDS } from "../../kinds/registry.ts";
 import { sameJson } from "../../resources/same_json.ts";
 import type { KubeObject } from "./client.ts";
 
-/** `FieldsV1`: a key is `f:` and a member's name, or `.` for the object itself. */
+/**
+ * A set of fields in Kubernetes' `FieldsV1` format. The key `f:spec` means the field `spec`, and the key `.` means the
+ * enclosing object itself.
+ */
 interface FieldSet {
   readonly [key: string]: FieldSet | undefined;
 }
@@ -53,8 +56,8 @@ export function claimOf(object: KubeObject, manager: string, added: Claim): Clai
 }
 
 /**
- * Returns the object's `managedFields`, reduced so that `manager` owns only the fields in `claim`. Undefined if there
- * is nothing to remove.
+ * Returns the object's `managedFields`, reduced so that `manager` owns no more than the fields in `claim`. Undefined if
+ * there is nothing to remove.
  *
  * The manager also keeps `spec` itself and enforced labels such as `device-id`, which never conflict. If no manager
  * were left, the next server-side apply would invent one that owns everything.
@@ -77,8 +80,8 @@ export function trimManagedFields(
 }
 
 /**
- * The spec fields that a command such as `pause` currently overrides. After `resume`, `paused: false` overrides
- * nothing.
+ * Lists the spec fields in which a command currently overrides the manifest, such as `paused` after `pause`. A field
+ * that is false or has its default value does not count, so `paused` is not listed after `resume`.
  */
 function overrides<K extends ResourceKind>(kind: K, { spec = {} }: KubeObject): string[] {
   const { commandFields = () => ({}) } = KINDS[kind];
@@ -88,7 +91,8 @@ function overrides<K extends ResourceKind>(kind: K, { spec = {} }: KubeObject): 
 }
 
 /**
- * Keeps only the named members of a field set. Undefined if nothing is left. An empty set stands for the object itself.
+ * Keeps only the named fields of a field set. Returns undefined if no ownership is left. An empty set is different: it
+ * means that the manager owns the object itself, but none of its fields.
  */
 function pickFields(set: FieldSet | undefined, names: readonly string[]): FieldSet | undefined {
   if (set === undefined) return undefined;

@@ -149,8 +149,8 @@ async function setCommand(
   if (next === secret) {
     await terminal.out(`${secretText(ref)} unchanged\n`);
     if (!options.wait || options.dryRun) return EXIT.ok;
-    // The value is unchanged, but the command still waits: a pipeline that is run again must not succeed with the value
-    // that made it fail.
+    // Honor `--wait` although the value is unchanged. Otherwise a CI job that failed because of this value would pass
+    // when it is run again.
     const { using } = (await readPreview(secret, context)).deployments;
     return await waitUntilReady(using, new Map(), options, context, signal);
   }
@@ -174,8 +174,8 @@ async function unknownOwnerWarning({ device, group = "" }: SecretRef, { fleet: {
 }
 
 /**
- * Returns a warning if no image uses a login's registry. A login under another spelling of its registry, such as
- * `index.docker.io`, would never be delivered.
+ * Returns a warning if no deployment has an image from the login's registry. The names must match exactly: a login for
+ * `index.docker.io` is never delivered for an image from `docker.io`.
  */
 async function unknownRegistryWarning({ name, type }: SecretRef, { fleet: { store } }: CommandContext) {
   if (type !== "login") return undefined;
