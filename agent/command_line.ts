@@ -10,8 +10,8 @@ import { usageError } from "../lib/program.ts";
 export type Invocation =
   | { readonly kind: "run"; readonly configPath: string }
   | { readonly kind: "self-test"; readonly configPath: string }
-  // `install.sh` must tell a refused login from other faults. That needs an option of its own, because a failed
-  // self-test exits with 1 whatever the cause.
+  // `install.sh` uses this option to distinguish a refused login from other faults. `--self-test` cannot do that,
+  // because it exits with 1 whatever the cause.
   | { readonly kind: "test-login"; readonly configPath: string }
   | { readonly kind: "version" }
   | { readonly kind: "help" };

@@ -62,16 +62,19 @@ export interface CommandContext {
    */
   readonly malformed?: ReadonlyMap<string, string>;
   readonly signal?: AbortSignal;
-  /** Delays interrupts until the result is disposed of, so that the command has a moment to report its writes. */
+  /**
+   * Gives the command a moment to report its writes after Ctrl-C. This applies until the returned object is disposed
+   * of.
+   */
   readonly deferInterrupt?: () => Disposable;
 }
 
 type Action<Options, Context> = (options: Options, context: Context, signal: AbortSignal) => Promise<ExitCode>;
 
 /**
- * Checks that the opened store is the one that the fleet uses.
+ * Checks that the command has opened the store that holds the fleet's resources: NATS, or a Kubernetes namespace.
  *
- * @throws {FleetError} `E_STATE` if the fleet's resources are in another store than the one that was opened
+ * @throws {FleetError} `E_STATE` if the resources are in another store
  */
 export function requireActiveStore({ activeStore = {}, isStoreUnused }: FleetAccess, verb: string): void {
   if (!isStoreUnused) return;

@@ -1,6 +1,6 @@
 /**
- * Remembers across restarts whether NATS was last reached by WebSocket, as the existence of an empty file. Losing the
- * file only delays one start, so the file is not synced and errors are ignored.
+ * Remembers across restarts how the agent last reached NATS. An empty marker file exists if it used WebSocket. Losing
+ * the file only delays one start, so the file is not synced and errors are ignored.
  *
  * @module
  */

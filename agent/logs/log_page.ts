@@ -1,6 +1,6 @@
 /**
- * Decides which of the lines that were read go into an answer, and where the next request goes on. A log is searched
- * from its end by position, and never by time, because the device's clock may have been set back.
+ * Selects the log lines for one answer, and the position at which the next request should continue. A log is searched
+ * backward by position. It is never searched by time, because the device's clock might have been set back.
  *
  * @module
  */

@@ -48,8 +48,8 @@ interface HeartbeatOptions {
   readonly facts: DeviceFacts;
   readonly bus: Pick<Bus, "connected" | "sendHeartbeat">;
   /**
-   * Opens the heartbeat bucket. Called lazily: a broker restart loses this in-memory bucket until an operator recreates
-   * it.
+   * Opens the heartbeat bucket. It is called only when needed, because the bucket can be missing: NATS keeps it in
+   * memory, so after a restart of NATS, fleet-operator must create it again.
    */
   readonly bind: () => Promise<KvBucket>;
   readonly clock: Clock;
@@ -77,7 +77,7 @@ export class HeartbeatLoop {
   #lastVitals: Vitals | undefined;
   #acknowledged: { readonly beat: FirstHeartbeat; readonly sentMs: number } | null = null;
   #changedAtMs: number;
-  /** When the next heartbeat is due, if the last one announced a long interval. */
+  /** The end of the long pause that the last heartbeat announced on a metered link. Null if there is no such pause. */
   #quietUntilMs: number | null = null;
   /** If true, the next heartbeat must be sent even on a metered link, and NATS must acknowledge it. */
   #isUrgent = true;
@@ -89,7 +89,7 @@ export class HeartbeatLoop {
     this.#startedMs = this.#changedAtMs = options.clock.monotonicMs();
   }
 
-  /** The last heartbeat that the broker acknowledged, unless it was sent before the given time. */
+  /** Returns the last heartbeat that NATS acknowledged, if it was sent at or after the given time. Otherwise null. */
   acknowledgedSince(monotonicMs: number): FirstHeartbeat | null {
     const last = this.#acknowledged;
     return last === null || last.sentMs < monotonicMs ? null : last.beat;
@@ -101,7 +101,7 @@ export class HeartbeatLoop {
     this.#wakeUp.wake();
   }
 
-  /** Returns to the usual heartbeat interval, because whoever sent the device a change expects prompt reports. */
+  /** Resumes the usual heartbeat interval, because whoever sent the device a change expects prompt reports. */
   onChange(): void {
     this.#changedAtMs = this.#options.clock.monotonicMs();
     if (this.#quietUntilMs !== null) this.wake();
@@ -128,9 +128,10 @@ export class HeartbeatLoop {
   }
 
   /**
-   * Waits for `report`, and sends unacknowledged heartbeats in the meantime. A report waits for answers, which on a
-   * slow link can be queued behind a large download. The upstream direction is free meanwhile, so heartbeats that need
-   * no answer keep the device from turning `Stale`.
+   * Sends extra heartbeats until the promise `report` settles.
+   *
+   * A regular report waits for replies from NATS. On a slow link, a large download can delay those replies, while
+   * uploads still get through. The extra heartbeats need no reply, so they keep the device from being marked `Stale`.
    */
   async #beatWhile<T>(report: Promise<T>, signal: AbortSignal): Promise<T> {
     const { bus, clock, deviceId, intervalMs } = this.#options;
@@ -150,8 +151,8 @@ export class HeartbeatLoop {
   }
 
   /**
-   * Waits `ms` until the next heartbeat. A wake-up shortens the pause to `gapMs`. Without a wake-up, the pause needs
-   * only one timer.
+   * Waits `ms` until the next heartbeat. A wake-up ends the wait early, but not before `gapMs` has passed. The gap is
+   * checked last, so that the usual, undisturbed wait needs only one timer.
    */
   async #pause(ms: number, gapMs: number, signal: AbortSignal): Promise<void> {
     const { clock } = this.#options;
@@ -164,9 +165,10 @@ export class HeartbeatLoop {
   }
 
   /**
-   * Publishes the device info and sends a heartbeat, unless the heartbeat may be skipped.
+   * Publishes the device info and sends a heartbeat. An idle metered device skips the heartbeat until it is due.
    *
-   * @returns false if the report should be retried soon. True during an outage, whose end wakes the loop anyway
+   * @returns false if the caller should retry soon. True while NATS is disconnected, because reconnecting wakes the
+   *   loop anyway
    */
   async #report(): Promise<boolean> {
     const { bus, clock, isChanging, log, publishInfo } = this.#options;

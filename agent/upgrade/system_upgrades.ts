@@ -71,7 +71,7 @@ interface SystemUpgradesOptions extends ReconcilerOptions {
 
 interface Run {
   readonly status: OwnDocument<SystemUpgradeStatus>;
-  /** When this process first saw the success, by the monotonic clock. */
+  /** When this process first saw that the upgrade or reboot had succeeded, by the monotonic clock. */
   successSeenMs?: number;
 }
 
@@ -101,8 +101,7 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     const status = state?.systemUpgrade;
     const wanted = new Set([status?.runId, this.#rebootRunId, ...this.intents.all.map(({ identity }) => identity)]);
     for (const runId of this.#runs.keys()) if (!wanted.has(runId)) this.#runs.delete(runId);
-    // `#isFollowing` makes the loop poll quickly. It is cleared before the write to NATS, so that a write that keeps
-    // throwing is retried at the slower, idle rate.
+    // Stop polling quickly before the write to NATS. A write that keeps throwing is then retried at the slow rate.
     this.#isFollowing = false;
     if (status !== undefined) this.#isFollowing = !await this.#mirror(status);
     if (this.intents.informer.hasSynced) await this.#endRebootWithoutIntent(state);
@@ -132,8 +131,8 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   }
 
   /**
-   * The ID of the run whose status this device wrote last, or null. A device may not list its statuses, but may ask for
-   * the latest one.
+   * The ID of the run whose status this device wrote last, or null. The device's NATS permissions let it read its
+   * latest status, but not list them all.
    */
   async #lastReportedRun(): Promise<string | null> {
     const bucket = await this.#statusBucket();
@@ -174,7 +173,7 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
 
   /**
    * Whether a successful upgrade should now be confirmed with a heartbeat. This is false until the agent has fully
-   * started, so that an upgrade that breaks Podman on a canary does not spread to other devices.
+   * started. So a canary whose Podman no longer works does not confirm the upgrade, and the other devices do not start.
    */
   #awaitsHeartbeat(status: SystemUpgradeStatus | null): boolean {
     return status !== null && needsHeartbeat(status) && status.firstHeartbeat === undefined && this.isReady;

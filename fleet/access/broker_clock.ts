@@ -1,5 +1,6 @@
 /**
- * The broker's clock for a client. A dashboard or a watch runs for months, and either clock may step meanwhile.
+ * Tells a client the time on the NATS server (the broker). The skew between their clocks is measured repeatedly,
+ * because a dashboard or a watch runs for months, and either clock can jump meanwhile.
  *
  * @module
  */

@@ -7,14 +7,15 @@
  * 3. `stableWorkload` sends the newest stable workload to a device that waits with an older one, or with none.
  * 4. `latestValues` sends edited secrets and labels on the device's turn.
  * 5. `stableValues` sends the values that have become stable to a device that still lacks them.
- * 6. `presentSettings` updates what restarts nothing.
+ * 6. `presentSettings` updates the settings that restart no container.
  *
- * A device moves only forward: to the present workload or the latest values when its turn comes, and until then to the
- * stable ones. It also keeps an unstable change that a newer one has replaced in the spec, because the stable workload
- * may not read the data that this one has written.
+ * A workload or value is *stable* once it has passed its rollout. A device moves only forward. It gets the spec's
+ * workload and the latest values on its turn, and the stable ones until then. Suppose that v1 is stable, a device runs
+ * the unstable v2, and the spec changes to v3. The device keeps v2 until its turn, because v1 might be unable to read
+ * the data that v2 has written.
  *
- * Two kinds of new device get no entry yet: one that has not said whether it supports the secrets, and one whose entry
- * would name a secret whose rollout is held.
+ * A new device gets no entry yet in two cases: the workload uses secrets and the device has not reported whether it
+ * supports them, or the workload uses a secret whose rollout has been stopped.
  *
  * @module
  */
@@ -56,8 +57,8 @@ export interface Assignment {
   readonly put?: StagedEntry;
   readonly withdraw?: true;
   /**
-   * Set if the device might be running the deployment although its desired state does not list it. The device must then
-   * not be told to remove anything.
+   * Set if the device might be running the deployment although it has no entry for it, as after a restore. The device
+   * must not be told to remove unlisted deployments, because it would remove this one too.
    */
   readonly mayRun?: true;
   /**
@@ -68,8 +69,8 @@ export interface Assignment {
 }
 
 /**
- * A device whose desired state is being computed. It takes part in two rollouts: one for the workload, and one for
- * secrets and labels. For each, `standing` gives its progress and `turns` says whether it is allowed to start.
+ * A device whose entry is being built. It takes part in two rollouts: one for the workload, and one for secrets and
+ * labels. `standing` says how far the device has got in each rollout. `turns` says whether each one lets it start.
  */
 interface Assignee extends WorkloadView {
   readonly standing: DeploymentStanding;
@@ -96,7 +97,8 @@ export function assignEntry(
   const assignee = { ...view, standing, turns, isOnline: status?.liveness === "Online" };
   // Skip `stableWorkload`, `stableValues` and `presentSettings`, which do not wait for a wave, in two cases:
   // - After a restore, we do not know what the device runs. It must stay as it is until its wave.
-  // - A secret or label was edited, and its rollout has not begun. The desired state would have to name that rollout.
+  // - A secret or label was edited, and its rollout has not begun. An entry with the edited value must hold that
+  //   rollout's ID (`round`), which does not exist yet.
   const moves = unknown !== undefined || standing.edit !== undefined
     ? [withdrawChange, presentWorkload, latestValues]
     : [withdrawChange, presentWorkload, stableWorkload, latestValues, stableValues, presentSettings];
@@ -116,20 +118,22 @@ export function assignEntry(
 }
 
 /**
- * Takes back a change that an offline device has not received, if the rollout no longer allows it to start. Otherwise
- * the device would install the change when it reconnects.
+ * Takes back a change that an offline device has not received, if the device has lost its turn in the rollout.
+ * Otherwise the device would install the change when it reconnects.
  */
 function withdrawChange(deployment: StagedDeployment, view: Assignee): Move {
   const { entry, report, standing, turns } = view;
   if (entry === undefined || !isEntryUndelivered(view) || !canWithdraw(deployment, view)) return undefined;
-  // If the device already runs this workload, the undelivered change can only be to its secrets and labels (`values`).
+  // Find out which rollout sent the undelivered change. If the device already runs the entry's workload, only the
+  // secrets and labels (`values`) can be new to it.
   const part = report?.generation === entry.generation ? "values" : "version";
   const isBeingRolledOut = standing[part]?.toldAtMs !== undefined;
   const isUnstableWorkload = part === "version" && !isStableVersion(deployment, entry.version);
   if (!(isBeingRolledOut || isUnstableWorkload) || turns[part] !== "closed") return undefined;
   const reliesOn = [part, "closed"] as const;
   const running = report && reportedEntry(deployment, view, report);
-  // Withdrawing the change must not alter what a failing device's failure is blamed on (`suspect`).
+  // A failing device keeps its `suspect` (what the failure is blamed on). The undelivered entry inherited that suspect
+  // from the entry before it, so it is still correct.
   const suspect = isFailing(deployment, view) ? suspectOf(deployment, entry) : "version";
   if (running) return { put: withDeviceHistory(deployment, view, running, suspect), reliesOn };
   const stable = stableEntry(deployment);
@@ -140,8 +144,8 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   const { resource, workloadGeneration } = deployment;
   const { entry, isOnline, report, turns } = view;
   if (turns.version !== "open" || entry?.identity === deploymentChange(resource).identity) return undefined;
-  // After a restore, "online" may be stale data from the backup, so a heartbeat is required too. If the change were
-  // sent to an offline device and later withdrawn, the device would be reset to the outdated workload in the backup.
+  // After a restore, `isOnline` can be stale data from the backup, so require a heartbeat too. The change must not go
+  // to an offline device: withdrawing it later would reset the device to the outdated workload in the backup.
   if (view.unknown !== undefined && (!isOnline || view.heartbeatAtMs === undefined)) return undefined;
   const present = workloadEntry(resource, resource.spec, workloadGeneration);
   // Do not send a retry to an offline device that already has this version, because it would change nothing.
@@ -151,9 +155,12 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   return isSafe ? { put, reliesOn: ["version", "open"] } : undefined;
 }
 
-/** Whether `put`, once written for an offline device, could still be withdrawn if the rollout were stopped. */
+/**
+ * Suppose that the entry `put` is written for an offline device, and the rollout then stops. Returns whether `put`
+ * could still be withdrawn.
+ */
 function couldWithdraw(deployment: StagedDeployment, view: WorkloadView, put: StagedEntry): boolean {
-  // Without a report, the only clue to what the device runs is what it was sent earlier, so ignore `put`.
+  // The device has sent no report, so only its current entry shows what it might be running. Judge by that entry.
   if (view.report === undefined) return canWithdraw(deployment, view);
   return canWithdraw(deployment, { ...view, entry: { ...entryContent(put), receivedAtMs: view.report.receivedAtMs } });
 }
@@ -168,8 +175,8 @@ function stableWorkload(deployment: StagedDeployment, view: Assignee): Move {
 }
 
 /**
- * Sends edited secrets and labels, but only to an online device: nothing would withdraw a bad value from an offline
- * one.
+ * Sends edited secrets and labels to an online device. An offline device does not get them: if they turned out to be
+ * bad, nothing would withdraw them before it reconnects.
  */
 function latestValues(deployment: StagedDeployment, view: Assignee): Move {
   const { entry, isOnline, report, source, standing: { values: target }, turns } = view;
@@ -209,8 +216,9 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
 
 /** Updates `rollBack` and the registry logins. They restart nothing, so they do not wait for a wave. */
 function presentSettings({ resource }: StagedDeployment, { entry, isOnline, report }: Assignee): Move {
-  // Leave the entry alone if the device is offline and has not reported on it. A rewrite gives the entry a newer
-  // timestamp, so the device would seem to have gone offline too early to have received the change.
+  // Leave the entry alone if the device is offline and has not reported on it. The entry's change could be why the
+  // device went offline. A rewrite would renew the entry's timestamp, and the device would then seem to have gone
+  // offline before the change was sent.
   if (entry === undefined || !(isOnline || hasAnswered(entry, report))) return undefined;
   const { metadata: { name }, spec: { rollBack } } = resource;
   const isPresent = entry.version === deploymentChange(resource).content;
@@ -218,8 +226,10 @@ function presentSettings({ resource }: StagedDeployment, { entry, isOnline, repo
 }
 
 /**
- * Builds the desired state for devices that wait for their wave: the last workload that was rolled out successfully.
- * Returns undefined if the spec itself names a proven workload, because new devices would then skip its waves.
+ * Builds the entry for devices that wait for their wave. It has the last workload that was rolled out successfully.
+ *
+ * Returns undefined if the spec's own workload is already proven. This entry is sent without waiting for a wave, so new
+ * devices could otherwise get the spec's workload ahead of their wave.
  */
 function stableEntry(deployment: StagedDeployment): DesiredDeployment | undefined {
   const [stable] = deployment.stable;
@@ -234,8 +244,8 @@ function withValues(entry: EntryContent, values: DeviceValues | undefined): Stag
 /** Builds the desired state that switches a device to the workload in `document`, keeping its secrets and labels. */
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
   const { entry, report } = view;
-  // Never send the same generation number twice in a row, which could happen after a restore. An older agent reports
-  // only that number, so its report on the previous workload would be mistaken for a report on the new one.
+  // Give the new workload another generation number than the previous one. After a restore, the two can be equal. An
+  // older agent reports only that number, so its report on one would be mistaken for a report on the other.
   const lastGeneration = entry?.generation ?? report?.generation;
   const isNumberUsed = document.generation === lastGeneration;
   const generation = isNumberUsed ? document.generation + 1 : document.generation;
@@ -243,8 +253,8 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
   const values = valuesWith(deployment, view, document.podmanV0);
   const retried = isRetry ? report.generation : undefined;
   const next = defined({ ...document, generation, values, retried, round: entry?.round });
-  // Retrying a rollout restarts nothing on a device that has not failed, so it is not a new change for that device.
-  // Keep the recorded time of the last change, and keep the `suspect` (what to blame if the device fails).
+  // A retry restarts nothing on a device that has not failed. It therefore does not count as a new change: the entry
+  // keeps the time of the previous change, and its `suspect` (what to blame if the device fails).
   const isSame = entry?.version === document.version && sameJson(values, entry?.document.values);
   if (isRetry && isSame && entry !== undefined && report.phase !== "failed") {
     const atMs = hasAnswered(entry, report) ? changedAtMs(entry, report) : entry.changedAtMs ?? entry.receivedAtMs;
@@ -259,7 +269,7 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
 
 /**
  * Adds the device's history to an entry: what it has run successfully, what to blame if it fails (`suspect`), and
- * whether it is unhealthy. Default values are omitted, so that devices without secrets get byte-identical entries.
+ * whether it is unhealthy. Defaults are omitted, so that the devices of a fleet without secrets get the same bytes.
  */
 function withDeviceHistory(
   deployment: StagedDeployment,

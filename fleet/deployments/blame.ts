@@ -22,8 +22,10 @@ export function suspectOf(deployment: StagedDeployment, entry: DeviceEntry): Sus
 }
 
 /**
- * Whether the deployment's containers are failing on a device. If a failure was blamed on the device itself, this stays
- * true until the device reports `ready` or the deployment is removed from it.
+ * Whether the deployment's containers are failing on a device.
+ *
+ * A device that was already failing with a proven configuration has the suspect `device`. It counts as failing until it
+ * reports `ready`, or until the deployment is removed from it.
  */
 export function isFailing(deployment: StagedDeployment, { entry, report, unknown }: WorkloadView): boolean {
   if (entry === undefined) return unknown !== undefined && isBroken(report);
@@ -46,7 +48,7 @@ export function isSuspectUnstable(deployment: StagedDeployment, view: WorkloadVi
 }
 
 /**
- * Whether a device's containers are failing because of a change that is not yet proven. If so, it needs the fix at
+ * Whether a change that has not yet passed its rollout has broken a device's containers. Such a device needs its fix at
  * once.
  */
 export function isBrokenByChange(deployment: StagedDeployment, view: WorkloadView): boolean {

@@ -1,5 +1,6 @@
 /**
- * Gives each device one state, from which outages are found. The state depends on no rollout and no task.
+ * Classifies each device into one of four states, which are used to detect outages. Rollouts and tasks play no part in
+ * the classification.
  *
  * | State | The device is |
  * |---|---|
@@ -29,7 +30,7 @@ export interface TimedState {
   readonly state: DeviceState;
   /** From when the device counts as down or silent. Absent if it has never reported. */
   readonly fromMs?: number;
-  /** Why it is normal for the device to be offline until `fromMs`. */
+  /** Why the device is expected to be offline. With an excuse, it counts as `excused` until the time `fromMs` above. */
   readonly excuse?: "usualHours" | "intermittent";
 }
 

@@ -1,6 +1,6 @@
 /**
- * The schema of a whole resource, and each field's format, limits, rules and default in words: for its CRD, `kubectl
- * explain` and `fleetctl explain`.
+ * Builds the schema of a whole resource, and describes each field's format, limits, rules and default in words. The
+ * Kubernetes CRDs, `kubectl explain` and `fleetctl explain` use the results.
  *
  * @module
  */
@@ -29,7 +29,8 @@ function describedSpec(kind: ResourceKind): Decoder<unknown> {
   const { spec, immutable } = KINDS[kind];
   const desired = described("The desired state.", spec);
   if (immutable === undefined) return desired;
-  // The rule is on the whole spec. A rule on each field would not run when an optional one is added or removed.
+  // Forbid edits with one rule on the whole spec. Kubernetes would skip a rule on a single field when that field is
+  // added or removed.
   return withRules(desired, { rule: "self == oldSelf", message: immutable.replace(/^spec: /, "") });
 }
 

@@ -2,12 +2,12 @@
  * Decides whether to send a device a request to upgrade its agent. The code calls this request an "intent". The
  * operator and fleetctl's preview share these pure checks, and the first check that applies decides.
  *
- * A request for an outdated release is always replaced, so that a device that comes online later cannot install it.
- * This holds even if the device still runs the desired version. It also holds during an upgrade, because the agent
- * reads the newest request when it finishes.
+ * A request for a superseded release is replaced, so that a device that comes online later cannot install it. For
+ * example, after v2 is undone, a device that still runs v1 has its request for v2 replaced by one for v1. A request is
+ * replaced during an upgrade too, because the agent reads the newest request when it finishes.
  *
- * Sometimes there is no replacement: no release applies, or the release is paused or has no suitable binary. The
- * outdated request is then deleted, unless the device has started on it or a person wrote it by hand.
+ * Sometimes there is no replacement: no release applies, or the release is paused or has no suitable binary. The old
+ * request is then deleted, unless the device has started on it or a person wrote it by hand.
  *
  * @module
  */
@@ -53,7 +53,7 @@ export const DESIRED_REASONS = [
   "NoDeviceInfo",
   /** The agent runs from source, which cannot be upgraded. */
   "SourceForm",
-  /** The device's list of failed releases is full, so no further release is tried on it. */
+  /** So many releases that still exist have failed on the device that no further release is tried on it. */
   "TooManyFailures",
   /** No artifact for the device's architecture and build type. */
   "NoArtifact",
@@ -69,7 +69,7 @@ export const DESIRED_REASONS = [
   "WaitingForWave",
   /** The release's rollout has stopped automatically because of a problem. */
   "ReleaseHeld",
-  /** The device waits its turn, because `maxInFlight` devices are already upgrading. */
+  /** The device waits for one of the release's `maxInFlight` slots, which limit how many devices upgrade at once. */
   "Queued",
   /** The device would upgrade, but a person has put it on hold. */
   "OnHold",
@@ -128,7 +128,7 @@ export interface AttemptFacts {
   readonly upgrade: UpgradeFacts | null;
   /** Identifies the releases that have failed on this device and are therefore not tried again. */
   readonly notRetried: readonly string[];
-  /** The device's earlier upgrade attempts, newest last. They are kept even after the agent's own reports are gone. */
+  /** The device's earlier failed upgrades, and then its latest attempt. They outlast the agent's own reports. */
   readonly past?: readonly PastAttempt[];
   /** Digests of the agent binaries that the device has run successfully. */
   readonly goodBinaries?: readonly string[] | undefined;
@@ -153,7 +153,7 @@ export interface AttemptContent {
 /** Whether to write, delete or keep a device's upgrade request, and why. */
 export interface AttemptDecision {
   readonly reason: DesiredReason;
-  /** The attempt that replaces the intent, if any. */
+  /** The new upgrade request, which replaces the stored one. Null if nothing is to be written. */
   readonly write: AttemptContent | null;
   /** Whether to delete an obsolete upgrade request that the device has not started. */
   readonly withdraw: boolean;
@@ -183,8 +183,8 @@ export function decideAttempt(facts: AttemptFacts): AttemptDecision {
   const decision = decideByRelease(facts);
   const { leftAlone } = facts;
   if (leftAlone === undefined) return decision;
-  // If a person has put the device on hold, show `OnHold` in place of a waiting state, but keep results such as
-  // `Failed`. An unreachable updater counts as waiting, because that person may have stopped it for maintenance.
+  // A device on hold shows `OnHold` if it would otherwise be waiting. It still shows results such as `Failed`.
+  // `UpdaterUnavailable` counts as waiting, because whoever works on the device might have stopped the updater.
   const isWaiting = isStalled(facts) || decision.reason === "Pending" || decision.reason === "UpdaterUnavailable";
   const reason = isWaiting || leftAlone === "Retired" ? leftAlone : decision.reason;
   return { ...decision, reason, write: null, withdraw: isStalled(facts) || isIntentPending(facts) };
@@ -277,7 +277,7 @@ function wasRolledBack({ past }: AttemptFacts, target: Target): boolean {
 
 /**
  * Whether the release's binary has run successfully on the device since it last failed there. A success deletes that
- * binary's failures from `past`, so any failure still listed there is more recent.
+ * binary's failures from `past`. So a failure that is still listed happened after the last success.
  */
 function hasRunSince({ goodBinaries = [], past = [] }: AttemptFacts, target: Target): boolean {
   const isFailure = ({ phase = "failed", reason }: PastAttempt) => phase === "failed" && countsAsFailure(reason);
@@ -286,8 +286,8 @@ function hasRunSince({ goodBinaries = [], past = [] }: AttemptFacts, target: Tar
 }
 
 /**
- * Whether an administrator has replaced this release's agent by a repair on the device, and nobody has retried the
- * release since.
+ * Whether an administrator has repaired the device by hand, and so replaced the agent that this release installed.
+ * False once someone retries the release.
  */
 function isReplacedByRoot({ notRetried, upgrade }: AttemptFacts, target: Target): boolean {
   return upgrade?.reason === "RepairRequested" && isOfSameBytes(upgrade, target) &&
@@ -307,19 +307,20 @@ function isIntentPending({ intent, upgrade }: AttemptFacts): boolean {
 }
 
 /**
- * Decides for a device that has already been asked to install the desired release, or is installing it. Returns null if
- * that is not the case, so that the caller goes on to its next check.
+ * Decides for a device whose upgrade to the desired release is pending or running. Returns null for other devices, so
+ * that the caller goes on to its next check.
  */
 function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): AttemptDecision | null {
   const { intent, upgrade } = facts;
   const running = upgrade !== null && !isTerminalPhase(upgrade.phase);
   if (intent !== null && hasIntentFor(facts, target)) {
     if (answersIntent(upgrade, intent)) return running ? noWrite("Upgrading") : null;
-    // The device has not started the requested upgrade, and no other upgrade is about to change its version. So if it
-    // already reports the desired version, there is nothing to do.
+    // The device has not started the requested upgrade. If no other upgrade is running either, the reported version is
+    // final, and can be compared with the desired one.
     if (!running && info.agentVersion === target.spec.version) return noWrite("UpToDate");
-    // Withdraw a request that would undo a manual repair. If an administrator replaces the agent on the device, the
-    // operator can see the version change before it learns of the repair, and mistakenly request the upgrade again.
+    // Withdraw a request that would undo a manual repair. When an administrator replaces the agent, fleet-operator can
+    // see the changed version before the report of the repair. It then assumes that the device was reflashed, and
+    // requests the upgrade again.
     if (isIntentPending(facts) && isReplacedByRoot(facts, target)) return { ...noWrite("RolledBack"), withdraw: true };
     // Pausing stops only attempts that have not started.
     return target.spec.paused && isIntentPending(facts) ? { ...noWrite("Paused"), withdraw: true } : noWrite("Pending");
@@ -350,7 +351,7 @@ function decideSettled(facts: AttemptFacts, info: InfoFacts, { spec }: Target): 
   // The upgrade completed, but the device reports a different agent version. Either the device was reflashed, or the
   // new agent's version report has not arrived yet, so wait a while before upgrading again.
   const settlesAtMs = upgrade.receivedAtMs + DEVICE_INFO_SETTLE_MS;
-  // The report's time is in the future if the broker's clock has been set back.
+  // `abs` limits the wait if the broker's clock has been set back, which puts the report's time in the future.
   const isRecent = Math.abs(facts.nowMs - upgrade.receivedAtMs) < DEVICE_INFO_SETTLE_MS;
   const late = info.receivedAtMs < upgrade.receivedAtMs && isRecent;
   return late ? noWrite("Upgrading", settlesAtMs) : null;

@@ -11,19 +11,19 @@ import { hash, type Member } from "./sample.ts";
 
 export type Crashes = NonNullable<RolloutRecord["crashes"]>;
 
-/** How much earlier one agent can notice an outage than another, in ms: each looks at its containers once a minute. */
+/** Two agents can notice the same outage this far apart, in ms, because each checks its containers once a minute. */
 const OUTAGE_SPREAD_MS = 120_000;
 /**
- * How long after an outage a device may still report a crash, in ms: the longest pause between restarts, plus the time
- * that a container must then stay up.
+ * How long a device can keep reporting a crash after an outage has ended, in ms. The container first waits for its next
+ * restart, and must then stay up for a while. This value covers both.
  */
 const RECOVERY_MS = 600_000;
 /** How often `outageAt` is updated while an outage lasts, in ms. */
 const OUTAGE_NOTE_MS = 60_000;
 
 /**
- * Returns when an outage was last seen, or undefined once `RECOVERY_MS` has passed. Devices take a while to recover
- * from an outage, and their crashes in that time must not be blamed on the rollout.
+ * Returns when an outage was last seen. Returns undefined if that was `RECOVERY_MS` ago or more. Devices take a while
+ * to recover from an outage, and their crashes in that time must not be blamed on the rollout.
  */
 export function nextOutageAt({ outageAt }: RolloutRecord, isOutage: boolean, nowMs: number): string | undefined {
   const ageMs = outageAt === undefined ? Infinity : nowMs - Date.parse(outageAt);

@@ -62,8 +62,8 @@ export function isPastWaves({ cohorts }: RolloutRecord, cohort: string): boolean
 }
 
 /**
- * Whether a device no longer has to wait for the canaries. A device that has started to install never waits again. That
- * could deadlock, because the remaining canaries might be waiting for its wave to finish.
+ * Whether a device no longer has to wait for the canaries. A device that has started to install never waits again.
+ * Making it wait could deadlock: the remaining canaries might get a place only after this device's wave has passed.
  */
 export function isTurnOf(record: RolloutRecord, deviceId: string, skipsCanaries = false): boolean {
   const { members, taken } = listedIn(record);

@@ -1,6 +1,7 @@
 /**
- * Updates each cohort's lists of the devices that have a *place* in its wave (permission to start), that have started,
- * and that have passed. A wave includes the waves before it.
+ * Tracks the current wave of each cohort (a group of similar devices). It lists the devices that have a *place* in the
+ * wave (permission to start), those that have started, and those that have passed. Waves are cumulative: the devices of
+ * wave 1 also count toward the size of wave 2.
  *
  * @module
  */
@@ -14,8 +15,8 @@ import { isTurnOf, placesOf } from "./gate.ts";
 import { fellSilent, isPresent, type Target, UNNOTICED_MS } from "./target.ts";
 
 /**
- * A rollout also records devices that turn out to have the change already, but only until it lists this many devices.
- * That leaves room for the devices that the first wave has yet to select.
+ * A cohort "adopts" devices that turn out to have the change already, by adding them to its lists. It stops adopting
+ * once it lists this many devices, to leave room for those that the first wave has yet to select.
  */
 const ADOPTED_MAX = WAVE_SIZE_MAX - 2 * FIRST_WAVE_SIZE;
 
@@ -26,8 +27,10 @@ export function newCohort(name: string): Cohort {
 }
 
 /**
- * Whether each device in this wave needs its own trial period ("soak"). Only the first wave does. Even that wave skips
- * the trial if canaries have had one and the wave covers all targets, because no devices remain to be protected.
+ * Whether each device in this wave needs its own trial period ("soak"). Only the first wave does.
+ *
+ * The trial protects the devices of later waves. So if all targets fit into the first wave, and the canaries have
+ * already had a trial, there is no second one.
  */
 export function mustSoak({ hasSoaked, wave }: Cohort, { targets }: RolloutFacts): boolean {
   return wave === 1 && !(hasSoaked && targets.size <= FIRST_WAVE_SIZE);
@@ -41,7 +44,7 @@ export function attemptIn(cohort: Cohort, id: string, facts: WaveFacts): Attempt
   return judgeAttempt(facts.targets.get(id), soak, { nowMs, soakMs, isOutage });
 }
 
-/** Records which devices have started, passed or left since the last step. */
+/** Returns the cohorts with updated lists: which devices have started, have passed or have dropped out of the wave. */
 export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] {
   const known = record.cohorts ?? [];
   const listed = new Set(known.flatMap(placesOf));
@@ -51,8 +54,7 @@ export function followPlaces(record: RolloutRecord, facts: WaveFacts): Cohort[] 
   const begun = known.filter((cohort) => cohort.wave > 1 || placesOf(cohort).length > 0);
   const unlisted = new Map(begun.map(({ name }) => [name, [] as string[]]));
   for (const [id, target] of facts.targets) {
-    // When this rollout is a rollback, some devices still run its version because they never got the bad one. Skip
-    // them.
+    // In a rollback from v2 to v1, some devices still run v1 because they never got v2. They take no part.
     const hasKeptIt = (target.stage === "done" || !target.isOnline) && (target.tookAtMs ?? Infinity) < sinceMs;
     if (target.prior === "ranWell" || hasKeptIt) continue;
     const hasChange = target.toldAtMs !== undefined || fellSilent(target, sinceMs) || isUnsoaked(target, facts);
@@ -78,7 +80,10 @@ function isUnsoaked(target: Target, { nowMs, soakMs }: WaveFacts): boolean {
   return hasInstalled && isOnline && heartbeatAtMs < (process?.sinceMs ?? 0) + soakMs;
 }
 
-/** Whether a device has begun to install the change. A device that postpones it has not, even if it is `underWay`. */
+/**
+ * Whether a device has begun to install the change. A device that postpones the change can already have the stage
+ * `underWay`. It does not count, because it has changed nothing yet.
+ */
 function hasBegun(target: Target | undefined, sinceMs: number): boolean {
   if (target !== undefined && fellSilent(target, sinceMs)) return true;
   const { deferral, stage } = target ?? {};
@@ -114,8 +119,10 @@ function withStarts(cohort: Cohort, record: RolloutRecord, { nowMs, targets }: W
 }
 
 /**
- * Moves the devices that have passed to `succeeded`, for good. A failed or silent device keeps its place in the wave.
- * Otherwise a harmful version would reach one device after another.
+ * Moves the devices that have passed to `succeeded`, where they stay.
+ *
+ * A failed or silent device keeps its place in the wave. If the place went to the next device, a harmful version would
+ * break one device after another.
  */
 function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
   const attempts = cohort.started.map((id) => ({ id, ...attemptIn(cohort, id, facts) }));
@@ -126,15 +133,15 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
     ...cohort,
     started: open.map(({ id }) => id),
     succeeded: [...cohort.succeeded, ...passed.map(({ id }) => id)],
-    // `soaks` tracks each device's trial period, and has room for only ten devices. Keep the newest ten, because older
-    // ones are more likely to have been replaced in the wave.
+    // `soaks` tracks each device's trial period, and has room for only ten devices. Keep the newest ten: the earlier a
+    // device started, the more likely it is that another device has since taken over its place in the wave.
     soaks: soaks.slice(-FIRST_WAVE_SIZE),
   };
 }
 
 /**
- * Whether a device is unavailable to the rollout. A device that postpones the change becomes unavailable only after
- * `overdueMs`, so that its attempts do not follow each other too quickly.
+ * Whether a device is unavailable to the rollout. A device that postpones the change still counts as available for
+ * `overdueMs`. Otherwise the change would be withdrawn from it and offered again in quick succession.
  */
 export function isAway(target: Target, { nowMs, overdueMs }: RolloutFacts): boolean {
   const { deferral } = target;
@@ -147,10 +154,10 @@ export function isIdle(target: Target | undefined, facts: RolloutFacts): boolean
 }
 
 /**
- * Counts the first-wave devices that have yet to finish their trial period, even if the status shows them as done.
+ * Counts the first-wave devices that can still pass their trial period. The status might show them as done already.
  *
- * Devices that went offline or into maintenance during the trial count only if no other device is trying or has passed.
- * A user can stop waiting for them with `proceed`.
+ * A device that went offline or on hold during its trial is normally not counted. It is counted if no other device is
+ * trying the change or has passed, until a user ends that wait with `proceed`.
  */
 export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): number {
   const first = cohorts.filter((cohort) => mustSoak(cohort, facts));

@@ -33,8 +33,8 @@ export function waveProblem(record: RolloutRecord, facts: WaveFacts): Problem | 
 }
 
 /**
- * Returns `WaveFailed` if too many of a wave's devices restarted during their trial period. The last wave is checked
- * too. Otherwise a bad change would always succeed in a fleet that fits into one wave.
+ * Returns `WaveFailed` if too many of a wave's devices restarted during their trial period. This applies even if no
+ * device waits for a later wave. Otherwise such a change would succeed in a fleet that fits into one wave.
  */
 function restartsIn(wave: Wave, { phase }: RolloutRecord): Problem | undefined {
   const restarted = wave.places.filter(({ result }) => result === "restarted" || result === "rebooted");
@@ -43,7 +43,10 @@ function restartsIn(wave: Wave, { phase }: RolloutRecord): Problem | undefined {
   return problemIn(wave, "WaveFailed", restarted, "restarted during the soak");
 }
 
-/** Returns a problem if a wave is full, and so many of its devices have failed or stalled that it cannot succeed. */
+/**
+ * Checks a wave that online devices are waiting for. Returns a problem if the wave is full, and so many of its devices
+ * have failed or stalled that it cannot pass.
+ */
 function blockageIn(wave: Wave): Problem | undefined {
   if (roomIn(wave) > 0) return undefined;
   const failed = placesWithRole(wave, "failed");
@@ -64,8 +67,9 @@ function totalFailureIn(wave: Wave, facts: WaveFacts): Problem | undefined {
   );
   const haveAllFailed = tried.every(({ role, target }) => role === "failed" && target?.stage === "failed");
   if (!haveAllFailed || tried.length - wave.excused < BRAKE_FAILURES_MIN) return undefined;
-  // `WaveFailed` stops the rollout on every architecture, so avoid it while other devices are running or trying the
-  // change. Return it anyway if these failures already keep other devices from joining the wave (`refusesFailing`).
+  // `WaveFailed` stops the rollout on every architecture. A few failures on one architecture must not do that while
+  // other devices run or try the change. The exception is `refusesFailing`: devices that were failing before the
+  // rollout are waiting, and the wave will not admit them until it has a success.
   const goesOnElsewhere = facts.targets.values().some((target) => target.stage === "done" || isTrying(target));
   return wave.refusesFailing || !goesOnElsewhere ? problemIn(wave, "WaveFailed", tried, "failed") : undefined;
 }

@@ -25,7 +25,7 @@ export const OPERATOR_DOWN_AFTER_MS = 10 * 60_000;
  */
 export const QUARANTINED_URGENT_MIN = 2;
 /**
- * How full a NATS bucket must be, in percent, for an urgent finding. At this level, automatic cleanup has not freed
+ * A NATS bucket that is fuller than this, in percent, raises an urgent finding. Automatic cleanup has then not freed
  * enough space, and writes will soon fail.
  */
 export const BUCKET_FULL_PERCENT = 90;
@@ -54,7 +54,7 @@ function* overdueWork(view: FleetView): Iterable<OverdueWork> {
   }
 }
 
-/** Detects that no operator is running, from work that is overdue, including the operators' heartbeat. */
+/** Reports that fleet-operator is down or behind if any of its work is overdue. Its own heartbeat counts as work. */
 function* operatorDownFindings(view: FleetView, nowMs: number): Iterable<Finding> {
   const waitedMs = ({ sinceMs = nowMs - LIVENESS_OVERDUE_MS }: OverdueWork) => nowMs - sinceMs;
   const [oldest] = [...overdueWork(view)].sort((a, b) => waitedMs(b) - waitedMs(a));

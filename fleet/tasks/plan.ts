@@ -165,7 +165,10 @@ export class PlanReader {
 interface LeftOutList {
   readonly runId: string;
   readonly nonce: string;
-  /** Whether the run gets a plan, whose manifest then stores `nonce`. False for a run that fails during planning. */
+  /**
+   * False if the run failed during planning. Such a run has no manifest in which readers could look up the nonce, so
+   * the key of the list's first document omits the nonce.
+   */
   readonly isPlanned: boolean;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Checks an artifact by downloading all of it with the fetcher that devices use, and tells from its first bytes
- * what kind of agent it is.
+ * Checks an artifact by downloading all of it with the same code that devices use. Its first bytes show whether the
+ * agent is a script or an executable, and for which architecture.
  *
  * @module
  */
@@ -32,10 +32,10 @@ import type { ProgressReporter } from "../render/terminal.ts";
 /** Bytes read to detect an artifact's build type: an executable's header, or a script's first line. */
 export const ARTIFACT_HEAD_BYTES = 256;
 
-/** Bytes of the header that contain class, byte order and machine. */
+/** How many bytes of an ELF header are needed to read its word size, byte order and CPU type. */
 export const ELF_HEAD_BYTES = 20;
 
-/** What a device of one architecture would find. */
+/** The agent that a device of one architecture would download from the inspected URL. */
 export interface InspectedAgent {
   readonly arch: Architecture;
   readonly form?: BinaryForm;
@@ -51,7 +51,7 @@ export interface InspectedAgent {
 
 export interface Inspection {
   readonly kind: "index" | "manifest" | "file";
-  /** The digest of the index or manifest. */
+  /** The digest of the OCI index or manifest. Absent for a plain file. */
   readonly digest?: string;
   readonly mediaType?: string;
   readonly agents: readonly InspectedAgent[];
@@ -197,13 +197,13 @@ async function inspectAgent(
 
 const MACHINES: ReadonlyMap<number, Architecture> = new Map([[62, "x86_64"], [183, "aarch64"]]);
 
-/** Reads the architecture from an ELF header. Null unless the file is 64-bit, little-endian and of a supported one. */
+/** Reads the architecture from an ELF header. Null unless the file is 64-bit, little-endian, and x86_64 or aarch64. */
 export function elfArchitectureOf(head: Uint8Array): Architecture | null {
   if (head.byteLength < ELF_HEAD_BYTES || head.subarray(0, 6).join() !== "127,69,76,70,2,1") return null;
   return MACHINES.get(new DataView(head.buffer, head.byteOffset).getUint16(18, true)) ?? null;
 }
 
-/** An executable for one architecture, or a script for all. */
+/** An agent is either an executable for one architecture, or a script that runs on all architectures. */
 export type ArtifactKind =
   | { readonly form: Extract<BinaryForm, "compiled">; readonly arch: Architecture }
   | { readonly form: Extract<BinaryForm, "script"> };

@@ -23,7 +23,7 @@ export interface RegistryOptions {
 }
 
 /**
- * Pushes a plan's agents to a registry, and shows progress.
+ * Pushes the agent binaries listed in `plan` to a registry, and shows progress.
  *
  * @throws {FleetError} as {@link pushArtifact} and {@link resolveRegistryAccess}
  */

@@ -100,8 +100,8 @@ function predictAttempt(
     deviceId: metadata.name,
     nowMs: 0,
     info: infoOf(status),
-    // The device's pending upgrade request (its intent) is not read for the prediction. If that request is for another
-    // release, the operator would replace it anyway.
+    // Predict as if the device had no pending upgrade request (intent). A request for another release would not change
+    // the outcome, because fleet-operator would replace it.
     intent: null,
     upgrade: status?.upgrade === undefined ? null : { ...status.upgrade, rolledBack, receivedAtMs: 0 },
     notRetried: status?.notRetried ?? status?.failedIdentities ?? [],

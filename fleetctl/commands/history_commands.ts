@@ -121,7 +121,7 @@ async function scheduleHistoryCommand({ name, output }: HistoryOptions, context:
   return EXIT.ok;
 }
 
-/** Reports records that are unavailable, unreadable or missing. */
+/** Tells the user if a resource's history is unavailable, has unreadable records or is empty. Returns the exit code. */
 async function checkRecords(
   kind: ResourceKind,
   name: string,

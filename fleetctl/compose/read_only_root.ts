@@ -1,6 +1,6 @@
 /**
- * Deals with the project's files in a service with `read_only`. Podman mounts them read-only there, and without the right
- * to execute them.
+ * Handles the files that a Compose project mounts into a service with `read_only`. In such a service, Podman mounts
+ * them read-only and non-executable.
  *
  * @module
  */
@@ -17,7 +17,7 @@ interface Container {
   readonly files?: ContainerFile[];
 }
 
-/** As Linux reads the first line of a script: the interpreter, and all the rest as one argument. */
+/** Splits a `#!` line as Linux does: first comes the interpreter, and the rest of the line is a single argument. */
 const SHEBANG_REGEXP = /^#![ \t]*(\S+)(?:[ \t]+(\S.*?))?[ \t]*\n/;
 
 /**

@@ -1,5 +1,6 @@
 /**
- * The file of `fleetctl export`: a JSON `List` with one resource per line, each as a new resource at generation 1.
+ * Writes and reads the file of `fleetctl export`. It is a JSON `List` with one resource per line. Each resource is
+ * renumbered to generation 1, because the import creates it anew.
  *
  * @module
  */
@@ -19,12 +20,15 @@ import type { OnMalformed, ResourceInput, ResourceOf } from "../../fleet/ports/r
 import { isUnreadable, type MaybeReadable } from "../../fleet/stores/unreadable.ts";
 import { decodeWrittenText } from "../../lib/config/written_text.ts";
 
-/** Maximum size of a file that `fleetctl import` reads, in bytes: 100,000 devices of 4 KiB, twice the usual size. */
+/**
+ * Maximum size of a file that `fleetctl import` reads, in bytes. It allows for 100,000 devices at 4 KiB each. A typical
+ * device needs half of that.
+ */
 export const IMPORT_MAX_BYTES = 400 * 1_024 * 1_024;
 
 /**
- * The kinds that are exported and imported. Devices come first, so that their failures are known before any release is.
- * Tasks are left out, because an imported task would get a new UID and run again.
+ * The kinds that are exported and imported. Devices come before releases, so that a release is not tried again on a
+ * device where it has failed. Tasks are left out, because an imported task would get a new UID and run again.
  */
 export const MOVED_KINDS = RESOURCE_KINDS.filter((kind) => kind !== "TaskRun");
 
@@ -64,7 +68,10 @@ export function exportedItem(resource: MaybeReadable<ResourceKind>): object {
   };
 }
 
-/** Adapts a status to another `metadata.generation`. A status that was out of date stays out of date. */
+/**
+ * Updates `observedGeneration` in a status when its resource is renumbered from generation `from` to `to`. A status
+ * that described another generation gets 0, so that it still looks out of date.
+ */
 export function renumberStatus<S extends object>(status: S, from: number, to: number): S {
   const renumber = (member: string, value: unknown) =>
     member === "observedGeneration" && value !== undefined ? (value === from ? to : 0) : value;
@@ -96,12 +103,12 @@ const unreadableItem = object({
 /**
  * Parses and validates an export file.
  *
- * @param onSkipped Called for a dispensable resource that was unreadable when it was exported, and still is
+ * @param onSkipped Called for each deployment or schedule that was exported as unreadable and is still invalid
  * @throws {FleetError} `E_MANIFEST` with the first problem
  */
 export function readExport(file: string, bytes: Uint8Array, onSkipped?: OnMalformed): MovedResource[] {
   const item = (value: unknown, path: string): MovedResource[] => {
-    // `hasOwn` spares normal items a failing call of `accepts`, which would be slow for a large fleet.
+    // Check `hasOwn` first, for speed. `accepts` is slow when it fails, and it would fail for every normal item.
     const isMarked = Object.hasOwn(Object(value), "unreadable") && accepts(unreadableItem, value);
     if (!isMarked || accepts(movedResource, value)) return [movedResource(value, path)];
     const { kind, metadata, unreadable } = unreadableItem(value, path);

@@ -18,18 +18,21 @@ import type { OperatorContext } from "../controller/context.ts";
 import { FreshReads } from "../runtime/fresh_reads.ts";
 import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 
-/** A device as the plan saw it. `device` and `groups` are null if it was deleted. */
+/** A device as it was when its changes were planned. `device` and `groups` are null if it had been deleted. */
 interface PlannedDevice {
   readonly id: string;
   readonly device: Device | null;
   readonly groups: readonly string[] | null;
 }
 
-/** What a plan was made from. Deployments are keyed by name, and are null if they were missing or unreadable. */
+/**
+ * The cached resources from which a device's changes were planned. The maps are keyed by deployment name. Null stands
+ * for a deployment that was missing or unreadable.
+ */
 export interface PlanBasis extends PlannedDevice {
   /** The deployments that the plan adds to the device or updates there. */
   readonly written: ReadonlyMap<string, FleetDeployment>;
-  /** The deployments that the plan takes off the device. */
+  /** The deployments that the device might be running, and that the plan leaves out of its desired state. */
   readonly removed: ReadonlyMap<string, FleetDeployment | null>;
   /** The UIDs of the `removed` deployments. */
   readonly removedUids: ReadonlySet<string>;
@@ -54,7 +57,7 @@ export class PlanCheck {
     this.#fresh = new FreshReads(read);
   }
 
-  /** Drops the recent read of a deployment that has changed. */
+  /** Call this when a deployment changes, so that the next check reads it from the store again. */
   forget(name: string): void {
     this.#recent.forget(name);
   }
@@ -84,8 +87,9 @@ export class PlanCheck {
   /**
    * Whether the device and the deployments are still the same in the store as when the plan was made.
    *
-   * The order matters: the device is read first, and then the deployments to be removed. If a data loss has reset the
-   * device, the later reads see that loss too, and the check fails.
+   * The device is checked first, and the deployments to be removed are read afresh after that. In the other order, the
+   * store could lose its data between the reads. The check would then accept a deployment from before the loss together
+   * with a recreated device, and containers would be removed by mistake.
    */
   async matchesStore({ device, groups, id, removed, written }: PlanBasis): Promise<boolean> {
     if (!await deviceMatchesStore(this.#context, id, device, groups)) return false;

@@ -45,14 +45,15 @@ export class Durations {
   }
 
   /**
-   * Records the durations of an agent upgrade if this status ends the upgrade. `before` and `after` are the cached
-   * reports before and after the entry arrived.
+   * Records the durations of an agent upgrade when it ends. `entry` holds the device's new upgrade status from NATS.
+   * `before` and `after` summarize its previous status and the new one.
    */
   onUpgradeStatus(entry: BusEntry, before: Report, after: Report): void {
     if (after?.attemptId === undefined || !isTerminalPhase(after.phase) || !this.#isNew(entry.receivedAtMs)) return;
-    // An agent may publish its last status again.
+    // Count each upgrade only once, even if the agent publishes its final status again.
     if (before?.attemptId === after.attemptId && isTerminalPhase(before.phase)) return;
-    // Decoding once more per upgrade is cheaper than caching these times for every device.
+    // The cached status has no timestamps of the phases, so decode the full status again. Doing that once per upgrade
+    // is cheaper than caching the timestamps for every device.
     const status = decodeBytes(agentUpgradeStatus, entry.value, documentMaxBytes(BUCKETS.upgradeStatus));
     const outcome = after.phase === "rollback-failed" ? "quarantined" : after.rolledBack ? "rolled_back" : after.phase;
     const endMs = Date.parse(status.transitions.at(-1)?.at ?? status.updatedAt);
@@ -61,7 +62,7 @@ export class Durations {
     if (stopping !== undefined) this.#gap.observe(outcome, endMs - Date.parse(stopping.at));
   }
 
-  /** Records the duration in a device's final result of a run, if the result is new and has a duration. */
+  /** Records how long a device took for a task. Ignores old results, and results without a duration. */
   onTaskResult(result: TaskResult, receivedAtMs: number): void {
     if ("durationMs" in result && this.#isNew(receivedAtMs)) {
       this.#systemUpgrade.observe(result.kind, result.durationMs);

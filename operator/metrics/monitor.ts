@@ -1,6 +1,6 @@
 /**
- * Provides the operator's health and metrics to its HTTP endpoint. The monitor lasts as long as the process, whereas
- * the operator is recreated whenever its NATS connection ends.
+ * Provides health and metrics to fleet-operator's HTTP endpoint. The process creates a new operator object whenever its
+ * NATS connection ends, but keeps the same monitor throughout.
  *
  * @module
  */

@@ -58,7 +58,7 @@ function deploymentOn(
 export interface AwaitedDeployment {
   readonly device: string;
   readonly deployment: string;
-  /** When the run fails if the deployment has not recovered. */
+  /** The deployment must recover by this time, or the run fails. */
   readonly untilMs: number;
   /** What the canary reports about the deployment. */
   readonly problem: string;
@@ -77,8 +77,8 @@ export class CanaryChecks {
   readonly #context: Context;
   readonly #canaries = new Map<string, Canary>();
   /**
-   * Maps a canary's ID to a deployment that has yet to recover on it. If there are several, the one with the earliest
-   * deadline is stored.
+   * Maps a canary's ID to a deployment that had not recovered on it at the last check. If there were several, the one
+   * with the earliest deadline is stored.
    */
   readonly #awaited = new Map<string, AwaitedDeployment>();
   /** The canaries that have finished since the last check. */
@@ -109,7 +109,10 @@ export class CanaryChecks {
     this.#unchecked.set(deviceId, canary);
   }
 
-  /** Checks the deployments of the canaries that have finished. A burst of results checks each canary only once. */
+  /**
+   * Checks the deployments of the canaries that have finished. All of them are checked at most once per
+   * `CANARY_POLL_MS`. Calls in between check only the newly finished ones, so that a burst of results stays cheap.
+   */
   check(nowMs: number): void {
     const areAllDue = Math.abs(nowMs - this.#allCheckedAtMs) >= CANARY_POLL_MS;
     if (areAllDue) this.#allCheckedAtMs = nowMs;
@@ -144,10 +147,11 @@ export class CanaryChecks {
   }
 
   /**
-   * Finds a canary that the upgrade might have broken: its packages have changed, and it has not proved healthy since.
+   * Finds a canary that the upgrade might have broken: its packages have begun to change, and it has not proved healthy
+   * since.
    *
-   * @param byMs A canary that is still recovering is returned only if its deadline is at or before this time. Pass
-   *   `Infinity` to include every canary that is still upgrading or recovering
+   * @param byMs Canaries whose deadline for recovery is after this time are ignored. Pass `Infinity` to include them,
+   *   and also those that are still upgrading
    */
   unprovenCanary(byMs: number): string | undefined {
     for (const [deviceId, { effects, state }] of this.#canaries) {

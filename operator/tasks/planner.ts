@@ -1,8 +1,9 @@
 /**
  * Creates a task run's plan: the list of its target devices, which never changes afterwards.
  *
- * If two processes plan the same run, both use the plan that was stored first. A failed group lookup or a missing
- * device report delays planning rather than yielding an empty list. No plan is created after the run's deadline.
+ * If two processes plan the same run, both use the plan that was stored first. If a group lookup fails or an updater
+ * has not reported yet, planning is delayed, so that this is not mistaken for "no targets". No plan is created after
+ * the run's deadline.
  *
  * @module
  */
@@ -38,7 +39,7 @@ export const UPDATER_LOOK_MS = 1_000;
 type PlanOutcome =
   | { readonly kind: "frozen"; readonly plan: TaskPlan }
   | { readonly kind: "failed"; readonly reason: TaskRunReason; readonly error: string; readonly incapable: number }
-  /** The run is a copy of an earlier one, and must not start. */
+  /** The run seems to be an old one that was restored from a backup. It must not start again. */
   | { readonly kind: "copy"; readonly error: string }
   /** These devices match, but their updaters have not reported their capabilities yet. */
   | { readonly kind: "waiting"; readonly devices: readonly string[] }
@@ -47,8 +48,8 @@ type PlanOutcome =
 type PlannerContext = Pick<TaskContext, "deployments" | "fleet" | "groups" | "store" | "bucket" | "time" | "log">;
 
 /**
- * The reasons for skipping a device that are definite. With any other reason, planning waits a while for the device to
- * report.
+ * A device that is skipped for one of these reasons is skipped at once, because waiting would not help. For any other
+ * reason, planning first waits a while for the device to report.
  */
 const SETTLED_REASONS: ReadonlySet<string> = new Set<LeftOutReason>([
   "CannotUpgradeSystem",
@@ -101,8 +102,8 @@ export class Planner {
     const { clock, settleMs } = this.#context;
     const nowMs = clock.monotonicMs();
     const { devices = [], sinceMs = nowMs } = this.#waiting.get(run.metadata.uid) ?? {};
-    // Wait for updaters to report their capabilities for at most a quarter of the run's time limit, so that the devices
-    // have the rest for the task.
+    // Give the updaters `settleMs` to report their capabilities. A short run gives them only a quarter of its time
+    // limit, because the devices need the rest for the task.
     const mayWait = nowMs - sinceMs < Math.min(settleMs, run.spec.deadlineSeconds * 1_000 / 4);
     if (mayWait && !devices.every((id) => hasReportedCapabilities(this.#context, id))) {
       return { kind: "later", afterMs: UPDATER_LOOK_MS };
@@ -199,8 +200,8 @@ async function fail(
   leftOut: readonly LeftOutDevice[],
 ): Promise<PlanOutcome> {
   if (leftOut.length > 0) {
-    // Store the list of skipped devices before the run's status reports their number. The document that readers open
-    // first is written last, so that they never find an incomplete list.
+    // Store the list of skipped devices before the run's status reports their number. Readers start at the last
+    // document of `list`, so write that one after the others. They then never find an incomplete list.
     const list = leftOutDocuments({ runId: run.metadata.uid, nonce: crypto.randomUUID(), isPlanned: false }, leftOut);
     const plans = await bucket(BUCKETS.taskPlan);
     await putAll(plans, list.slice(0, -1));
@@ -258,7 +259,8 @@ function runOrigins(
   return {
     async openRunOf(uid) {
       const listed = (await store.list("TaskSchedule")).find((schedule) => schedule.metadata.uid === uid);
-      // Read the schedule again: the list may come from a lagging replica, where its status does not name this run yet.
+      // Read the schedule again. The list can come from a lagging replica, which does not show yet that the schedule
+      // has started this run.
       const schedule = listed && await store.get("TaskSchedule", listed.metadata.name);
       return schedule ? openRunName(schedule) : undefined;
     },

@@ -28,7 +28,10 @@ interface RunResultsOptions {
   readonly runId: string;
   readonly workload: TaskWorkload;
   readonly lateFromMs: number;
-  /** Receives each valid result. May be called again with the same result. Deleting a status retracts nothing. */
+  /**
+   * Receives each valid result, possibly more than once. It is not called when a device's status is deleted, so the
+   * result still stands.
+   */
   readonly onResult: (deviceId: string, result: ValidResult, receivedAtMs: number, effects: TaskEffects) => void;
 }
 
@@ -45,7 +48,10 @@ export class RunResults {
     this.#options = options;
   }
 
-  /** Reports results until {@link stop}. Enqueues the run after the first listing, and after each result from then on. */
+  /**
+   * Passes results to `onResult` until {@link stop}. It queues the run for reconciliation once the stored results have
+   * been read, and again after each new result.
+   */
   watch(): void {
     const { enqueue } = this.#context;
     const { runId } = this.#options;
@@ -73,7 +79,7 @@ export class RunResults {
     await (await this.#bucket()).snapshot(runFilter(this.#options.runId), (entry) => this.#report(entry));
   }
 
-  /** Reads one device's result, bypassing the watch. */
+  /** Reads one device's result directly from NATS, without waiting for {@link watch} to deliver it. */
   async get(deviceId: string): Promise<TaskResult | null> {
     const { lateFromMs, runId, workload } = this.#options;
     const entry = await (await this.#bucket()).get(attemptKey(deviceId, runId));
@@ -110,8 +116,10 @@ const PARTIAL = 5;
 type Counts = Record<keyof WaveCounts, number>;
 
 /**
- * The state of a run's targets, one byte each so that the largest fleet fits in memory. Each event takes constant time,
- * and a device only ever moves forward.
+ * Tracks how far each device of a run has got: it waits, then it is sent the task ("released"), and then it has a
+ * result. A device never goes back to an earlier state.
+ *
+ * Each state takes one byte, so that the largest fleet fits in memory. Each event takes constant time.
  */
 export class RunProgress {
   /** The final results that arrived before the deadline. */
@@ -141,12 +149,12 @@ export class RunProgress {
     return { canaries: { ...this.#counts.canaries }, others: { ...this.#counts.others } };
   }
 
-  /** When the broker received the last result that counts, in ms; 0 while there is none. */
+  /** When NATS received the latest final result that met the deadline, in ms. 0 if there is none yet. */
   get lastResultMs(): number {
     return this.#lastResultMs;
   }
 
-  /** A target's state, or undefined for a device that is not a target. */
+  /** How far a device has got with the task. Undefined if the run's plan does not list the device. */
   stateOf(deviceId: string): (typeof TARGET_STATES)[number] | undefined {
     const index = this.#index.get(deviceId);
     return index === undefined ? undefined : TARGET_STATES[this.#states[index] ?? WAITING];
@@ -215,7 +223,7 @@ export class RunProgress {
     this.#reboots.add(sinceMs, 1);
   }
 
-  /** Moves a device forward. @returns whether it moved */
+  /** Advances a device to the state `to`. Returns false if its state did not change. */
   #move(deviceId: string, to: number): boolean {
     const index = this.#index.get(deviceId);
     if (index === undefined) return false;

@@ -3,9 +3,9 @@
  * run. Podman pulls the carrier from a registry on the loopback interface. When Podman then pulls the real image, it
  * finds all layers present.
  *
- * With an archive in place of a carrier, the agent would have to read Podman's private files to know which layers are
- * missing. Loading the real image from an archive would also bypass the signature policy for its registry. And for a
- * layer of 100 MiB, Podman 4.3 needs 301 MiB of temporary files with an archive, instead of 106 MiB.
+ * The agent could hand Podman a tar archive instead. But it would then have to read Podman's private files to know
+ * which layers are missing. Loading the real image from an archive would also bypass the signature policy for its
+ * registry. And for a layer of 100 MiB, Podman 4.3 would need 301 MiB of temporary files instead of 106 MiB.
  *
  * The agent could also act as a true mirror. That needs a line in `registries.conf`, which the agent's sandbox cannot
  * write.
@@ -73,10 +73,7 @@ export interface LayerFiles {
 
 export const NO_FILES: LayerFiles = { paths: new Map(), areGivenAway: false };
 
-/**
- * A registry on the loopback interface, from which Podman pulls one temporary image (a carrier) that holds the layers
- * downloaded by the agent.
- */
+/** A registry on the loopback interface that lasts for one pull. It serves Podman one temporary image (a carrier). */
 export class CarrierRegistry implements AsyncDisposable {
   readonly #carrier: Carrier;
   readonly #files: LayerFiles;
@@ -127,7 +124,7 @@ export class CarrierRegistry implements AsyncDisposable {
     const file = await Deno.open(path).catch(() => undefined);
     // An image can contain the same layer several times, and Podman may request the file for each occurrence.
     const isShared = this.#carrier.manifest.layers.filter((layer) => layer.digest === digest).length > 1;
-    // The space is freed when the file is closed, after its last byte.
+    // Deleting the open file is safe. Linux frees its space only when it is closed, after the last byte has been sent.
     if (this.#files.areGivenAway && !isShared) await Deno.remove(path).catch(() => {});
     return file;
   }

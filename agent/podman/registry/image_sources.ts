@@ -10,7 +10,7 @@ import { registryOf } from "../../../contracts/containers/secrets.ts";
 import { anyString } from "../api/podman_answers.ts";
 
 const endpoint = { Location: anyString, Insecure: flag };
-/** A `[[registry]]` table, as Podman reports it. */
+/** A `[[registry]]` table from `registries.conf`, as Podman's API reports it. */
 export const registryRule = object({
   ...endpoint,
   Prefix: anyString,
@@ -58,9 +58,10 @@ function ruleFor(reference: string, rules: readonly RegistryRule[]): RegistryRul
 }
 
 /**
- * The mirrors of an image and then its registry, in the order in which Podman tries them, without the blocked ones.
+ * Lists where Podman would look for an image, in order: first the mirrors, and then the registry. Blocked sources are
+ * left out.
  *
- * @param image With a tag or a digest, but not both
+ * @param image A reference with a tag or a digest, but not both
  */
 export function imageSources(image: string, rules: readonly RegistryRule[]): ImageSource[] {
   const reference = normalizeReference(image);
@@ -78,9 +79,7 @@ export function imageSources(image: string, rules: readonly RegistryRule[]): Ima
   });
 }
 
-/**
- * Whether a source is on the registry that the image's name gives. Other sources must not get that registry's login.
- */
+/** Whether `source` is on the registry named in `image`. A mirror elsewhere must not get that registry's login. */
 export function isOwnRegistry(image: string, source: ImageSource): boolean {
   return source.registry === registryOf(normalizeReference(image));
 }
