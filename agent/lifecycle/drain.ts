@@ -110,7 +110,10 @@ export async function drain(options: DrainOptions): Promise<void> {
   await notifier.notify({ stopping: true, status: "drained" });
 }
 
-/** Reads `last-drain.json`. Returns null if the file is missing or unreadable; the status then lacks the drain time. */
+/**
+ * Reads `last-drain.json`. Returns null if the file is missing or unreadable. The upgrade's status then does not say
+ * how long the previous agent took to shut down.
+ */
 export async function readLastDrain(fs: FileSystem, path: string, log: Logger): Promise<LastDrain | null> {
   try {
     const bytes = await fs.readFile(path, LAST_DRAIN_MAX_BYTES);

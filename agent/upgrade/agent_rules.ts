@@ -158,8 +158,8 @@ function lostTransaction(
 ): AgentRejection | undefined {
   const { transaction } = updater ?? {};
   if (transaction === undefined || published === null || identityOf(published) !== identity) return undefined;
-  // If the updater remembers any upgrade, its journal on disk is intact. A `JOURNAL_CORRUPT` record does not count: it
-  // is only a placeholder, written when a corrupt journal was repaired.
+  // If the updater remembers any upgrade, it has not lost its journal (its records on disk). The exception is a
+  // `JOURNAL_CORRUPT` record: a repair writes that placeholder, which knows nothing of earlier attempts.
   if (transaction !== null && transaction.status.reason !== JOURNAL_CORRUPT) return undefined;
   if (published.phase === "preparing") return undefined;
   const error = `the updater no longer knows this attempt, which was ${published.phase}`;
@@ -167,9 +167,9 @@ function lostTransaction(
 }
 
 /**
- * Whether the upgrade request in NATS (`intent`) supersedes the upgrade that the updater is running. It never
- * supersedes an upgrade that root started by hand on the device, because the request in NATS may be the older of the
- * two.
+ * Whether the upgrade request in NATS (`intent`) supersedes the updater's upgrade (`transaction`). Only an upgrade from
+ * `fleet-operator` can be superseded. Root can also start one directly on the device, and an older request that is
+ * still in NATS must not cancel that one.
  */
 export function replaces(intent: AgentIntent, transaction: TransactionView): boolean {
   const isOperators = transaction.status.releaseIdentity !== undefined;
@@ -267,7 +267,7 @@ export function rejectedStatus(
   return statusAt("failed", intent, author, { reason, failureClass, error: bounded(error) });
 }
 
-/** Builds the status for a request to repeat a finished upgrade. It reports the outcome of the first run. */
+/** Builds the status for a repeated request whose upgrade has already ended. It reports the recorded outcome. */
 export function replayedStatus(
   intent: ValidAgentIntent,
   outcome: AttemptOutcome,
@@ -307,7 +307,7 @@ export interface MirrorFacts {
   readonly deviceId: string;
   readonly transaction: TransactionView | null;
   readonly published: AgentUpgradeStatus | null;
-  /** The `identityOf` the upgrade that the device is currently asked to perform, if any. */
+  /** Identifies the upgrade that is currently requested in NATS (see {@link identityOf}). Null if there is none. */
   readonly intent: string | null;
   /** Identity of the attempt that is being sent to the updater. */
   readonly forwarding: string | null;
@@ -317,7 +317,7 @@ export interface MirrorFacts {
 
 type MirrorDecision =
   | { readonly kind: "nothing"; readonly why: "no-transaction" | "same" | "newer" }
-  /** The journal belongs to another device: the disk was cloned or the device renamed. */
+  /** The updater's records name another device, because the disk was cloned or the device was renamed. */
   | { readonly kind: "foreign"; readonly error: string }
   | { readonly kind: "write"; readonly status: AgentUpgradeStatus };
 

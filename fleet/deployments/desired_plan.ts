@@ -2,8 +2,8 @@
  * Decides which deployments belong in a device's desired state. The functions have no side effects.
  *
  * After a data loss, every deployment looks deleted, and that must not stop the fleet's containers. So a deployment is
- * removed from a device only on evidence: it no longer targets the device, its deletion was observed, or another
- * deployment has taken its name.
+ * removed from a device only on evidence: it exists but no longer targets the device, its deletion was observed, or
+ * another deployment has taken its name.
  *
  * A *generation marker* tells a device that its desired state is complete, so that it can remove everything else. A
  * device does not get its first marker while there is any sign of data loss.
@@ -30,11 +30,12 @@ export interface DeploymentFacts<D extends PlacedDeployment = PlacedDeployment> 
   readonly deployments: Iterable<D>;
   /** Finds a deployment by name. Undefined if it is missing or unreadable. */
   named(name: string): { readonly uid: string } | undefined;
-  /** Whether the operator has seen the deployment with this name being deleted. */
+  /** Whether `fleet-operator` has observed the deletion of the deployment with this name. */
   isDeleted(name: string): boolean;
   /**
-   * Whether a device that is no longer a target keeps the named deployment; see `fleet/deployments/removal.ts`.
-   * Undefined if the deployment is missing.
+   * Whether a device keeps the named deployment although the spec no longer targets the device. For example, removal is
+   * delayed after an edit that looks like a typo (`fleet/deployments/removal.ts`). Undefined if the deployment is
+   * missing.
    */
   retains?(name: string, subject: PlacementSubject): boolean | undefined;
 }
@@ -52,7 +53,7 @@ export interface EntryFacts {
  */
 export interface GenerationFacts {
   readonly revision: number;
-  /** The stored version number and document count of the device's desired state. Null if they cannot be decoded. */
+  /** The marker's content. Null if it cannot be decoded. */
   readonly value: NextGeneration | null;
 }
 
@@ -100,7 +101,7 @@ export interface DesiredPlan<D extends PlacedDeployment = PlacedDeployment> {
  *
  * @param subject The device's groups and labels. Null for a deleted device, which runs nothing
  * @param assign Decides whether to write, keep or withdraw an entry. Called once per deployment that the device should
- * run
+ * run. Entries of other deployments are removed without asking it
  */
 export function planEntries<D extends PlacedDeployment>(
   subject: PlacementSubject | null,
@@ -120,7 +121,8 @@ export function planEntries<D extends PlacedDeployment>(
     subject !== null && !known.has(token) && !isGone(name, facts) && facts.retains?.(name ?? "", subject) !== false
   );
   const kept = retained.filter(({ uid }) => stored.entries.has(uid));
-  // The agent rejects a larger set entirely, so a device gets the oldest deployments that fit.
+  // The agent rejects its whole desired state if that has more than `DESIRED_ENTRIES_MAX` deployments. So a device gets
+  // only the oldest deployments that fit.
   const room = Math.max(0, DESIRED_ENTRIES_MAX - unknown.length - kept.length);
   const wanted = placed.length <= room ? placed : placed.sort(byAge).slice(0, room);
   const stays = new Set([...[...wanted, ...kept].map(({ uid }) => uid), ...unknown.map(([token]) => token)]);
@@ -176,7 +178,8 @@ export interface NextGeneration {
 
 /**
  * Builds the marker that tells a device that its desired state is complete. The marker holds a version number and a
- * count of documents. Returns null if the stored marker has the right count and is newer than all those documents.
+ * count of documents. Returns null if nothing has changed, and the stored marker has the right count and is newer than
+ * all those documents.
  *
  * The version number is at least the server's time in ms, so it keeps rising even after a data loss.
  *

@@ -178,8 +178,8 @@ async function describe(deployment: FleetDeployment, nowMs: number, fleet: Fleet
 }
 
 /**
- * The "Application" line of a deployment's description. After devices have rolled back a failed change, it assures the
- * user that the application is still up. Otherwise it is empty.
+ * The "Application" line of a deployment's description, which assures the user that the application is still up. It is
+ * empty unless devices have rolled back a failed change and none is unhealthy.
  */
 export function applicationField({ status }: FleetDeployment): Field {
   return ["Application", toned(upText(status), "good")];
@@ -221,7 +221,8 @@ export function deploymentAdvice(deployment: FleetDeployment, canUndo = false): 
 
 /**
  * Advises the user to list the devices whose containers are unhealthy. Devices on which a change has failed get
- * separate advice, so this one appears only if more devices are unhealthy than have failed.
+ * separate advice, so this one appears only if more devices are unhealthy than have failed. That happens, for example,
+ * when containers are down on devices that still wait for the change.
  */
 function healthAdvice({ metadata: { name }, status }: FleetDeployment): Advice[] {
   const { failed = 0, unhealthy = 0 } = status ?? {};
@@ -309,7 +310,7 @@ export function deploymentPhaseCell(phase: DeploymentPhase | undefined): CellVal
 /**
  * The table cell for a device that is up again after a rollback.
  *
- * @param inPipe The failure's own state, which is printed instead if the output is piped
+ * @param inPipe The text to print instead if the output is piped, such as `failed`
  */
 export function upAfterRollbackCell(inPipe: string): Cell {
   return { text: "Up, rolled back", tone: "busy", inPipe };
@@ -363,7 +364,7 @@ function reasonText({ containers, reason }: DeploymentStatus): string | undefine
     .map(({ receivedBytes, totalBytes }) =>
       totalBytes === undefined ? byteSize(receivedBytes) : `${byteSize(receivedBytes)} of ${byteSize(totalBytes)}`
     );
-  // Containers with the same image report the same figures.
+  // Remove duplicates, because containers with the same image report the same pull.
   return reason && withDetail(reason, joined([...new Set(pulls)]));
 }
 

@@ -2,8 +2,8 @@
  * Alarms report problems of the control plane. `fleet-operator` writes them, and `fleetctl status` shows them. An alarm
  * is rewritten while its cause lasts, and otherwise expires (docs/design/monitoring.md).
  *
- * Alarms are stored in the NATS bucket for heartbeats, because every user can read it. A standalone NATS server also
- * keeps that bucket in memory, so alarms work when the disk is full.
+ * Alarms are stored in the NATS bucket for heartbeats, because even read-only users can read it. A standalone NATS
+ * server also keeps that bucket in memory, so alarms work when the disk is full.
  *
  * @module
  */
@@ -20,10 +20,10 @@ import {
 import { detail, instant, shortText } from "../../contracts/core/formats.ts";
 import type { ResourceStore } from "./resource_store.ts";
 
-/** How often an operator repeats an alarm, in ms. */
+/** How often `fleet-operator` rewrites an alarm while its cause lasts, in ms. */
 export const ALARM_REPEAT_MS = 5_000;
 /**
- * How long an alarm stays active after an operator last wrote it, in ms. This allows for a few missed writes, for
+ * How long an alarm stays active after `fleet-operator` last wrote it, in ms. This allows for a few missed writes, for
  * example while a NATS cluster elects a leader.
  */
 export const ALARM_VALID_MS = 4 * ALARM_REPEAT_MS;
@@ -47,8 +47,8 @@ export type RefusingToken = Decoded<typeof refusingToken>;
 
 const SHAPES = {
   /**
-   * The operators are paused because of a restore from a backup. Clients that lack the permission to ask the NATS
-   * server about that read this alarm instead.
+   * A restore from a backup has paused `fleet-operator`. Clients read this alarm if they lack the permission to ask the
+   * NATS server about the restore.
    */
   hold: object({ hold: oneOf(["restoring", "restored"]) }),
   standby: object({ reason: detail, remedy: detail, since: instant }),
@@ -69,9 +69,15 @@ const SHAPES = {
    */
   callout: object({ lastSeenAt: optional(instant) }),
   certificate: object({ server: shortText, expiresAt: instant }),
-  /** A scheduled backup is overdue. `since` is when the timer last took a backup, or else when it was set up. */
+  /**
+   * A scheduled backup is overdue. `since` is the time of the last scheduled backup. If there was none, it is when the
+   * backup timer was set up.
+   */
   backup: object({ since: instant }),
-  /** A NATS cluster stores its heartbeat bucket in memory instead of on disk. */
+  /**
+   * A NATS cluster stores its heartbeat bucket in memory instead of on disk. If one server restarts while another is
+   * down, every device then looks offline.
+   */
   heartbeats: object({}),
   replicas: object({
     servers: list(
@@ -88,8 +94,8 @@ export type Alarms = { [T in AlarmTopic]?: AlarmOf[T] | undefined };
 export const ALARM_DECODERS: { [T in AlarmTopic]: Decoder<AlarmOf[T]> } = SHAPES;
 
 /**
- * The key of an alarm in the heartbeat bucket. No device id contains a dot, so no device can write this key, and no
- * reader of heartbeats sees it.
+ * Returns the key of an alarm in the heartbeat bucket. This key contains a dot, which no device ID does. So no device
+ * is allowed to write it, and readers of device heartbeats do not see it.
  */
 export function alarmKey(topic: AlarmTopic): string {
   return `_operator.${topic}`;
@@ -101,6 +107,8 @@ type Store = Pick<ResourceStore, "namespace">;
 export interface ControlPlane extends Alarms {
   /** Set if the client looks for resources in the wrong place, such as in NATS when they are in Kubernetes. */
   readonly wrongStore?: { readonly own: Store; readonly active: Store } | undefined;
-  /** Devices that report to NATS but have no Device resource. Only checked when no Device resource exists at all. */
+  /**
+   * Devices that have reported to NATS but have no Device resource. Only checked if there is no Device resource at all.
+   */
   readonly unregistered?: Missing | undefined;
 }

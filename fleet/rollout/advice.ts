@@ -34,8 +34,8 @@ export function rolloutFields(
 ): Field[] {
   const { rule, canaries, canariesPassed, waves = [] } = rollout ?? {};
   const soak = `soak: ${soakSeconds === undefined ? defaultSoak : `${soakSeconds} s`}`;
-  // Hide waves that no device has started, because some never start. For example, an undo skips the waves, and the wave
-  // for "unknown architecture" empties as its devices report their architecture.
+  // Hide waves that no device has started, because some never start. After an undo, devices that ran the old version
+  // successfully need no wave. And the wave for "unknown architecture" empties as its devices report theirs.
   const begun = waves.filter(({ started }) => started !== 0);
   const texts = {
     Undecided: "not chosen yet",

@@ -19,9 +19,9 @@ import { fellSilent, hasFailedByChange, isImpaired, isOffAsUsual, isPresent, SOO
 export type Phase = NonNullable<RolloutRecord["phase"]>;
 
 /**
- * How long a rollout keeps watching a version after declaring it stable, in ms. If devices go offline in this period,
- * the version can lose its stable status. If the operator process is down for the whole period, the version stays
- * stable.
+ * How long a newly stable version can still lose that status, in ms. It equals the period in which a change is blamed
+ * for a device that goes offline. If `fleet-operator` is down for the whole period, the version stays stable, whatever
+ * has happened to its devices.
  */
 export const OBSERVATION_MS = SOON_AFTER_MS;
 /**
@@ -94,7 +94,7 @@ export const TRANSITIONS: readonly Transition[] = [
   },
 ];
 
-/** The record after the transition that applies, if any does. */
+/** Applies the first matching transition, and returns the updated record. Returns `record` if none matches. */
 export function nextPhase(record: RolloutRecord, facts: RolloutFacts): RolloutRecord {
   const row = TRANSITIONS.find(({ from, guard }) => from === record.phase && guard(record, facts));
   if (row === undefined) return record;
@@ -121,9 +121,10 @@ function withCanaries(_: RolloutRecord, { targets }: RolloutFacts) {
 }
 
 /**
- * Opens the rollout to all other devices once the canaries have passed. The waves start again at wave 1, even if a
- * large set of canaries has already taken several waves. The other devices could differ from the canaries, and still
- * fail.
+ * Opens the rollout to the other devices once the canaries have passed.
+ *
+ * More than ten canaries are themselves split into waves. The other devices still begin with a small first wave,
+ * because they could differ from the canaries and fail where the canaries passed.
  */
 function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, targets }: RolloutFacts) {
   const soaked = new Set(members.map(({ id }) => targets.get(id)?.cohort));

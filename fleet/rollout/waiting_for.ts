@@ -57,7 +57,8 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     return groupDelays(members.map(({ id }) => ({ id, reason: "CanariesOffInWindow" })));
   }
 
-  // If other devices are ready for a later wave, only the canaries and the current wave can be holding things up.
+  // Choose the devices to report. If some devices are ready but not yet allowed to start, they are waiting for the
+  // canaries or the current wave (`placed`). Only those two groups are then reported.
   const placed = cohorts.flatMap(({ offered, passedAt, started }) => passedAt ? [] : [...offered, ...started]);
   const canaries = members.map(({ id }) => id);
   const rest = areOthersReady || record.phase === "Canaries" ? canaries : unfinished;
@@ -72,8 +73,8 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     const { result, soak } = judgeAttempt(target, soaks.get(id), { nowMs, soakMs, isOutage: false });
     const isSoaking = target.stage === "done" && result !== "restarted" && result !== "passed";
     if (!isSoaking || soak === undefined) return [];
-    // A soak (trial period) ends only with the device's next heartbeat. An idle device on a metered link sends those
-    // rarely, so no end time is predicted for it.
+    // A soak (trial period) ends only when a heartbeat arrives after its time is up. An idle device on a metered link
+    // sends heartbeats rarely, so no end time is predicted for it.
     return [{ id, reason: "Soak", untilMs: target.extraSilenceMs > 0 ? undefined : Date.parse(soak.since) + soakMs }];
   });
   const pauseEndsMs = cohorts.flatMap(({ passedAt }) => passedAt ? Date.parse(passedAt) + soakMs : []);
@@ -83,11 +84,12 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
 
 function isUnfinished(target: Target | undefined): boolean {
   const { isOnHold = false, stage = "done" } = target ?? {};
-  // Agent releases mark a device as `incapable` while a user has suspended its updates. It still has to upgrade later.
+  // An agent release marks a device as `incapable` while a user has suspended its updates (`isOnHold`). Such a device
+  // counts as unfinished, because it will upgrade afterwards.
   return stage === "incapable" ? isOnHold : stage !== "done" && stage !== "failed";
 }
 
-/** Why the device could not go on even if the rollout allowed it to. */
+/** Returns why a device could not make progress even if it were its turn, such as being offline. */
 function obstacleOf(target: Target, nowMs: number): Omit<Delay, "id"> | undefined {
   const { backByMs, deferral, isOnHold, isOnline, stage, window } = target;
   if (isOnHold) return { reason: "OnHold" };

@@ -16,7 +16,7 @@ import { isImpaired, type Target, UNKNOWN_ARCHITECTURE } from "./target.ts";
 export const SLOW_ONE_IN = 5;
 /**
  * The next wave can begin even if up to 1/N of this wave's devices have failed or gone offline. The limit is generous
- * because `analysis.ts` stops the rollout much sooner if the change is to blame.
+ * because `analysis.ts` stops the rollout sooner if the change is to blame.
  */
 export const LOST_ONE_IN = 2;
 
@@ -27,7 +27,7 @@ export const LOST_ONE_IN = 2;
  * * `busy`: it is applying the change.
  * * `late`: it is online, but has made no progress for an hour.
  * * `paused`: it is offline, or an outage has interrupted it.
- * * `gone`: it has been `paused` for an hour, and is not just switched off at its usual hours.
+ * * `gone`: like `paused`, but it has made no progress for an hour, and is not just switched off at its usual hours.
  * * `failed`: it has finished without success, for any reason.
  */
 type Role = "passed" | "busy" | "late" | "paused" | "gone" | "failed";
@@ -92,9 +92,9 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
     target.stage === "due" && names.includes(target.cohort) && target.prior !== "ranWell" && !target.isOnHold &&
     !listed.has(id) && isTurnOf(record, id, target.skipsCanaries);
   const candidates = facts.targets.entries().filter(needsPlace).toArray();
-  // Impaired devices (already failing, or unable to run the change) get replaced in the wave, but can still start the
-  // change later. Admitting them endlessly could spread a bad change. So until one device has succeeded, stop admitting
-  // them once `size` devices have been picked.
+  // An impaired device was already failing, or cannot run the change. When the wave replaces one, that device can still
+  // start the change later, so endless replacements could spread a bad change. After picking `size` devices, the wave
+  // therefore admits impaired ones only if a device has succeeded.
   const takesImpaired = hasPass || all.length - excused < size;
   return {
     cohorts,
@@ -178,8 +178,8 @@ export function lostIn(wave: Wave): Place[] {
 }
 
 /**
- * Whether enough of a wave's devices have succeeded. Normally 80% must. If the wave has given up on all the others, 50%
- * is enough.
+ * Whether enough of a wave's devices have succeeded. Normally 80% must. 50% is enough if the wave has stopped waiting
+ * for every device that has not succeeded (see {@link lostIn}).
  */
 export function hasPassed(wave: Wave): boolean {
   const unfinished = wave.places.length - placesWithRole(wave, "passed").length;

@@ -48,15 +48,15 @@ export function changeLines(
 export function otherChangeLines(view: FleetView, subject: string, example?: string): string[] {
   const titles = new Map<string, RecentChange>();
   const lines = changeLines(view, ({ metadata, status }, changes) => {
-    // Always include the `example` device if it is offline. If it is online, it may just have rolled back `subject`,
-    // and listing its other changes would wrongly cast suspicion on them.
+    // Always include the `example` device if it is offline. If it is online, its only trouble could be that it rolled
+    // back `subject`. Its other changes are then not to blame, and should not be listed.
     const isSilentExample = metadata.name === example && status?.liveness !== "Online";
     const isMeant = isSilentExample || changes.some((change) => change.subject === subject);
     for (const change of isMeant ? changes : []) titles.set(change.title, change);
     return isMeant;
   }, changesFor(view, subject));
-  // While a secret or label is rolling out, the problem report names only that edit. A recent change of the
-  // deployment's containers must then be listed here.
+  // While a secret or label is rolling out, the problem report names only that edit. So a recent change of the
+  // deployment's containers gets a line, even if it was the only change.
   const [kind, name = ""] = subject.split("/");
   const isAboutValues = kind === "deployment" && view.deployments.get(name)?.status?.valueChange !== undefined;
   const isOwn = (change: RecentChange) =>
@@ -75,7 +75,10 @@ export function systemUpgradeLines(view: FleetView, tally: Tally | undefined): s
   return wasUpgraded ? changeLines(view, ({ metadata }) => sampled.has(metadata.name)) : [];
 }
 
-/** The median time from a change of a release or deployment to the trouble on the sampled devices, in ms. */
+/**
+ * Returns how long before their trouble the sampled devices installed a change of `subject`, such as `deployment/web`.
+ * The result is the median, in ms.
+ */
 export function installedBeforeMs(view: FleetView, subject: string): number {
   const times = [...changesFor(view, subject).values()]
     .flatMap((changes) => changes.find((change) => change.subject === subject)?.beforeMs ?? []);

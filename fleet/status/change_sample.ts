@@ -1,6 +1,6 @@
 /**
- * Reads what silent and crashing devices installed shortly before. Each device takes two requests, so only a few
- * devices of each finding are read, however large the fleet and its trouble are.
+ * Reads what devices installed shortly before they went offline or began to crash. Each device takes two requests. So
+ * only a few devices are read for each finding (a problem that `fleetctl status` reports), however many it affects.
  *
  * @module
  */
@@ -26,9 +26,9 @@ export const SAMPLED_DEVICES_MAX = 50;
 const SEARCHED_MAX = 2_000;
 
 /**
- * Reads the recent changes of a sample of the troubled devices into the view.
+ * Picks a sample of the devices that have problems, reads their recent changes, and stores the changes in `view`.
  *
- * @returns the problem that prevented reading, if there was one
+ * @returns the error text if the devices' reports could not be read
  */
 export async function readChangesOfSample(view: FleetView, fleet: FleetAccess): Promise<string | undefined> {
   const nowMs = fleet.nowMs();
@@ -76,8 +76,8 @@ function rolloutHoldSinceMs(resource: StagedResource): number | undefined {
 }
 
 /**
- * The deployments on a device that may have caused its trouble. Any deployment may make a container crash or a device
- * fall silent, but a failure to start is blamed only on the deployment that failed.
+ * Returns the deployments that could have caused a device's trouble. Normally all are suspects, because any of them can
+ * crash another's container or take the device offline. But if `resource` failed to start, it is the only suspect.
  */
 function suspectsOf(resource: StagedResource | undefined, { status }: Device, found: readonly DeploymentOnDevice[]) {
   if (resource?.kind !== "FleetDeployment" || status === undefined || isSilent(status)) return found;
@@ -87,7 +87,10 @@ function suspectsOf(resource: StagedResource | undefined, { status }: Device, fo
   return own && hasFailedToStart ? [own] : found;
 }
 
-/** Yields the ids of the devices to read, beginning with those of the gravest findings. */
+/**
+ * Yields the IDs of the devices whose recent changes should be read. The most serious problems come first, because the
+ * caller stops at `SAMPLED_DEVICES_MAX` devices.
+ */
 function* sampleDevices(view: FleetView, nowMs: number): Generator<string> {
   const sampleSilent = (fromMs: number, toMs: number, isMeant: (device: Device) => boolean = () => true) =>
     view.silentBetween(fromMs, toMs).take(SEARCHED_MAX).filter(isMeant).take(PER_FINDING_MAX)

@@ -1,5 +1,5 @@
 /**
- * Makes one finding of all the devices that share a problem.
+ * Reports device problems for `fleetctl status`. All devices with the same problem share one message (a *finding*).
  *
  * @module
  */
@@ -21,8 +21,8 @@ interface Wording {
   readonly why?: string;
   readonly next: string;
   /**
-   * Hide this message if any of these more specific problems is reported. Those come from the release's status, so this
-   * message shows only while that status lags behind the devices.
+   * The codes of more specific findings that replace this message. They come from a release's status, so this message
+   * appears only until that status has caught up with the devices.
    */
   readonly unless?: readonly FindingCode[];
 }

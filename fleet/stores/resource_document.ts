@@ -17,8 +17,8 @@ import type { ResourceOf } from "../ports/resource_store.ts";
 import { type DocumentParts, malformedError } from "./unreadable.ts";
 
 /**
- * The version of the document format. It is raised only when older versions must not read the document, so a newer
- * schema is refused.
+ * The version of the document format. Readers refuse a document with a higher number, so raise it only when older
+ * releases must not read the new documents.
  */
 const RESOURCE_DOCUMENT_SCHEMA = 1;
 
@@ -34,12 +34,12 @@ const documentHead = object({
   }),
 });
 
-/** First token of a kind's keys, with its dot. */
+/** The start of the NATS keys for one kind of resource, such as `device.`. */
 export function keyPrefix(kind: ResourceKind): string {
   return `${kind.toLowerCase()}.`;
 }
 
-/** Matches all resources of a kind, including names with dots, which span several tokens. */
+/** A NATS filter for all resources of a kind. It uses the wildcard `>`, because `*` would miss names with dots. */
 export function kindFilter(kind: ResourceKind): string {
   return `${keyPrefix(kind)}>`;
 }
@@ -98,7 +98,8 @@ export function resourceOfParts<K extends ResourceKind>(
     spec: rules.spec(parts.spec, "spec"),
     ...(parts.status === undefined ? {} : { status: rules.status(parts.status, "status") }),
   };
-  // The literal has every member that the kind's type names; TypeScript cannot see that through the type parameter.
+  // The cast is safe: `resource` has every field of its kind's type, but TypeScript cannot check that for a generic
+  // `K`.
   return resource as unknown as ResourceOf[K];
 }
 

@@ -21,7 +21,7 @@ interface StatusWrite<K extends ResourceKind> {
   readonly at: (revision: number) => ResourceOf[K];
 }
 
-/** Caches watched resources by key. The objects are shared with the watch's reader, which must not change them. */
+/** Caches watched resources by key. Callers get the cached objects themselves, and must not change them. */
 export class WatchedResources {
   readonly #resources = new Map<string, ResourceOf[ResourceKind]>();
   readonly #writes = new Map<string, StatusWrite<ResourceKind>>();

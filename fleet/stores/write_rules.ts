@@ -1,5 +1,6 @@
 /**
- * What every store checks before a write, so that they accept and refuse the same things.
+ * The checks that run before a resource is written. All resource stores share them, so that the stores accept and
+ * refuse the same writes.
  *
  * @module
  */
@@ -54,7 +55,11 @@ export function labelChange<K extends ResourceKind>(
   return { ...checkInput(kind, { name, labels, spec }), document: storedSpec };
 }
 
-/** What a write would change. @throws {FleetError} `E_STORE_IMMUTABLE` */
+/**
+ * Returns whether a write would change the spec, only the metadata, or nothing.
+ *
+ * @throws {FleetError} `E_STORE_IMMUTABLE` if it would change an immutable spec
+ */
 export function rewriteEffect<K extends ResourceKind>(
   kind: K,
   stored: MaybeReadable<K>,
@@ -72,8 +77,8 @@ export function rewriteEffect<K extends ResourceKind>(
 }
 
 /**
- * The annotations to store with a write. Other tools' annotations are kept. The fleet's own annotation is kept only if
- * it can be read.
+ * Returns the annotations to store with a write. Other tools' annotations are kept. The stored
+ * {@link IDENTITY_ANNOTATION} is kept only if it can be decoded.
  */
 export function rewrittenAnnotations<K extends ResourceKind>(
   all: object | undefined,

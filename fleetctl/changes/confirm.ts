@@ -117,7 +117,10 @@ export function withSpec<R extends StagedResource>(resource: R, fields: Partial<
   return { ...resource, metadata: withGeneration(resource, spec), spec };
 }
 
-/** Warns if the operator may take groups from a bucket. Predictions read each Device's `spec.groups` instead. */
+/**
+ * Warns that a prediction can be wrong if `fleet-operator` reads, or might read, device groups from a NATS bucket.
+ * Predictions always use each Device's `spec.groups`.
+ */
 export async function warnOfGroupSource(
   { fleet, terminal }: Pick<CommandContext, "fleet" | "terminal">,
 ): Promise<void> {
@@ -128,8 +131,8 @@ export async function warnOfGroupSource(
 }
 
 /**
- * Warns if the operator is too old for the reboot tasks or windows in these specs. This is not an error, because only
- * the operator that started last is on record, and a newer one may be running beside it.
+ * Warns if `fleet-operator` is too old for the reboot tasks or change windows in these specs. This is not an error,
+ * because a newer instance could be running too. Only the version of the instance that started last is known.
  */
 export async function warnOfOldOperator(
   { deployments = [], runs }: {

@@ -87,9 +87,11 @@ export function whyOutdated(
 }
 
 /**
- * Sorts documents into the order in which they are written. The operator acts on each write as it comes, so the order
- * in a file must not decide which devices go first. Canaries precede other devices, devices precede the resources that
- * target them, and a release precedes those of lower priority.
+ * Sorts documents into the order in which they are written. Canaries precede other devices, devices precede the
+ * resources that target them, and a release precedes those of lower priority.
+ *
+ * `fleet-operator` acts on each write at once. Without sorting, the order in a file would decide which devices get a
+ * change first.
  */
 export function inWriteOrder<T extends Written>(inputs: readonly T[]): T[] {
   return inputs.toSorted(byWriteOrder);

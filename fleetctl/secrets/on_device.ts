@@ -20,7 +20,7 @@ interface SecretsOnDevice {
    * no "of …" part.
    */
   readonly names: readonly string[];
-  /** Why the device may have more secrets than these. */
+  /** The reasons why `names` might be incomplete. */
   readonly doubts: readonly string[];
 }
 
@@ -77,7 +77,8 @@ function namesOf({ deployments, device, id, onDevice, secrets }: Facts): string[
     return inService !== null && isPlacedOn(deployment, inService);
   });
   const own = secrets.filter((secret) => secret.device === id && secret.versions.length > 0);
-  // `device replace` has copied the device's own secrets to its successor, where the same values are still in use.
+  // `fleetctl device replace` copies a device's own secrets to its successor. The copies have the same values, so they
+  // must be rotated too.
   const successor = { id: device?.spec.retired?.replacedBy ?? "", groups: [] };
   const copies = own.flatMap(({ name, type }) => catalog.candidates(type, name, successor));
   const names = [
@@ -110,8 +111,8 @@ function doubtsOf({ device, onDevice }: Facts): string[] {
   const doubts = onDevice.flatMap(({ deploymentId, entry, status }) => {
     const name = entry?.document.name ?? reportedValue(status)?.name ?? deploymentId;
     const report = foundReport({ status });
-    // The device's secrets are certain only once its current containers are ready. Until then the previous containers,
-    // which may use other secrets, may still run.
+    // The list of secrets is in doubt until the device's new containers are ready. The previous containers could still
+    // be running, with other secrets.
     const isKnown = entry !== undefined &&
       (report === undefined || (hasWorkload(entry, report) && report.phase === "ready"));
     return isKnown ? [] : [`it may still run an earlier version of deployment/${name}`];

@@ -15,7 +15,8 @@ const BOUNDS = {
 };
 
 /**
- * Connects the service that approves device logins to NATS. Retries indefinitely, and logs the connection's state.
+ * Opens a NATS connection for the auth callout, the service that approves device logins. Retries indefinitely, and logs
+ * the connection's state.
  *
  * @param serverCheck How to test that a server reaches its cluster. The default looks up a bucket. That works even in
  * an account without JetStream, because the error reply comes from the cluster's leader
@@ -44,8 +45,8 @@ export async function connectCallout(
   bus.onStatus((status) => {
     if (status.kind === "connected") log.state(`nats ${user}`, "NATS is connected", { user });
     if (status.kind === "disconnected") log.state(`nats ${user}`, "disconnected from NATS", { user }, "warn");
-    // Repeats are suppressed per message. A cluster's servers may report different errors in turn, and under one shared
-    // key each would be logged as a change.
+    // `log.state` skips a line that repeats the previous one with the same key, so each message is its own key. With a
+    // shared key, nothing would be skipped when a cluster's servers report different errors in turn.
     if ("message" in status) log.state(status.message, "NATS reported an error", { error: status.message }, "warn");
   });
   return bus;

@@ -10,12 +10,15 @@ import { trimHistory } from "../cleanup/trim_history.ts";
 import type { OperatorContext } from "../controller/context.ts";
 
 /**
- * Saves a container spec to the history in the background. If `workload` is undefined, it rewrites the stored copy so
- * that the copy counts as recent again.
+ * Saves a container spec to the history in the background. If `workload` is undefined, it rewrites the stored copy.
+ * That keeps the copy for longer, because the history drops its oldest data first.
  */
 export type WorkloadWriter = (digest: string, workload: PodmanV0 | undefined) => void;
 
-/** The queue key that asks for a trim of the history. All other keys are digests of workloads. */
+/**
+ * A special key in the work queue, which deletes old history to make room. Every other key is the digest of a workload
+ * to write.
+ */
 const TRIM = "(trim)";
 
 /**

@@ -63,7 +63,8 @@ export class EndedRuns {
 
   async cleanUp(run: TaskRun): Promise<RequeueMs> {
     const runId = run.metadata.uid;
-    // A run that was presumed deleted comes back when its store is restored.
+    // A run that seemed deleted can reappear when the resource store is restored. Drop what was cached about its
+    // deletion.
     if (this.#gone.delete(runId)) this.#history.forget(runId);
     this.#planned.delete(runId);
     return await this.#drain(runId, historyRecord(run));
@@ -185,8 +186,8 @@ export class EndedRuns {
   async #withdrawOne(run: DrainingRun, attempt: AttemptKey): Promise<"done" | "observed"> {
     const { intents, log } = this.#context;
     const { deviceId, runId } = attempt;
-    // Bypass the cache, because the device might have accepted the task a moment ago. Its task request must then stay
-    // until it finishes.
+    // Read the result directly from NATS, because the device might have accepted the task a moment ago. The device then
+    // needs its task request (intent) until it finishes.
     const result = intents.of(runId).has(deviceId) ? await run.results.get(deviceId) : null;
     if (result?.kind === "accepted") {
       // The device might have finished during the read above. It then stays in `due`, so that the next batch removes

@@ -77,10 +77,13 @@ import { engineReference, type LogSettings, specGenerator } from "../containers/
 import { signalAndWait } from "../containers/stop_signal.ts";
 import { deleteVolume, keepVolume } from "../volumes/volume_keepers.ts";
 
-/** Timeout for the parts of an image pull other than downloading, in ms. Unpacking onto an SD card can be very slow. */
+/**
+ * Timeout for unpacking an image or syncing it to disk, in ms. Both can be very slow on an SD card. Without resumable
+ * downloads, it also limits Podman's whole pull.
+ */
 const PODMAN_PULL_TIMEOUT_MS = 120 * 60_000;
 
-/** How long the files of one image are checked, in ms. Other workloads wait meanwhile. */
+/** Timeout for checking one image's files for damage, in ms. It is short because the check delays other workloads. */
 const IMAGE_CHECK_MS = 20_000;
 /**
  * Timeout for syncing a new container's files to disk, in ms. It is short enough that replacing a container, which
@@ -94,8 +97,8 @@ const CONTAINER_SYNC_MS = 5_000;
 const STOP_TRIES_MAX = 10;
 
 /**
- * How long a start waits for a port, in ms. pasta checks only once a second whether its container has ended, and holds
- * the container's ports until then.
+ * How long to retry a container's start while its port is taken, in ms. A stopped container's ports stay taken briefly,
+ * because pasta (Podman's network helper) checks only once a second whether the container has ended.
  */
 const PORT_RELEASE_MS = 3_000;
 const PORT_RETRY_MS = 300;
@@ -110,12 +113,12 @@ interface PodmanEngineOptions {
   readonly registryAuthFile?: string | undefined;
   /** The settings for resumable downloads. Without them, Podman downloads every image itself, within a fixed time. */
   readonly downloads?: DownloadSettings | undefined;
-  /** Makes room on a full disk. Without it, no space is reserved. */
+  /** Keeps some disk space in reserve, and frees it when the disk is full. If omitted, no space is reserved. */
   readonly loans?: ReserveLoans | undefined;
   /**
    * Saves a container's last log lines before its removal. If set, new containers log to a file, because the agent's
-   * account may not read the journal. The log driver is not part of the hash by which the agent detects changed
-   * containers, so no container is recreated to change the driver.
+   * account lacks permission to read the systemd journal. Existing containers keep their log driver, because the agent
+   * ignores the driver when it decides which containers to recreate.
    */
   readonly lastWords?: { save(id: string, ending: Ending): Promise<void> } | undefined;
   /** A prefix for the host paths that Podman reports, for tests in which Podman sees another root directory. */
@@ -328,7 +331,7 @@ export class PodmanEngine implements ContainerEngine {
     const path = `/libpod/images/${encodeURIComponent(engineReference(image))}/json`;
     try {
       const inspect = () => this.#api.expect({ what, method: "GET", path }, [200, 404], signal);
-      // Podman 4 writes a temporary file in order to inspect an image.
+      // Even an inspection can fail on a full disk, because Podman 4 writes a temporary file for it.
       const answer = await (this.#loans?.retryWithRoom(inspect) ?? inspect());
       return answer.status === 404 ? null : decodeAnswer(what, inspectedImage, answer);
     } catch (error) {
@@ -465,8 +468,9 @@ export class PodmanEngine implements ContainerEngine {
         return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
       });
     const answer = await send(await this.networking.withLowPorts(spec, versions)).catch((error) => {
-      // Podman refuses the sysctl for low ports on the host network, so retry without it. This cannot be known in
-      // advance: `containers.conf` can make the host network the default, and Podman's API does not report that.
+      // `withLowPorts` adds a sysctl that lets any user listen on ports below 1024. Podman refuses it on the host
+      // network, so retry without it. The agent cannot foresee this: `containers.conf` can make the host network the
+      // default, and Podman's API does not report that.
       if (!isHostNetworkRefusal(error)) throw error;
       return send(spec);
     });
@@ -477,8 +481,8 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async start(id: string): Promise<void> {
-    // On a full disk, the reserved space that is freed for a container's first start stays free. The new container may
-    // have been deployed to clean up the disk, and may need to write before it can delete anything.
+    // On a full disk, the agent frees reserved space to start a container. After a container's first start, it does not
+    // take that space back. The container could be meant to clean up the disk, and need to write before it can delete.
     const terms: LoanTerms = this.#unstarted.has(id) ? { leavesRoom: "always" } : { isRoutine: true };
     await this.withRoom(() => this.#start(id), terms);
   }
@@ -542,7 +546,8 @@ export class PodmanEngine implements ContainerEngine {
 
   async #stop(id: string, kill: boolean): Promise<void> {
     const what = `stop ${id.slice(0, 12)}`;
-    // Without a timeout parameter Podman uses the container's own.
+    // Unless the query sets `timeout`, Podman waits for the container's own stop timeout. So the request must allow for
+    // the longest stop timeout that a container can have.
     const timeoutMs = CONTAINER_STOP_MAX_S * 1_000 + PODMAN_REQUEST_TIMEOUT_MS;
     const request = { what, method: "POST", path: `${containerPath(id)}/stop`, timeoutMs } as const;
     for (let tries = 0; tries < STOP_TRIES_MAX; tries++) {

@@ -1,18 +1,22 @@
 /**
- * Whether a pull fits on the disk. Podman copies each layer to a temporary file, and unpacks it from there.
+ * Estimates whether an image pull fits on the disk. Podman copies each layer to a temporary file, and unpacks it from
+ * there.
  *
- * No estimate can tell for sure: a zstd layer need not state its size, and small files take far more room than their
- * bytes. So in doubt the agent lets Podman try.
+ * No estimate is certain: a zstd layer need not state its size, and small files take far more room than their bytes. So
+ * in doubt the agent lets Podman try.
  *
- * The agent's sandbox hides `/var/tmp`, so the agent assumes that Podman's temporary files are on the same disk as
- * Podman's storage. If they are not, a pull can need more room in `/var/tmp` than Podman alone would, by the size of
- * the compressed layers.
+ * The agent cannot measure `/var/tmp`, because its sandbox hides that folder. It assumes that Podman's temporary files
+ * are on the same disk as Podman's storage. If they are not, the agent's pull can need more room in `/var/tmp` than a
+ * plain `podman pull`. The difference is the size of the compressed layers.
  *
  * @module
  */
 import { statfs } from "node:fs/promises";
 
-/** What a download leaves free on a disk that it does not share with Podman, in bytes: room for the agent's state. */
+/**
+ * How many bytes a download must leave free, so that the agent can still save its state. This applies only if the
+ * download folder and Podman's storage are on different disks.
+ */
 export const DOWNLOAD_RESERVE_BYTES = 16 * 1_024 * 1_024;
 
 export interface DiskSpace {
@@ -37,8 +41,8 @@ export async function measureSpace(storage: string, downloads: string): Promise<
 }
 
 /**
- * How much more space Podman's storage needs at least; 0 if the layers may fit. Their unpacked size is not known before
- * they have arrived, so it is taken to be the compressed size.
+ * Returns the minimum number of bytes to free in Podman's storage, or 0 if the layers might fit. The estimate uses the
+ * layers' compressed size, because their unpacked size is unknown until they have arrived.
  *
  * @param downloadedBytes The part of `layerBytes` that is already downloaded
  */
@@ -51,7 +55,10 @@ export function shortfallBytes(
   return Math.max(0, neededBytes - (storageBytes ?? Infinity));
 }
 
-/** Whether the agent's own disk can take the rest of a download. */
+/**
+ * Whether the rest of a download fits in the agent's download folder. Always true if that folder is on Podman's disk,
+ * because {@link shortfallBytes} covers that case.
+ */
 export function hasRoomForDownload({ downloadBytes, isOneDisk }: DiskSpace, remainingBytes: number): boolean {
   return isOneDisk || remainingBytes + DOWNLOAD_RESERVE_BYTES <= (downloadBytes ?? Infinity);
 }

@@ -2,7 +2,7 @@
  * Protects anonymous volumes from a power cut during the removal of their container.
  *
  * At the next boot, Podman 5 finishes such a removal, and deletes the container's anonymous volumes whatever the
- * request said. It spares only the volumes that another container has. So each volume gets a *keeper*, which is a
+ * request said. It spares only the volumes that another container mounts. So each volume gets a *keeper*, which is a
  * container that has no image and never runs. The keeper stays until the volume is deleted, because its own removal has
  * the same risk.
  *
@@ -53,7 +53,7 @@ export async function deleteVolume(api: PodmanApi, volume: string): Promise<bool
   if (!users.every(isKeeper)) return false;
   for (const { Id } of users) await api.expect({ what, method: "DELETE", path: containerPath(Id) }, [200, 204, 404]);
   const path = `/libpod/volumes/${encodeURIComponent(volume)}`;
-  // Podman answers 409 if a container has the volume.
+  // Podman answers 409 if a container still uses the volume.
   const { status } = await api.expect({ what, method: "DELETE", path, query: { force: "false" } }, [204, 404, 409]);
   return status === 204;
 }

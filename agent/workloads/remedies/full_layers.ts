@@ -1,7 +1,9 @@
 /**
- * Makes room for a change when the old containers have filled the disk, such as with a runaway log. Files outside
- * volumes are in a container's own layer, which a change frees only after it has pulled and created the new container.
- * So the agent recreates the old containers, and then tries the change again as usual.
+ * Frees disk space for a change when the old containers have filled the disk, for example with a runaway log.
+ *
+ * A container's files outside volumes are in its writable layer. A change deletes that layer only after it has pulled
+ * the new image and created the new container, and both steps need space. So the agent recreates the old containers,
+ * which empties their layers, and then retries the change as usual.
  *
  * @module
  */
@@ -21,7 +23,7 @@ interface Layer {
   readonly sizeBytes: number;
 }
 
-/** The fewest layers that together free the missing space. None if even all of them would not. */
+/** Picks the fewest layers whose deletion frees `missingBytes`. Picks none if all of them together are too small. */
 function layersToFree(layers: readonly Layer[], missingBytes: number): Layer[] {
   const chosen: Layer[] = [];
   let leftBytes = missingBytes;
@@ -42,8 +44,8 @@ interface FullLayersOptions {
 export class FullLayers {
   readonly #options: FullLayersOptions;
   /**
-   * The failures for which the layers were already measured. Measuring reads all of a layer's folders, so it is done
-   * once per failure.
+   * The failures after which the agent has already measured the old containers' writable layers. It measures only once
+   * per failure, because measuring reads every folder of a layer.
    */
   readonly #measured = new WeakSet<Problem>();
   /**
@@ -52,8 +54,8 @@ export class FullLayers {
    */
   readonly #measuredAhead = new Map<string, string>();
   /**
-   * The revision for which space was already freed, keyed by deployment ID. If that was not enough, more tries would
-   * only keep restarting the application.
+   * For each deployment ID, the revision for which space was already freed. Space is freed only once per revision: if
+   * that was not enough, more tries would only keep restarting the application.
    */
   readonly #served = new Map<string, string>();
 
@@ -116,8 +118,8 @@ export class FullLayers {
       this.#measured.add(failure);
       return failure.missingBytes;
     }
-    // A full disk counts as a shortage even before a step fails, once all new images are downloaded. The agent's
-    // reserve of disk space could get the new containers started, but they would have no room to write.
+    // Once all new images are downloaded, treat a full disk as a shortage even if no step has failed. The agent could
+    // start the new containers by freeing its reserved disk space, but they would then have no room to write.
     if (!engine.isDiskFull() || this.#measuredAhead.get(change.deploymentId) === change.revision) return undefined;
     for (const { wanted } of change.incoming) {
       if (await engine.imageId(wanted.image).catch(() => null) === null) return undefined;

@@ -1,11 +1,13 @@
 /**
  * Keeps containers connected when the device's network comes up late, or its name servers change.
  *
- * The engine refreshes the name servers and the route of a running container, so an uplink that flaps interrupts
- * nothing. Only a container that started before the device had any name server is restarted, and only once. It also
- * lacks the device's address, and many programs never recover from a start without DNS.
+ * The engine updates a container's name servers and route while the container runs, so a flapping uplink causes no
+ * restart. The exception is a container that started before the device had any name server, which is restarted once.
+ * Such a container was not given the device's IP address either, and many programs never recover from a start without
+ * DNS.
  *
- * Watching for the network to come up would miss a network that comes up before the agent does.
+ * The agent inspects the containers instead of waiting for a "network is up" event. It would miss that event if the
+ * network came up before the agent started.
  *
  * @module
  */
@@ -21,7 +23,10 @@ import type { RestartCounts } from "../observe/restart_counts.ts";
 import { belongsTo, containerOf, type Owned, runOf } from "../plan/deployment_record.ts";
 import { isAwaitedJob } from "../plan/plan_slots.ts";
 
-/** The pause after a failed check of a container. It grows, because each try may write to the disk. */
+/**
+ * The delay before retrying a failed refresh of a container's network. It doubles with each failure, because each try
+ * can write to the disk.
+ */
 const RETRY_PAUSE = { minMs: 30_000, maxMs: 60 * 60_000 };
 
 interface LateDnsOptions {
@@ -117,9 +122,9 @@ export class LateDns {
   /** Finds the containers that started before the device had a name server, and may be restarted. */
   async #findLate(containers: readonly EngineContainer[]): Promise<Serving[]> {
     const { engine, onProgress } = this.#options;
-    // Restart nothing while any deployment is switching workloads, because a restart would fail its trial. Restarting
-    // only the other containers would not help: Podman renews the setup that its networks share only when none of their
-    // containers runs.
+    // Restart nothing while any deployment is switching to new containers, because a restart would fail their trial.
+    // Other deployments must wait too. Podman's networks share one setup, and Podman renews it only when all their
+    // containers are stopped.
     if (this.#changes.records.values().some(({ switching }) => switching?.next)) return [];
     const late: Serving[] = [];
     for (const one of containers.flatMap((container) => this.#findRestartable(container) ?? [])) {
@@ -155,7 +160,8 @@ export class LateDns {
     for (const { container, owner, wanted } of late) {
       this.#restarted.add(container.id);
       this.#restarts.ignoreNextStart(container.id);
-      // Without this note, a container that exits with 0 on its stop signal would look like a finished job.
+      // Record that the agent stops this container. Otherwise, if it exits with 0 on the stop signal, the agent would
+      // mistake it for a finished job.
       if (wanted.restartPolicy === "on-failure") await this.#changes.noteStop(owner.deploymentId, [container]);
     }
     await Promise.allSettled(late.map(({ container }) => engine.stop(container.id)));

@@ -2,7 +2,7 @@
  * Publishes each deployment's status to NATS when it changes, and deletes the status when the deployment is removed.
  *
  * The publisher has its own loop, so that a slow NATS never delays the containers. It opens the status bucket only on
- * first use, because older operators do not create that bucket.
+ * first use, because older versions of `fleet-operator` do not create that bucket.
  *
  * @module
  */
@@ -23,7 +23,10 @@ import { OwnDocument } from "../../reporting/own_document.ts";
 import type { Rereads } from "../../reporting/rereads.ts";
 import type { DeploymentView } from "./deployment_view.ts";
 
-/** Maximum size of a status's content, in bytes. The other 512 bytes are reserved for IDs and timestamps. */
+/**
+ * Maximum size of a `DeploymentView`, in bytes. It leaves 512 bytes for the IDs and timestamps that are added when the
+ * view is published as a status.
+ */
 const VIEW_MAX_BYTES = DEPLOYMENT_STATUS_MAX_BYTES - 512;
 
 interface StatusPublisherOptions {
@@ -44,7 +47,10 @@ interface StatusPublisherOptions {
 export class StatusPublisher {
   readonly #options: StatusPublisherOptions;
   readonly #documents = new Map<string, OwnDocument<DeploymentStatus>>();
-  /** The last status of each deployment, which still tells when its phase began if the server has lost it. */
+  /**
+   * A local copy of each deployment's last status. If NATS loses a status, the copy still tells when the deployment's
+   * phase began.
+   */
   readonly #latest = new Map<string, DeploymentStatus>();
   #views: readonly DeploymentView[] | null = null;
   #whole = false;
@@ -79,8 +85,8 @@ export class StatusPublisher {
   }
 
   /**
-   * Schedules another search for leftover statuses. The search needs a NATS consumer, so a random delay spreads a
-   * fleet's searches over some minutes.
+   * Schedules a new listing of this device's statuses in NATS, to find those of removed deployments. Each listing uses
+   * a NATS consumer, and their number is limited. So a random delay spreads the fleet's listings over some minutes.
    */
   scheduleRelist(): void {
     const { clock, random, rereads } = this.#options;
@@ -126,7 +132,8 @@ export class StatusPublisher {
         this.#dirty = true;
         // The status bucket may not exist. That is only a problem if the device has a status to publish.
         const isMissed = this.#views.length > 0 || !isFleetError(error, "E_BUS_NO_BUCKET");
-        // NATS can run out of consumers when many devices reconnect at once. Reporting that would only add load.
+        // Listing the statuses needs a NATS consumer, and NATS can run out of those when many devices reconnect at
+        // once. That is expected, and reporting it would only add load.
         const isCrowded = isFleetError(error, "E_BUS_CONSUMER_LIMIT");
         if (bus.connected && isMissed && !isCrowded) blockers.set("deployment-status", errorText(error));
         log.state("deployment-status", "cannot publish deployment statuses", { error: errorText(error) }, "warn");
@@ -179,12 +186,12 @@ export class StatusPublisher {
       });
       this.#documents.set(deploymentId, document);
     }
-    // The retry covers a late write from the previous agent process.
+    // Try twice, because the first write can conflict with a late write from the previous agent process.
     for (let tries = 0; tries < 2; tries++) {
       const present = await document.read();
       const at = new Date(clock.nowMs()).toISOString();
-      // Keep the old `since` while the workload and its phase stay the same. If `since` changed, the operator would
-      // conclude that the containers had restarted.
+      // `since` is when the current phase began. Keep it while the workload and its phase stay the same, because
+      // `fleet-operator` takes a new value to mean that the containers have restarted.
       const before = present ?? this.#latest.get(deploymentId);
       const since = before !== undefined && continues(before, view) ? before.since : at;
       const next = defined({
@@ -228,7 +235,8 @@ function trimContainersToFit(view: Omit<DeploymentView, "deploymentId">): Deploy
 function continues(present: DeploymentStatus, view: Omit<DeploymentView, "deploymentId">): boolean {
   if (present.phase !== view.phase || present.generation !== view.generation) return false;
   if (present.values !== view.values) return false;
-  // Older agents and operators omit `version`, so a missing one does not mean that the workload has changed.
+  // `version` identifies the workload. Older releases of the agent and of `fleet-operator` omit that field, so its
+  // absence does not mean that the workload has changed.
   if (present.version === undefined || view.version === undefined) return true;
   return present.version === view.version && present.revision === view.revision;
 }

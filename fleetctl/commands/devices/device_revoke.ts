@@ -104,8 +104,8 @@ export function addRevoke(device: Command, runner: CommandRunner): void {
 function inContext(runner: CommandRunner, command: (context: Context) => Promise<ExitCode>): Promise<void> {
   const { signal, terminal } = runner.world;
   return runner.runOnServer(async (core, settings) => {
-    // Revocations are stored only if fleet-callout will enforce them. The sign of that is a nonce in the NATS server's
-    // greeting: only versions that support revocations configure the server to send one.
+    // Store revocations only if the auth callout, which checks device logins, will enforce them. A nonce in the NATS
+    // server's greeting shows that it will: only releases that support revocations configure the server to send one.
     const logins = core.gotNonce ? await openLoginsBucket(core) : null;
     const keys = Map.groupBy(logins === null ? [] : await KEYS.list(logins), ({ record }) => record.deviceId);
     const keysOf = (deviceId: string) => keys.get(deviceId) ?? [];
@@ -134,7 +134,7 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
   if (names.length === 0) return exitCode;
   const action = `Revoke ${someNames(names.map((name) => qualifiedName("Device", name)))}`;
   const clearGroups = (device: Device) => ({ ...device, spec: { groups: [] } });
-  // If the store is down, the revocation must still lock a stolen device out.
+  // Ignore a failed prediction, because a stolen device must be locked out even if the resource store is down.
   const losses = await predictLosses({ kind: "Device", names }, clearGroups, context).catch(() => undefined);
   const removals = losses?.removals ?? 0;
   const details = removals === 0 ? [] : [`it would ${removalText(removals)}, but only if they connect again`];
@@ -170,8 +170,8 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
     );
     for (const step of steps) await note(terminal, `${name}: ${step}`);
     if (!isOut) exitCode = EXIT.unfinished;
-    // The device is retired only after it is locked out. If it were still connected, retiring it would make it remove
-    // its containers, which does harm if the wrong device was revoked.
+    // Retire the device only after trying to lock it out. A connected device removes its containers when it is retired,
+    // which does harm if the wrong device was revoked.
     const isRecorded = logins !== null || password.state === "deleted";
     await retire(name, isRecorded ? revocation : { ...revocation, revokedAt: undefined }, fleet);
   }
@@ -221,7 +221,10 @@ async function offerTokenRevocation(
   } else await note(terminal, `${risk}; to stop further joins: ${shell`fleetctl token revoke ${id}`}`);
 }
 
-/** Returns the spec fields that undo a revocation, or null if there is none. An earlier retirement stays in force. */
+/**
+ * Returns the spec fields that undo a revocation, or null if the device is not revoked. A device that was retired
+ * before it was revoked stays retired.
+ */
 function unrevokeFields({ spec: { retired } }: Device) {
   if (retired?.revokedAt === undefined) return null;
   const { revokedAt, ...rest } = retired;

@@ -33,8 +33,8 @@ import { parseContainers } from "../device_lookup.ts";
 /** How long a device may need to create containers again, and to see whether they stay up, in ms. */
 const START_WAIT_MS = 30_000;
 /**
- * The longest wait for a restart, in ms: to begin, to stop a frozen container, and to start it. `--timeout` is added to
- * this.
+ * How long fleetctl waits for a restart, in ms, in addition to `--timeout`. The device needs time to begin the restart,
+ * to stop a frozen container, and to start the container again.
  */
 const RESTART_WAIT_MS = RESTART_BEGINS_WITHIN_MS + CONTAINER_STOP_MAX_S * 1_000 + START_WAIT_MS;
 

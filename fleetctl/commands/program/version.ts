@@ -28,7 +28,9 @@ interface VersionOptions extends OutputOptions {
 
 interface Versions {
   readonly client: OperatorInfo;
-  /** The operator's version. Null if it is unknown, and absent if the fleet was not asked or not reached. */
+  /**
+   * The version of `fleet-operator`. Null if it is unknown. Absent with `--client`, or if the fleet was not reached.
+   */
   operator?: OperatorInfo & { readonly since: string } | null;
 }
 

@@ -180,7 +180,7 @@ async function printPreview({ inputs, output }: ApplyRequest, context: CommandCo
 /**
  * Reads the fleet, and predicts the results, warnings and effects of applying these documents.
  *
- * @throws {FleetError} `E_CONFLICT` wherever applying would
+ * @throws {FleetError} `E_CONFLICT` if applying the documents would throw that error
  */
 export async function readPreview(inputs: readonly ManifestInput[], context: CommandContext) {
   const { terminal } = context;
@@ -195,8 +195,9 @@ export async function readPreview(inputs: readonly ManifestInput[], context: Com
   // Unreadable deployments get placeholders, because devices still run their containers and a change may remove those.
   const standIns = [...unreadable.values()].filter(isDeployment).flatMap(placeholderForUnreadable);
   const before = [...readable, ...standIns];
-  // A manifest can replace a stored resource that cannot be decoded. It then inherits the stored labels and fields such
-  // as `paused`. The preview shows such a resource as new, unless it is in `standIns`.
+  // A manifest can replace a stored resource that cannot be decoded. If the manifest omits the labels, or fields such
+  // as `paused`, it inherits the stored ones. The prediction treats such a resource as new, unless it got a placeholder
+  // above.
   const mended = inputs.map((input) => {
     const stored = unreadable.get(qualifiedName(input.kind, input.name));
     return stored && planApply(input, stored);
@@ -280,7 +281,7 @@ async function checkRollouts({ inputs }: ApplyRequest, context: CommandContext):
 async function confirmNewTasks(request: ApplyRequest, context: CommandContext): Promise<void> {
   if (!request.inputs.some(({ kind }) => kind === "TaskRun")) return;
   await warnOfGroupSource(context);
-  // Devices in the same manifests count with their new groups and labels.
+  // Include the Device manifests, because their new groups and labels affect which devices the tasks target.
   const inputs = request.inputs.filter(({ kind }) => kind === "Device" || kind === "TaskRun");
   const { tasks } = previewApply(inputs, await readFleet(["Device", "TaskRun"], context), context.fleet.nowMs());
   await confirmTasks(tasks, request, context.terminal);
@@ -310,8 +311,8 @@ async function applyAll({ inputs, output }: ApplyRequest, context: CommandContex
     await runBatch({
       what: "applying",
       items: inWriteOrder(inputs),
-      // Documents are applied in parallel. But if one could be rejected, the next waits for its result, so that nothing
-      // is applied after a conflict.
+      // Device manifests can be applied in parallel. But if one could be rejected, the next waits for its result, so
+      // that nothing is applied after a conflict.
       waits: (input, previous) => mustFollow(input, previous) || mayBeRefused(previous),
       run: (input) => applyInput(fleet.store, input, known(input)),
       done: (input, result) => {

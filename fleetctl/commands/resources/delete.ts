@@ -48,8 +48,8 @@ export function addDelete(root: Command, runner: CommandRunner): void {
 }
 
 /**
- * Refuses kubectl's `-f`, `-l` and `--all`, and says what to type instead. This happens during parsing, because
- * Commander would otherwise complain of a missing kind first.
+ * Refuses kubectl's `-f`, `-l` and `--all`, and says what to type instead. Each option is refused as soon as it is
+ * parsed. Otherwise the parser would first complain that the KIND argument is missing.
  */
 function refuseKubectlOptions(root: Command, command: Command): void {
   const refuse = (flags: string, instead: (value: string | null) => string) => {
@@ -100,7 +100,8 @@ export async function deleteCommand(
 }
 
 /**
- * Predicts a resource after its deletion: a device reappears without its groups and labels, and other kinds are gone.
+ * Predicts what is left of a resource after its deletion. A device is registered again, without its groups and labels,
+ * because its agent still reports. Returns null for the other kinds.
  */
 function predictAfterDeletion(resource: ResourceOf[ResourceKind]): Device | null {
   if (resource.kind !== "Device") return null;
@@ -119,13 +120,13 @@ async function exists(store: ResourceStore, kind: ResourceKind, name: string): P
 
 /** Deletes a resource, and retries after a lost reply. Returns whether the resource existed. */
 export async function deleteResource(store: ResourceStore, kind: ResourceKind, name: string): Promise<boolean> {
-  // The deletion names no resource version, so that a status write by the operator cannot make it fail.
+  // Delete whichever `resourceVersion` is stored. Otherwise a status write by `fleet-operator` could cause a conflict.
   const remove = () => store.delete(kind, name);
   for (let attempt = 0;; attempt++) {
     const result = await (attempt < CONFLICT_RETRIES_MAX ? writeOnce(remove) : remove());
     if (result === "unknown") continue;
     if (!result.ok && result.why === "conflict") throw conflictError("delete", kind, name, "it changed concurrently");
-    // If the resource is gone after an unanswered write, that write deleted it.
+    // If a retry finds no resource, assume that an earlier attempt deleted it and only the reply was lost.
     return result.ok || attempt > 0;
   }
 }

@@ -42,7 +42,10 @@ import { addRolloutHistory } from "../history_commands.ts";
 import { reportNotFound } from "../listing.ts";
 import { addUndo } from "./undo.ts";
 
-/** The spec field that each command sets. Only that field is written, so that fields from a newer version survive. */
+/**
+ * The spec field that each command sets. Writing only that field preserves any fields that a newer version of Harmony
+ * Fleet has added.
+ */
 const CHANGES = {
   pause: { verb: "Pause", fields: () => ({ paused: true }) },
   resume: { verb: "Resume", fields: () => ({ paused: false }) },
@@ -157,8 +160,8 @@ export function changeRollout(
   let first: StagedResource | undefined;
   return changeFields(change, store, kind, name, (stored) => {
     first ??= stored;
-    // A higher revision than at the first read means that a retry has just been written, perhaps by somebody else.
-    // Raising it again would make the failed devices try twice.
+    // This callback runs again after a write conflict. If `spec.revision` has risen since the first run, somebody has
+    // just retried the rollout. Raising it again would make the failed devices try twice.
     const isDone = change === "retry"
       ? revisionOf(stored) > revisionOf(first)
       : (stored.spec.paused ?? false) === (change === "pause");
@@ -209,7 +212,8 @@ function retrySummary(resource: StagedResource, { hold }: RolloutStart): string 
   if (resource.status?.rollout?.hold !== undefined) {
     return "the hold ends, the canaries are chosen again, and the waves start over";
   }
-  // Waiting devices are included, because the status lists a failed device as waiting if it is due to get a new secret.
+  // `failed` alone can miss failures: the status counts a failed device as `waiting` while it is due to get a new
+  // secret.
   const { failed, waiting } = targetCounts(resource);
   if (failed + waiting > 0) return "the waves start over, and each failed device tries again in its wave";
   return "it has not failed on any device, so there is nothing to retry";
