@@ -29,18 +29,21 @@ import { LOG_LEVELS } from "../lib/log.ts";
 /** How often the agent asks the updater for its state while an upgrade is in progress, in ms. */
 export const UPDATER_POLL_ACTIVE_MS = 500;
 /**
- * How often the agent asks the updater for its state while a requested upgrade waits to start, or if the updater cannot
- * notify the agent of changes, in ms.
+ * The slower interval at which the agent asks the updater for its state, in ms. It applies while a requested upgrade
+ * waits to start. It also applies if the updater cannot notify the agent of changes.
  */
 export const UPDATER_POLL_IDLE_MS = 5_000;
-/** Retry interval of a startup step that is waiting for its environment, in ms. */
+/** How often a startup step is retried while it waits for something outside the agent, such as NATS, in ms. */
 export const STARTUP_RETRY_MS = 1_000;
 /**
  * How often the agent checks whether a postponed upgrade request (an intent) can start, in ms. A change in the
  * updater's state triggers a check sooner.
  */
 export const INTENT_RECHECK_MS = 15_000;
-/** How long the updater may be silent before the agent reports it unavailable, in ms: longer than a restart. */
+/**
+ * How long the updater can be silent before the agent reports it unavailable, in ms. This leaves the updater time to
+ * restart.
+ */
 export const UPDATER_AWAY_AFTER_MS = 15_000;
 /** How often the agent rereads its device info document and the list of server addresses from NATS, in ms. */
 export const STATUS_REREAD_MS = 30 * 60_000;
@@ -208,8 +211,8 @@ export const agentConfig: Decoder<AgentConfig> = refined(withOneLogin, (value) =
 }));
 
 /**
- * Loads the configuration and checks its secret files, so that a wrong mode gives a clear error at startup instead of a
- * failed login later.
+ * Loads the configuration and checks its secret files, so that wrong file permissions give a clear error at startup
+ * instead of a failed login later.
  *
  * @param onUnknown Receives a line per unknown setting. These are not errors: after a rollback, the older agent must
  * accept a configuration written for the newer one

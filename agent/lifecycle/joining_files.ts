@@ -25,15 +25,15 @@ export interface Member extends Membership {
 }
 
 /**
- * The pause between the logins of a refused device. It is stored because an agent that cannot log in exits every few
- * minutes.
+ * How long a device waits before its next login, after the server has refused one. The pause is saved to disk so that
+ * it survives restarts: an agent that cannot log in exits every few minutes.
  */
 const loginPause = object({ bootId: shortText, problem: detail, lengthMs: integer(0), endMs: integer(0) });
 export type LoginPause = Decoded<typeof loginPause>;
 
 /**
- * Reads and writes the device's key, token, membership and login pause. A damaged file counts as missing. A disk that
- * fails throws `E_FS_*`, so that a good key is never replaced.
+ * Reads and writes the device's key, token, membership and login pause. A damaged file counts as missing. A disk error
+ * throws `E_FS_*` instead, because treating the key as missing would replace a good key with a new one.
  */
 export class JoiningFiles {
   readonly #fs: FileSystem;
@@ -67,7 +67,8 @@ export class JoiningFiles {
     const key = await this.#readKey();
     // The stored id belongs to the stored key. If the key is gone, the id cannot log in and is removed too.
     if (key === null) await this.#fs.remove(this.#membership);
-    // A previous agent may have been killed after it renamed the key file and before it synced the directory.
+    // Sync even if the key exists. A previous agent might have been killed between renaming the key file into place and
+    // syncing the directory, so a power cut could still lose the key.
     await syncDirectory(this.#fs, this.#directory);
     if (key !== null) return key;
     const seed = newDeviceSeed();
@@ -81,14 +82,15 @@ export class JoiningFiles {
 
   async removeToken(): Promise<void> {
     if (await this.#fs.stat(this.#token) === null) return;
-    // A previous agent may have been killed after it renamed the membership file and before it synced the directory.
+    // Make the membership file durable before deleting the token, so that a power cut cannot lose both. A previous
+    // agent might have been killed between renaming that file into place and syncing the directory.
     await syncDirectory(this.#fs, this.#directory);
     await this.#fs.remove(this.#token);
     await syncDirectory(this.#fs, this.#directory);
   }
 
   async writeMembership({ fleetId, deviceId, receipt }: Membership): Promise<void> {
-    // A device that was revoked and has now joined again must not wait out the pause that its old id was given.
+    // A revoked device pauses between its refused logins. Once it has joined again, it should log in without waiting.
     await this.#fs.remove(this.#pause);
     await this.#write(this.#membership, JSON.stringify({ fleetId, deviceId, receipt }));
   }

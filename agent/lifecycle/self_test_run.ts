@@ -136,8 +136,8 @@ const RETRY_CODES = [
   // These two occur while a NATS cluster elects a leader, or if it has put our consumer on a server that is down.
   "E_BUS_NO_LEADER",
   "E_BUS_TIMEOUT",
-  // These two occur if NATS disconnects the device for receiving a large key listing too slowly. The retry avoids that
-  // by using flow control.
+  // These two occur when the connection breaks. For example, NATS disconnects a device that receives a large key
+  // listing too slowly. The retry avoids that by using flow control.
   "E_BUS_SNAPSHOT_INCOMPLETE",
   "E_BUS_UNREACHABLE",
 ];
@@ -146,11 +146,12 @@ const RETRY_CODES = [
  * Checks that the device can list its desired state, which needs a NATS consumer.
  *
  * Hitting the server's consumer limit does not fail the check. Older agents may be using up the consumers, and a
- * failure would block the upgrade that frees them. The new agent must still load its desired state to become READY.
+ * failure would block the upgrade that frees them. The new agent must still load its desired state before it tells
+ * systemd that it is ready.
  */
 async function checkSnapshot(context: Context, _ports: SelfTestPorts, signal: AbortSignal): Promise<Result> {
   const { desiredState } = need(context.buckets);
-  // Fetching the values would waste traffic: the `keys` check has shown that the device may read them.
+  // List the keys without their values, to save traffic. `readKeys` has already tested the permission to read values.
   const keys = desiredState.withoutValues?.() ?? desiredState;
   const take = () => snapshotMap(keys, desiredStateFilter(need(context.config).deviceId));
   try {
@@ -162,7 +163,7 @@ async function checkSnapshot(context: Context, _ports: SelfTestPorts, signal: Ab
   }
 }
 
-/** Decides whether a failed check is the fault of the environment or of this agent version, which is the default. */
+/** Decides what to blame for a failed check: the environment if the error says so, and otherwise this agent version. */
 function classOf(error: unknown): FailureClass {
   return isFleetError(error) && error.failureClass === "environment" ? "environment" : "version";
 }

@@ -53,8 +53,8 @@ export class DiskWatch {
   takeVitals(): Pick<Heartbeat["vitals"], "diskPct" | "diskUse"> {
     const disk = this.#options.read();
     if (disk === null) return {};
-    // The operator deletes its copy of `diskUse` once the disk has enough room. Reset the countdown, so that `diskUse`
-    // is sent at once if the disk fills up again.
+    // The control plane deletes its copy of `diskUse` once the disk has enough room. Reset the countdown, so that
+    // `diskUse` is sent at once if the disk fills up again.
     if (disk.percent <= DISK_RECOVERED_PERCENT) this.#skipsLeft = 0;
     const diskUse = disk.percent > DISK_NEARLY_FULL_PERCENT ? this.#useIfDue(disk) : undefined;
     return defined({ diskPct: disk.percent, diskUse });

@@ -11,8 +11,8 @@ import { readSystemFile, shortLine } from "../../lib/system_files.ts";
 /**
  * Reads the host name and the time zone. This is cheap enough for every heartbeat, so a change needs no restart.
  *
- * @param kernelHostName The kernel's host name when the agent started. The unit's `ProtectHostname=` hides later
- * changes
+ * @param kernelHostName The kernel's host name when the agent started. The agent cannot see later changes, because its
+ * systemd unit sets `ProtectHostname=`
  */
 export function readHostSettings(root: string, kernelHostName = ""): Pick<Inventory, "hostName" | "timeZone"> {
   const configured = firstSetting(`${root}/etc/hostname`);

@@ -33,7 +33,8 @@ export interface Report extends Pick<DeploymentStatus, "download" | "healthy" | 
   /** When the device entered this phase, by its own clock. */
   readonly spell?: number;
   /**
-   * How long a failure had lasted when the device wrote this report. Each restart of a container brings a new report.
+   * How long the deployment had been failing when the device wrote this report. The report can be much newer than the
+   * failure, because the device reports again whenever a container restarts.
    */
   readonly failedForMs?: number;
   /** When the broker received the report. */
@@ -51,8 +52,8 @@ export function reportOf(status: DeploymentStatus, receivedAtMs: number): Report
 
 function isStarting({ containers, missed, phase }: DeploymentStatus): boolean {
   if (phase === "ready" || phase === "failed" || missed !== undefined) return false;
-  // `state` alone is not enough: while the agent prepares a change, `state` describes the new container, but the old
-  // one may still be serving. `startedAt` is then set, because it describes the old container.
+  // `state` alone does not show whether a container is up. While the agent prepares a change, `state` describes the new
+  // container, and `startedAt` describes the old one, which can still be serving.
   return containers.some(({ reason, startedAt, state }) =>
     reason === "ContainerStarting" || (startedAt === undefined && state !== "running" && state !== "completed")
   );
@@ -144,8 +145,8 @@ export function hasCrashed(report: Report | undefined): boolean {
 /**
  * Returns the time at which the deployment began to fail on a device.
  *
- * A device may fail, receive a change or retry, and soon fail again. Its report dates only the second failure, so in
- * that case the result is 0, meaning "long ago".
+ * Returns 0, meaning "long ago", if the device was already failing before its latest change or retry, and failed again
+ * soon after. The report then shows only when the second failure began, although the problem is older.
  */
 export function failingSinceMs(entry: DeviceEntry | undefined, { failedForMs = 0, receivedAtMs }: Report): number {
   const sinceMs = receivedAtMs - failedForMs;
@@ -165,7 +166,7 @@ export function changedAtMs(entry: DeviceEntry | undefined, report: Report): num
   // A device that last reported `Pulling` is assumed to have switched already: a new container can take the network
   // down before the device reports that its download has finished.
   if (reason === "Pulling") return receivedAtMs;
-  // The report can be much newer than the switch of containers, because a retry makes the device report again. So use
-  // the time stored with the desired state (`entry`) if that is earlier.
+  // A retry makes the device report again, so the report can be much newer than the switch of containers. The desired
+  // state (`entry`) records when the device switched, or at least when it was told to. Use the earlier time.
   return Math.min(receivedAtMs, entry?.changedAtMs ?? entry?.receivedAtMs ?? Infinity);
 }

@@ -1,6 +1,6 @@
 /**
- * Records in a device's status why its applications do not run. Clients can then count the devices that are down without
- * reading every report.
+ * Records in a device's status why its applications do not run. Clients can then count the devices that are down
+ * without reading every report.
  *
  * @module
  */
@@ -13,7 +13,8 @@ import type { WorkloadHealth } from "../deployments/health.ts";
 const FIRST_INSTALL_MS = 3_600_000;
 
 /**
- * Adds `applications` to a device's next status. An offline device gets none, because its health is unknown.
+ * Adds the `applications` field, which says why a device's applications do not run, to the device's next status. The
+ * field is omitted for an offline device, because its health is unknown.
  *
  * @param health Undefined if the device has no deployments
  */

@@ -34,8 +34,8 @@ export interface Column<Row> {
    */
   readonly optional?: number;
   /**
-   * Whether a screen shows the column right after the name, because people recognize a row by it. In piped output, no
-   * column ever moves.
+   * Whether people recognize a row by this column, as they do by its name. On a screen, the column moves to just after
+   * NAME. Piped output leaves it in place.
    */
   readonly isAlias?: boolean;
   /**
@@ -85,7 +85,7 @@ export interface Advice {
   readonly steps: readonly Step[];
 }
 
-/** Advice as JSON and YAML output give it to scripts, with each step as one string. */
+/** Converts advice for JSON or YAML output. Each step becomes one string. */
 export function adviceDocument({ code, problem, steps }: Advice) {
   return { code, problem, steps: steps.map(stepText) };
 }

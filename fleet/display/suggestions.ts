@@ -31,7 +31,7 @@ export interface SuggestedAction {
   readonly name: string | undefined;
   /** For the verb `devices`: lists only the devices in this phase. */
   readonly phase?: string;
-  /** What the verb `logs` reads. */
+  /** Which log to read, if `verb` is `logs`. */
   readonly log?: LogChoice;
   readonly command: ShellCommand;
 }

@@ -76,7 +76,10 @@ export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReas
 /** What the operator knows about a device. */
 export interface DeviceView extends Pick<Target, "heartbeatAtMs" | "process" | "reportRevision"> {
   readonly metadata: Device["metadata"];
-  /** The device's status, ignoring any wait for its wave. Here `Pending` simply means that it needs the upgrade. */
+  /**
+   * The status that the device would have if no rollout made it wait. A `desiredReason` of `Pending` therefore means
+   * only that the device needs the upgrade.
+   */
   readonly status: DeviceStatus;
   readonly intent?: { readonly identity: string | undefined; readonly receivedAtMs: number } | undefined;
 }
@@ -115,8 +118,8 @@ export function rolloutTargetOf(
     cohort: candidate.cohort,
     labels: metadata.labels ?? {},
     isOnline: status.liveness === "Online",
-    // Read the maintenance hold from the condition. `desiredReason` says `UpToDate` for an upgraded device, even if the
-    // device is on hold.
+    // The `OnHold` condition shows whether the device is on hold for maintenance. `status.desiredReason` is not enough:
+    // it says `UpToDate` for an upgraded device, even during a hold.
     isOnHold: conditionOf({ status }, "OnHold") !== undefined,
     toldAtMs: lastProgressTimeOf(release, view, stage),
     tookAtMs,
@@ -149,16 +152,16 @@ function stageOf(
     const { error, reason } = failureOf(status) ?? {};
     return { stage: "failed", problem: joined([what, error ?? reason], ": ") ?? what };
   }
-  // `step` is set while the agent is starting up. It may not have contacted its updater yet, so it counts as waiting
-  // rather than as unable to upgrade.
+  // `step` is set while the agent is starting up. Such an agent can look unable to upgrade merely because it has not
+  // contacted its updater yet, so count it as waiting.
   if (desiredReason === "Paused" || step !== undefined) return { stage: "waiting" };
   return { stage: "incapable", problem: `cannot be upgraded: ${desiredReason}` };
 }
 
 /**
- * `maxInFlight` limits how many devices upgrade at once. Returns `uses` if this device counts towards that limit, and
- * `wants` if it is waiting to start. A device that has postponed its upgrade is neither, because it may download
- * nothing for weeks.
+ * Returns `uses` if the device counts towards `maxInFlight`, the limit on simultaneous upgrades, or `wants` if it is
+ * waiting to start. A device that has postponed the requested upgrade needs no slot, even if it has already announced
+ * that upgrade: it might download nothing for weeks.
  */
 function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
   if (!isAvailable(status)) return undefined;
@@ -198,8 +201,8 @@ function installTimeOf({ spec }: AgentRelease, status: DeviceStatus, stage: Targ
       ? agentChangedAtMs(status)
       : undefined;
   }
-  // `failureClass` says whether the version caused the failure, but is known only for the device's latest upgrade.
-  // Without it, the version is blamed if it was rolled back.
+  // `failureClass` says whether the version caused the failure, but the status has it only for the device's latest
+  // upgrade. If the class is unknown, blame the version only if the device rolled back.
   const isToBlame = isOwn && upgrade.failureClass !== undefined
     ? upgrade.failureClass === "version"
     : desiredReason === "RolledBack";
@@ -233,7 +236,7 @@ function priorStateOf({ spec }: AgentRelease, stable: readonly StableVersion[], 
     if (!isUnstable || !restartsSince(view, changedAtMs)) return "failing";
     return agentVersion === spec.version ? "healthy" : "broken";
   }
-  // If the device rolled back even the last stable version, which works elsewhere, the device itself is faulty.
+  // The last stable version works on other devices. If this device rolled back even that version, blame the device.
   const last = stable.find(({ release }) => release?.version !== spec.version)?.release?.version;
   const failures = [...earlierFailures, ...upgrade ? [upgrade] : []];
   const isChronic = failures.some(({ rolledBack, targetVersion }) => rolledBack && targetVersion === last);
@@ -243,11 +246,13 @@ function priorStateOf({ spec }: AgentRelease, stable: readonly StableVersion[], 
 }
 
 /**
- * Derives the UUID of an upgrade attempt from a hash, so that a repeated request has the same UUID. A rollout can
- * withdraw a request just as the device reads it, and send it again later. The device then recognizes the UUID and does
- * not upgrade twice.
+ * Derives the UUID of an upgrade attempt. The UUID stays the same until the release's spec changes or the device
+ * reports another attempt.
  *
- * @param reportedId The attempt that the device last reported
+ * A rollout can withdraw an upgrade request just as the device reads it, and send it again later. The device then
+ * recognizes the UUID and does not upgrade twice.
+ *
+ * @param reportedId The UUID of the attempt that the device last reported
  */
 export function attemptIdOf({ metadata }: AgentRelease, attempt: AttemptContent, reportedId = ""): string {
   const { generation, uid } = resourceIdentity(metadata);

@@ -14,26 +14,32 @@ export type RolloutSettings = Pick<FleetDeploymentSpec, "acknowledgedHold" | "ma
 /** The change that a rollout delivers to devices, such as a new agent version or new containers. */
 export interface Change {
   /**
-   * What messages call the resource, such as `release`. The next three fields are also wording for messages, such as
-   * `upgrade`, `version 1.2.0` and `its agent after the upgrade`.
+   * The first four fields are wording for messages. For an agent release, they are:
+   * - `noun`: "release"
+   * - `attemptNoun`: "upgrade"
+   * - `title`: "version 1.2.0"
+   * - `processText`: "its agent after the upgrade"
    */
   readonly noun: string;
   readonly attemptNoun: string;
   readonly title: string;
   readonly processText: string;
   readonly uid: string;
-  /** Names what changes: the agent, a deployment's workload, or its secrets and labels. See {@link TakenChange}. */
+  /**
+   * Names what changes: the agent, a deployment's containers, or a deployment's secrets and labels. See
+   * {@link TakenChange}.
+   */
   readonly subject: string;
   /** A digest of the version and the revision. A new identity starts a new rollout. */
   readonly identity: string;
   /** Identifies the version being rolled out. It does not change when the rollout is retried. */
   readonly content: string;
   readonly settings: RolloutSettings;
-  /** Multiplies the default trial period. It is set for changes whose failures take longer to show. */
+  /** Multiplies the default trial period (soak). It is set for deployments, whose failures take longer to show. */
   readonly defaultSoakFactor?: number;
   /**
-   * The rollout's progress, from the resource's status. `unguarded` if an old operator version updated all devices at
-   * once.
+   * The rollout's progress, from the resource's status. The value is `"unguarded"` if an old control plane handled the
+   * change: it updated all devices at once and recorded no progress.
    */
   readonly summary: RolloutStatus | "unguarded" | undefined;
   /** Whether this version is on the resource's list of known good versions. */
@@ -57,19 +63,21 @@ export interface RolloutFacts {
   readonly change: Change;
   readonly targets: Targets;
   /**
-   * Lists the devices outside the rollout, and when any of them stopped reporting. If they go silent too, the cause is
-   * a general outage and not the change. Devices that installed the change before leaving the rollout are excluded.
+   * For the devices outside the rollout, says whether and since when each is silent. These devices reveal a general
+   * outage even if every target has the change. Former targets that installed the change are excluded.
    */
   readonly others: () => Iterable<Silence>;
-  /** Lists the changes that a device has installed. The analysis calls this only while devices are in trouble. */
+  /** Lists the changes that a device has installed. Called only while devices are in trouble, to find other causes. */
   readonly changesOn: (deviceId: string) => readonly TakenChange[];
   /**
-   * How long a device can go without a heartbeat before it is overdue, in ms: 1.5 heartbeat intervals. Devices hit by
-   * the same outage are therefore noticed at most this far apart. The default trial period is this time multiplied by
-   * the change's `defaultSoakFactor`.
+   * How long a device can go without a heartbeat before it is overdue, in ms: 1.5 heartbeat intervals. Uses include:
+   * - Devices that fall silent within this time of each other might be victims of the same outage.
+   * - The default trial period (soak) is this time multiplied by {@link Change.defaultSoakFactor}.
    */
   readonly overdueMs: number;
-  /** Explains how a device was taken out of the fleet, as text to follow "canary NAME". Undefined if it was not. */
+  /**
+   * Returns words that say how a device left the fleet, such as "was revoked". Undefined if it has not been retired.
+   */
   readonly retirement: (deviceId: string) => string | undefined;
   /**
    * Canaries whose Device resource or groups cannot be read. The change might apply to them, so the rollout treats them
@@ -87,7 +95,8 @@ export interface RolloutFacts {
 export type StartFacts = Pick<RolloutFacts, "change" | "nowMs" | "targets">;
 
 /**
- * Builds a rollout record's `content` field: the version being judged, and since when. Earlier attempts are ignored.
+ * Builds a rollout record's `content` field, which names the version being judged. Attempts to install that version
+ * count only from `sinceMs` on.
  */
 export function judgedContent({ content: name }: Change, sinceMs: number) {
   return { name, since: new Date(Math.max(0, sinceMs)).toISOString() };

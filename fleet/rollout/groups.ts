@@ -1,6 +1,6 @@
 /**
- * Finds the devices on which a change is to blame for trouble. They are judged in groups, so that healthy devices of
- * one kind cannot hide the failures of another.
+ * Decides whether a change is to blame for devices that are in trouble. Devices are judged in groups, such as by
+ * architecture, so that healthy devices of one kind cannot hide the failures of another.
  *
  * @module
  */
@@ -9,12 +9,15 @@ import { kindLabels, type Member, traitOf } from "./sample.ts";
 import { SITE_LABEL, SOON_AFTER_MS, type Target, UNNOTICED_MS } from "./target.ts";
 import { addCount } from "./timeline.ts";
 
-/** At least this many devices must be in trouble before a rollout stops. One or two may simply be broken. */
+/**
+ * It takes at least this many devices in trouble to blame a change for harming a group. One or two might simply be
+ * broken.
+ */
 export const BRAKE_FAILURES_MIN = 3;
-/** A rollout tolerates trouble on up to one device in ten. */
+/** {@link areMany} requires trouble on more than one in this many devices. */
 const BRAKE_ONE_IN = 10;
 
-/** How many devices can be compared, and how many of them are in trouble. */
+/** The number of devices being judged (`size`), and how many of them are in trouble (`hit`). */
 export interface Share {
   readonly size: number;
   readonly hit: number;
@@ -35,8 +38,10 @@ export function shareOf({ hit, size }: Share): number {
 }
 
 /**
- * A set of updated devices that are judged together. It contains all updated devices, or those of one kind, such as an
- * architecture (`cohort`), or those that share a label value (`trait`).
+ * A set of updated devices that are judged together. There are three sorts of group:
+ * - All updated devices.
+ * - Those of one kind, such as one architecture. `cohort` names the kind.
+ * - Those that share a label value. `trait` names the value.
  */
 export interface Group {
   readonly cohort?: string;
@@ -120,15 +125,15 @@ function withoutDarkSite(devices: JudgedDevices, facts: RolloutFacts): JudgedDev
 
 /** Whether another change explains the group's trouble. */
 function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
-  // Harm takes a while to show, so a healthy device counts as evidence only if it got the change by `tookByMs`. That
-  // means `UNNOTICED_MS` ago, or no later than the last of the devices in trouble.
+  // Harm takes a while to show, so a device that was updated moments ago proves nothing by looking healthy. It counts
+  // only if it was updated at least five minutes ago, or no later than one of the devices in trouble.
   const tookByMs = group.hit.reduce(
     (last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs),
     facts.nowMs - UNNOTICED_MS,
   );
   // If the whole group also got a second change, only devices outside the group can show which change is at fault.
-  // Those devices are less comparable, and could wrongly clear this rollout. So use them only once the rollout has
-  // reached the whole group, when a mistake can do the group no further harm.
+  // Those devices are less comparable, and could make this rollout look innocent by mistake. So use them only once the
+  // rollout has reached the whole group, when a mistake can do the group no further harm.
   const isComplete = () => !facts.targets.values().some((one) => group.includes(one) && one.tookAtMs === undefined);
   return otherChanges(group, facts).some((cause) => {
     const compared = group.members.every(cause) && isComplete() ? all : group;
@@ -136,7 +141,10 @@ function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
   });
 }
 
-/** The other changes that most devices in trouble installed after this change, or in the hour before it. */
+/**
+ * Finds other changes that could have caused the group's trouble. A change is a suspect if most of the troubled devices
+ * installed it after this rollout's change, or up to an hour before. Changes that work well alone are left out.
+ */
 function otherChanges(group: Group, facts: RolloutFacts): Cause[] {
   const [{ hit }, { change, changesOn }] = [group, facts];
   const takers = new Map<string, number>();
@@ -181,9 +189,11 @@ function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { ta
 }
 
 /**
- * Whether another cause, such as a site outage, explains the trouble better than the rollout does. It does if the
- * updated devices that escaped that cause are fine: at most a tenth of them are in trouble. The sample must also be
- * large enough: at the failure rate of the exposed devices, at least one healthy device would have failed.
+ * Whether another cause, such as a site outage, explains the trouble better than the rollout does. The updated devices
+ * that were not exposed to that cause must pass two tests:
+ * - At most a tenth of them are in trouble.
+ * - Enough of them are healthy that one would have failed at the exposed devices' failure rate. For example, if a
+ *   quarter of the exposed devices are in trouble, four healthy devices are needed.
  *
  * @param tookByMs Devices updated after this time are too recent to count as healthy
  */

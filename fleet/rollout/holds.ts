@@ -11,8 +11,8 @@ import { isIntermittent } from "../liveness/intermittent.ts";
 import { isOffAsUsual, isTrying, type Target, type Targets } from "./target.ts";
 
 /**
- * How long the alert for a stopped rollout stays urgent after its devices report healthy again, in ms. The aim is 30
- * minutes after the last crash, and agents keep reporting a crash for the first 3 of those.
+ * How long the alert for a stopped rollout stays urgent after its devices report healthy again, in ms. An agent reports
+ * a crash for 3 minutes, so the alert stays urgent until 30 minutes after the last crash.
  */
 const URGENT_AFTER_RECOVERY_MS = 27 * 60_000;
 
@@ -24,8 +24,8 @@ export interface HoldRule {
    * * `waves`: every device, except those returning to a version that worked for them.
    * * `next`: like `waves`, but devices that were already sent the change can also continue.
    *
-   * `next` is for stops caused by slow devices. Taking the change back from them would clear the stop, so the rollout
-   * would resend the change and stop again.
+   * `next` is for stops caused by slow devices. If the rollout withdrew the change from them, they would no longer
+   * count as late. The rollout would then resume, resend the change and stop again.
    */
   readonly stops: "all" | "waves" | "next";
   /**

@@ -14,14 +14,14 @@ import type { Problem } from "./holds.ts";
 import { spreadOverSites } from "./sites.ts";
 import { SITE_LABEL, type Target } from "./target.ts";
 
-/** The maximum number of device ids in a rollout's stored record, so that it fits even with the longest ids. */
+/** How many device ids of the maximum length fit in a rollout's stored record, counting both slots and waves. */
 const LISTED_MAX = 6_500;
 /** A canary's state takes about as much space in the rollout's record as this many device ids. */
 const IDS_PER_CANARY = 3;
 
 /**
- * Whether a device counts toward `maxInFlight`, or is waiting for its turn. A device does neither if it was already
- * overdue when a user told the rollout to `proceed`.
+ * Returns `uses` if a device counts toward `maxInFlight`, or `wants` if it is waiting for its turn. The `proceed`
+ * command tells a rollout to stop waiting for stalled devices, so a device that had stalled by then needs no slot.
  */
 function slotNeed({ proceededAt }: RolloutRecord, target: Target | undefined): Target["slot"] {
   if (target === undefined) return undefined;

@@ -9,8 +9,8 @@
  * 2. It creates the run. This request is assumed to arrive within two minutes or never.
  * 3. It records the run in the status.
  *
- * If the process crashes after the first write, the run waits four minutes for the claim to expire. A schedule that
- * fires at least every 16 minutes then skips the run as too late.
+ * If the process crashes after the first write, the run waits four minutes for the claim to expire. A run can be late
+ * by at most a quarter of the schedule's interval, so it is then skipped if the interval is 16 minutes or less.
  *
  * A manual run is requested through a field of the spec, so it takes the same steps and also works with `kubectl`.
  *
@@ -31,8 +31,8 @@ import { runDeadlineMs } from "../tasks/run_state.ts";
 import { readTicks, type Ticks } from "./ticks.ts";
 
 /**
- * The maximum delay with which a request to run a schedule now is still carried out, in ms. It exceeds
- * {@link RUN_CLAIM_MS}, so that another operator can take over if the first one crashes.
+ * A manually requested run is skipped if it cannot start within this many ms. The limit exceeds {@link RUN_CLAIM_MS},
+ * so that another operator process can take over if the first one crashes.
  */
 export const RUN_REQUEST_LATE_MAX_MS = 10 * 60_000;
 /**
@@ -49,7 +49,7 @@ export interface Trigger {
 
 /** Facts about a schedule's past that its status may lack, for example after a restore from a backup. */
 interface ScheduleHistory {
-  /** The due times and manual requests that were already run or skipped. `run` is null if no run exists now. */
+  /** The due times and manual requests that were already handled. `run` is null if the run was skipped or is gone. */
   readonly handled: readonly (Trigger & { readonly run: TaskRun | null })[];
   /** When NATS was last restored from a backup. Runs due before then are skipped, as they might have run already. */
   readonly restoredAt?: string | undefined;
@@ -66,8 +66,8 @@ export interface SchedulePlan {
 }
 
 /**
- * How much of a schedule's name its runs use. The limit keeps a run's name within the 63 characters that fit into a
- * label or a table.
+ * A run's name starts with at most this many characters of its schedule's name. The whole name then stays within 63
+ * characters, and fits into a label value or a printed table.
  */
 const NAME_PREFIX_CHARS = 29;
 
@@ -91,17 +91,19 @@ export function openRunName({ metadata, status }: TaskSchedule): string | undefi
 }
 
 /**
- * The run that has stopped a schedule because a canary did not pass, unless someone has acknowledged that run. The
- * canary already has the suspect packages, so it would pass the next run with nothing to install, and every other
- * device would then get those packages.
+ * Returns the run that stopped this schedule because a canary did not pass. Undefined if there is none, or if a user
+ * has acknowledged it.
+ *
+ * The schedule must stop because the canary already has the suspect packages. The canary would pass the next run with
+ * nothing to install, and every other device would then get those packages.
  */
 export function activeStop({ spec, status }: Pick<TaskSchedule, "spec" | "status">): TaskScheduleStatus["stoppedBy"] {
   return status?.stoppedBy?.task === spec.acknowledgedTask ? undefined : status?.stoppedBy;
 }
 
 /**
- * The time of a request to run now that has been neither run nor skipped. A request that is older than the schedule
- * came from a copied manifest, and does not count.
+ * Returns when a user requested a manual run, unless that run was already started or skipped. A request that is older
+ * than the schedule came from a copied manifest, and is ignored.
  */
 export function openRunRequest({ metadata, spec }: TaskSchedule, lastRequest: string | undefined): string | undefined {
   const { runRequestedAt = "" } = spec;
@@ -113,9 +115,10 @@ export function openRunRequest({ metadata, spec }: TaskSchedule, lastRequest: st
 /**
  * Decides a schedule's next status, and whether to create a run.
  *
- * @param run The schedule's active or reserved run, or null if the store does not have it
+ * @param run The schedule's active or claimed run (see {@link openRunName}), or null if the store does not have it
  * @param nowMs A time just after `run` was read from the store. A deleted run counts as having ended by then
- * @param askedAtMs A time just before that read. If the reservation was still valid then, a missing run can yet appear
+ * @param askedAtMs A time just before that read. If the claim had not expired by then, its owner might still create the
+ * missing run, so the claim is kept
  */
 export function planSchedule(
   schedule: TaskSchedule,
@@ -130,8 +133,8 @@ export function planSchedule(
   const wasClaimed = status.claim !== undefined;
   for (const { run, ...trigger } of handled) {
     markHandled(status, trigger);
-    // The history names a newer run than the status does, and it may still be active. Store it as `lastRun`, so that
-    // the schedule does not start another run alongside it.
+    // If the history has a newer run than the status does, store that run as `lastRun`. The run might still be active,
+    // and the schedule must not start another alongside it.
     if (run !== null && trigger.dueAt > (status.lastRun?.dueAt ?? "")) status.lastRun = runRecord(run, trigger, nowMs);
   }
   const stop = newStop(stored?.lastRun, status.lastRun) ?? status.stoppedBy;
@@ -147,7 +150,7 @@ export function planSchedule(
   status.conditions = nextConditions(stored?.conditions, [accepted], nowMs, metadata.generation);
   const ticks = accepted.status === "True" ? parsed : undefined;
   if (status.cron !== ticks?.cron) {
-    // An edited schedule applies only from now on, so changing its time to an hour ago does not start a run.
+    // An edited cron expression applies only from now on. Moving a schedule to an hour ago must not start a run.
     status.since = stored === undefined && metadata.generation === 1 ? metadata.creationTimestamp : toInstant(nowMs);
     status.cron = ticks?.cron;
   }
@@ -174,15 +177,15 @@ export function planSchedule(
 }
 
 /**
- * Updates `lastRun` from the current run. Also clears `claim`, an operator's exclusive right to create that run, once
- * the run exists or the claim has expired.
+ * Updates `status.lastRun` from the current run. Also clears `status.claim` once the run exists or the claim has
+ * expired. The claim gives one operator process the exclusive right to create the run.
  */
 function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs: number): void {
   const { claim, lastRun } = status;
   if (claim !== undefined) {
     if (run === null && askedAtMs < Date.parse(claim.expiresAt)) return;
-    // Either the run now exists, or the operator that reserved it did not create it in time. In the second case,
-    // clearing the reservation lets any operator try again.
+    // Either the run now exists, or the process that claimed it did not create it in time. In the second case, clearing
+    // the claim lets any operator process try again.
     status.claim = undefined;
     if (run === null) return;
     markHandled(status, claim);
@@ -245,7 +248,7 @@ function claimOrSkip(status: Draft, trigger: Trigger, lateMaxMs: number, nowMs: 
   const { dueAt } = trigger;
   const { lastRun } = status;
   // Check whether the previous run was active at `dueAt` rather than now, so that the decision does not depend on how
-  // late the operator is.
+  // late this code runs.
   if (lastRun !== undefined && dueAt < lastRun.expiresAt && dueAt < (lastRun.completedAt ?? lastRun.expiresAt)) {
     skip(status, trigger, "RunActive", `task ${lastRun.name} was still active`);
   } else if (dueAt < restoredAt) {

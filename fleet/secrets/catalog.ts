@@ -19,7 +19,7 @@ export function withoutValues({ device, group, name, removal, type, undone, vers
   return defined({ type, name, group, device, versions: bare, undone, removal });
 }
 
-/** A device, with the groups that authorize it now. */
+/** A device that receives secrets, with the groups that it currently belongs to. */
 export interface Recipient {
   readonly id: string;
   readonly groups: readonly string[];
@@ -77,22 +77,26 @@ export class SecretCatalog {
     return group !== undefined && !groups.includes(group);
   }
 
-  /** The records of a secret for all groups. */
+  /** Lists the group secrets that have this name, one record per group. */
   ofGroups(name: string): Iterable<KnownSecret> {
     return this.#named.get(`secret ${name}`)?.groups.values() ?? [];
   }
 
   /**
    * The records of a secret that apply to a device, in order of precedence: the device's own, then those of its groups
-   * in ASCII order. If several groups set the secret, that is no error, or joining a group could stop a device's
-   * deployments. Nor does the newest value win, or rotating one group's secret would override the other group's.
+   * in ASCII order.
+   *
+   * So if several groups set the secret, the first group wins. The alternatives are worse:
+   * - If an overlap were an error, joining a group could stop a device's deployments.
+   * - If the newest value won, rotating one group's secret would override the other group's.
    */
   candidates(type: SecretRef["type"], name: string, recipient: Recipient): KnownSecret[] {
     return this.#recordsFor(type, name, recipient).filter(({ versions }) => versions.length > 0);
   }
 
   /**
-   * Finds the deleted secret from which a device got `version`. A secret whose creation was undone counts as deleted.
+   * Given the version of a secret that a device has, returns that secret's record if the secret was since deleted. A
+   * secret whose creation was undone counts as deleted.
    */
   removedWith(version: string, name: string, recipient: Recipient): KnownSecret | undefined {
     return this.#recordsFor("secret", name, recipient).find(({ removal, undone, versions }) =>
@@ -118,7 +122,7 @@ export class SecretCatalog {
   }
 }
 
-/** Every record that could give a device its value. */
+/** Lists where a device could get a secret or login from: its own record, and the record of each of its groups. */
 export function refsFor(type: SecretRef["type"], name: string, { groups, id }: Recipient): SecretRef[] {
   return [{ type, name, device: id }, ...groups.map((group) => ({ type, name, group }))];
 }

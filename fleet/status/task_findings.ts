@@ -63,11 +63,12 @@ function oldOperatorFinding(resource: TaskRun | TaskSchedule): Finding {
 
 /**
  * Returns the task runs to show in the status report: active runs, and recent runs that failed or skipped devices. A
- * run is hidden once a later run has done the same job on the same devices.
+ * run is hidden once a later run of the same kind has succeeded with the same groups and selector.
  */
 export function reportedRuns(view: { readonly runs: ReadonlyMap<string, TaskRun> }, nowMs: number): TaskRun[] {
   const placement = ({ spec }: TaskRun) => [spec.allowedGroups, spec.targetSelector, workloadOf(spec).specMember];
-  // One restore can bring back many copies of runs, which are all refused. One finding covers them all.
+  // Restoring a backup can re-create many old runs, and the control plane refuses to start those copies. Keep only the
+  // first copy, because its finding also mentions the others.
   const copies = new Set(refusedCopies(view.runs, nowMs).slice(1));
   const recent = [...view.runs.values()].filter((run) => nowMs - endMs(run) <= RUN_FAILED_SHOWN_MS && !copies.has(run));
   const complete = recent.filter(({ status }) => status?.phase === "Complete");
@@ -82,7 +83,7 @@ function endMs({ status }: TaskRun): number {
   return status?.completedAt === undefined ? Infinity : Date.parse(status.completedAt);
 }
 
-/** The task runs that were recently refused because they were re-created from a backup, sorted by name. */
+/** The task runs that were recently refused as copies of old runs, such as those from a backup. Sorted by name. */
 function refusedCopies(runs: ReadonlyMap<string, TaskRun>, nowMs: number): TaskRun[] {
   return [...runs.values()]
     .filter((run) => run.status && isRefusedCopy(run.status) && nowMs - endMs(run) <= RUN_FAILED_SHOWN_MS)

@@ -45,8 +45,8 @@ export type ResourceEvent<K extends ResourceKind> = StoreChange<K> | { readonly 
 /**
  * Yields the changes to resources of one kind, as fast as the caller reads them. Throws on failure, without retrying.
  *
- * Use this only for display, never to decide what to remove: a resource that the store has merely lost is also reported
- * as deleted.
+ * Use this only for display, never to decide what to remove. A resource that vanishes from the store is reported as
+ * deleted, even if nobody deleted it and the store has lost data.
  */
 export async function* watchResources<K extends ResourceKind>(
   store: Pick<ResourceStore, "watch">,

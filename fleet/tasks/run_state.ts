@@ -20,7 +20,7 @@ import { acceptedCondition, type ConditionInput, nextConditions } from "../resou
 /** The two stages of a run. The canaries are released, which means told to start, before the other devices. */
 export type Wave = "canaries" | "others";
 
-/** The device counts of one wave. Late results count as neither succeeded nor failed. */
+/** The device counts of one wave. A result that arrives after the run's deadline or end is not counted. */
 export interface WaveCounts {
   readonly targets: number;
   /** How many devices have been told to start, including those that have finished. */
@@ -42,7 +42,10 @@ export interface RunFacts {
   readonly expiresAtMs: number;
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
-  /** The deadline for a deployment to recover on a canary that has finished. Set only while the run waits for that. */
+  /**
+   * After a canary has finished its task, its deployments must work again by this time. Set only while the run is
+   * waiting for such a deployment.
+   */
   readonly recoverByMs?: number | undefined;
 }
 
@@ -64,7 +67,7 @@ export function decideRun({ canaries, expiresAtMs, nowMs, others, recoverByMs }:
   }
   const failed = canaries.failed + others.failed;
   const ended = canaries.succeeded + others.succeeded + failed;
-  // This precedes the deadline check: results that arrived in time count even if they are read later.
+  // Check for completion before checking the deadline, so that results that arrived in time count even if read later.
   if (ended === canaries.targets + others.targets) {
     return failed === 0 ? { kind: "complete" } : { kind: "fail", reason: "DevicesFailed" };
   }
@@ -103,7 +106,7 @@ export function decidePlanning(
   if (nowMs >= expiresAtMs) return { kind: "fail", reason: "DeadlineExceeded" };
   if (targets === null || isUnsettled) return { kind: "retry" };
   if (targets === 0) return { kind: "fail", reason: "NoTargets" };
-  // Every canary must succeed before the others start, and a canary that was left out never will.
+  // Every canary must succeed before the other devices start. If a canary cannot take part, waiting is pointless.
   if (lacksCanary) return { kind: "fail", reason: "CanaryIncapable" };
   return targets > targetsMax ? { kind: "fail", reason: "TooManyTargets" } : { kind: "freeze" };
 }
@@ -138,14 +141,14 @@ export interface RunStatusFacts {
   readonly spec: TaskRunSpec;
   readonly phase: TaskRunPhase;
   readonly reason: TaskRunReason | RunStep;
-  /** The condition's message during planning. */
+  /** What the run is waiting for during planning. It becomes the message of the run's `Complete` condition. */
   readonly waitsFor?: string;
   readonly expiresAtMs: number;
   /** The summary of the run's stored plan. Absent until the run has chosen its targets. */
   readonly manifest?: TaskPlanManifest | undefined;
   readonly canaries: WaveCounts;
   readonly others: WaveCounts;
-  /** How many matching devices cannot take part in the run. Ignored if `manifest` is set, which has its own count. */
+  /** How many matching devices cannot take part in the run. Ignored once the run's plan (`manifest`) has the count. */
   readonly incapable?: number;
   /** The latest error that is still relevant. */
   readonly lastError?: string | undefined;

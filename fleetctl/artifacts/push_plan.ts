@@ -1,8 +1,8 @@
 /**
- * Reads the files of a push and builds its OCI documents. The same files always give the same digests.
+ * Reads the agent files to push to a registry, and builds their OCI documents.
  *
- * `release create` can therefore show its preview before it pushes, and a release that is refused or declined does not
- * use up its tag.
+ * The same files always give the same digests, so `fleetctl release create` can preview a release before it pushes
+ * anything. If the release is then refused or declined, its registry tag stays free.
  *
  * @module
  */
@@ -54,8 +54,8 @@ interface PushAgent {
 }
 
 /**
- * An attachment to an agent binary in the registry. `blob` indexes the binary's blocks for delta downloads, and
- * `manifest` links that index to the binary's own manifest.
+ * An attachment to an agent binary in the registry. `blob` is the block index, which lets a device download only the
+ * blocks that it lacks. `manifest` links the block index to the binary's own manifest.
  */
 export interface PushReferrer {
   readonly subjectDigest: string;
@@ -99,8 +99,10 @@ function referrerOf(subject: PushDocument, bytes: Uint8Array<ArrayBuffer>, confi
 }
 
 /**
- * Adds a block index to the list under a referrers tag. Other entries, such as signatures, stay as they are.
+ * Adds a block index to the list of an agent binary's attachments, which OCI calls referrers. Other attachments, such
+ * as signatures, stay as they are. A registry without the referrers API stores this list under a special tag.
  *
+ * @param stored The tag's current content, or null if the tag does not exist
  * @throws if the tag points to something other than an OCI index
  */
 export function withReferrer(stored: Uint8Array | null, manifest: PushDocument): PushDocument {
@@ -178,7 +180,7 @@ export function pinnedUrl(reference: OciReference, { top: { digest } }: PushPlan
   return ociReferenceText({ ...reference, target: { kind: "digest", digest } });
 }
 
-/** The plan's agents, as entries of a release. */
+/** Converts the agents to be pushed into the `artifacts` list of a release. */
 export function plannedArtifacts({ agents }: PushPlan, urlOf: (file: PushFile) => string): ReleaseArtifact[] {
   return agents.map(({ arch, form, file }) => (
     { arch, form, url: urlOf(file), sha256: file.sha256, maxBytes: file.sizeBytes }

@@ -80,7 +80,8 @@ const STATEMENT_REGEXP = new RegExp(
 const CONTROLS: Readonly<Record<string, string>> = { a: "\x07", b: "\b", f: "\f", n: "\n", r: "\r", t: "\t", v: "\v" };
 
 /**
- * Parses `.env` or an `env_file`. Values may refer to `outer` variables and to earlier lines, in that order.
+ * Parses `.env` or an `env_file`. A value can refer to variables from `outer` or from earlier lines. If both define a
+ * name, `outer` wins.
  *
  * @throws {SyntaxError} with the number of the line
  */

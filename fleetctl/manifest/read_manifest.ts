@@ -12,7 +12,7 @@ import { inputOf, type ManifestInput } from "./decode_manifest.ts";
 import { MANIFEST_MAX_BYTES } from "./read_input.ts";
 import { readYamlDocuments, type YamlBounds, type YamlDocument } from "./yaml_documents.ts";
 
-/** Maximum number of documents per file that `fleetctl apply` reads. */
+/** `fleetctl` lists at most this many malformed documents or manifest errors. Long lists usually have one cause. */
 export const MANIFEST_DOCUMENTS_MAX = 10_000;
 /** Maximum number of malformed documents or manifest errors that `fleetctl` lists; more usually share a cause. */
 export const FLEETCTL_PROBLEMS_MAX = 20;
@@ -48,8 +48,11 @@ interface ManifestFile {
 const MANIFEST_BOUNDS: YamlBounds = { maxBytes: MANIFEST_MAX_BYTES, maxDocuments: MANIFEST_DOCUMENTS_MAX };
 
 /**
- * Parses and validates the documents of one file. `bytes` may be truncated to one byte over the size limit. `file` is
- * used only in messages.
+ * Parses and validates the documents of one file.
+ *
+ * @param file The file's name, used only in messages
+ * @param bytes The file's content. The caller can stop reading one byte past the size limit, which proves the file too
+ * large
  */
 export function readManifest(file: string, bytes: Uint8Array, bounds: YamlBounds = MANIFEST_BOUNDS): ManifestFile {
   const inputs: PlacedInput[] = [];

@@ -14,7 +14,8 @@ import { findLockouts } from "./lockouts.ts";
 import { hasCallout, type Plan } from "./plan.ts";
 
 /**
- * Adds a device's password to the folder and to the servers' configurations. An existing password is kept.
+ * Adds a device's password to the control plane's folder and to the NATS servers' configurations. An existing password
+ * is kept.
  *
  * @param known The password that the device has already
  */
@@ -30,7 +31,7 @@ export async function addPassword(control: Folder, deviceId: string, known: stri
   return { plan, password: ensurePassword(control, owner), existed };
 }
 
-/** Deletes a device's password, and saves the folder. */
+/** Deletes a device's password from the control plane's folder at `path`. Returns how to activate the change. */
 export async function deletePassword(path: string, deviceId: string, surroundings: ChangeContext): Promise<string> {
   const remove = (control: Folder) =>
     changeLogins(control, () => {

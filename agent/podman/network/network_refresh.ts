@@ -2,7 +2,8 @@
  * Keeps a running container connected when the device's network changes. Podman copies the device's name servers only
  * when it starts a container. pasta, which connects the rootless containers of Podman 5, does the same with the routes.
  *
- * Options for pasta could supply the route, but they would reach neither existing containers nor bridge networks.
+ * pasta's command-line options could set a default route instead, but they would apply to neither existing containers
+ * nor bridge networks.
  *
  * @module
  */
@@ -21,7 +22,8 @@ import {
 } from "./resolv_conf.ts";
 
 /**
- * The relative path from a container's `resolv.conf` to the one that the bridge networks of rootless Podman 5 share.
+ * In rootless Podman 5, the bridge networks share one `resolv.conf`. This is its path, relative to a container's own
+ * `resolv.conf`.
  */
 export const SHARED_RESOLV_CONF = "../../../../networks/rootless-netns/resolv.conf";
 
@@ -32,9 +34,11 @@ export const SHARED_RESOLV_CONF = "../../../../networks/rootless-netns/resolv.co
 const COPY_SCRIPT = `text=$(cat /etc/resolv.conf) && printf '%s%s\\n' "$1" "$text" >/file`;
 
 /**
- * The script that rewrites `resolv.conf` for containers connected through pasta, Podman 5's network helper. Inside such
- * a network, the device's own address does not lead to the device, so the script replaces it with 169.254.1.2, which
- * does. It then sends SIGHUP to Podman's name server, aardvark-dns, to make it reload the file.
+ * The script that rewrites `resolv.conf` for containers connected through pasta, Podman 5's network helper.
+ *
+ * pasta gives the containers' network namespace the same IP address as the device. A name server on the device must
+ * therefore be reached as 169.254.1.2, and the script substitutes that address. It then sends SIGHUP to aardvark-dns,
+ * the name server of Podman's bridge networks, to make it reload the file.
  */
 const PASTA_SCRIPT = `text=$1
 for own in $(hostname -I); do text=$(echo "$text" | sed "s/^nameserver $own$/nameserver 169.254.1.2/"); done
@@ -44,8 +48,9 @@ kill -HUP "$pid"`;
 
 /**
  * The script that adds a missing default route for containers connected through pasta, Podman 5's network helper. Any
- * gateway address works, because pasta forwards all traffic using the device's current routes. So the agent need not
- * wait for the device's uplink, which it could not see from its sandbox anyway.
+ * gateway address works, because pasta forwards all traffic using the device's current routes. So the route can be
+ * added before the device has a connection. That matters because the agent's sandbox hides the device's routes, so the
+ * agent cannot wait for one to appear.
  */
 const ROUTE_SCRIPT = `if ! cut -f 2,8 /proc/net/route | grep -qx '00000000.00000000'; then
   ip route add default via 169.254.2.2 onlink dev $(ip -o link show type tun | cut -d : -f 2 | head -n 1) || exit
@@ -89,8 +94,8 @@ export function nameServerEdits(container: Inspected, machineRoot: string): File
   const isOnDefaultBridge = nsmode === "bridge" && NetworkSettings?.Networks?.podman !== undefined;
   if (nsmode === "host" || isOnDefaultBridge && network === undefined) {
     const file = readResolvConf(machineRoot + own);
-    // A resolver on the device's loopback address, such as systemd-resolved, counts only on the host network. A bridge
-    // network cannot reach it without pasta, Podman 5's network helper.
+    // Ignore a resolver on the device's loopback address, such as systemd-resolved, unless the container uses the host
+    // network. A bridge network cannot reach that resolver without pasta, Podman 5's network helper.
     const reachable = { ...device, hasLocalResolver: device.hasLocalResolver && nsmode === "host" };
     if (file === undefined || !isStaleCopy(file, Date.parse(State.StartedAt), reachable)) return [];
     return [{ script: COPY_SCRIPT, args: [headingFor(device)], file: own, settings: { netns: { nsmode } } }];
@@ -108,12 +113,13 @@ export function nameServerEdits(container: Inspected, machineRoot: string): File
 }
 
 /**
- * Returns a script to run that adds a default route to a running container that has none. The script leaves a marker
+ * Returns a script that gives a running container a default route, if the route is missing. The script leaves a marker
  * file among Podman's runtime files, so that it runs once per network namespace, even across agent restarts.
  */
 export function routeEdits(container: Inspected, machineRoot: string): FileEdit[] {
   const { CapAdd, NetworkMode } = container.HostConfig;
-  // A program that may change its routes, such as a VPN client, may have deleted the default route on purpose.
+  // Skip a container that is allowed to edit its routes, such as a VPN client. It might have deleted the default route
+  // on purpose.
   if (NetworkMode === "pasta" && CapAdd?.includes("CAP_NET_ADMIN")) return [];
   const network = pastaNetworkOf(container, machineRoot);
   if (network === undefined) return [];

@@ -54,7 +54,7 @@ interface Reserved {
 
 /**
  * Delays the retry of a failed pull that is expensive to repeat. It applies after a broken download that cannot be
- * resumed, and after the disk has filled up.
+ * resumed, and when the disk is full and no image is left to remove.
  */
 interface PullBackoff {
   /**
@@ -154,8 +154,8 @@ export class FetchedImages {
   }
 
   /**
-   * Records which images must not be removed. It also clears the pull backoff of each image whose deployment has
-   * changed, such as through `fleetctl deployment retry`.
+   * Records which images must not be removed. Also clears an image's pull backoff if its deployment has changed. For
+   * example, `fleetctl deployment retry` lets the pull start again at once.
    */
   reserve(reserved: Reserved): void {
     this.#reserved = reserved;
@@ -178,8 +178,8 @@ export class FetchedImages {
   }
 
   /**
-   * Removes the leftover downloads of images that are no longer wanted. They are kept while another image is only
-   * partly pulled, because it may share their layers. Must not be called while a pull is running.
+   * Removes the leftover downloads of images that are no longer wanted. Keeps all downloads while a wanted image is
+   * only partly pulled, because that image might share their layers. Must not be called while a pull is running.
    *
    * @throws `E_ENGINE_*`, `E_FS_*`
    */
@@ -275,8 +275,8 @@ export class FetchedImages {
   }
 
   /**
-   * Rethrows the last pull's error if it is too early to retry. Otherwise clears the wait. If it were not cleared, a
-   * wait that ended because disk space was freed would come back as the new download fills that space.
+   * Rethrows the last pull's error if it is too early to retry. Otherwise marks the wait as over for good. Freed disk
+   * space can end a wait, and the wait must not resume when the new download fills that space.
    */
   async #throwIfWaiting(image: string): Promise<void> {
     const last = this.#backoffs.get(image);

@@ -5,8 +5,9 @@
  * A plan has two parts. *Upkeep* keeps each named container (a *slot*) at the version that is recorded as current. A
  * *change* moves a whole deployment to another version.
  *
- * Upkeep also cleans up after a change: it restores the old version, unless the new one is already recorded as current.
- * It needs only the device's own records, so it works even while the desired state is unknown.
+ * Upkeep also finishes or undoes a change. It finishes the change if the new version is already recorded as current,
+ * and otherwise restores the old version. It needs only the device's own records, so it works even while the desired
+ * state is unknown.
  *
  * @module
  */
@@ -41,7 +42,7 @@ export interface Problem {
   readonly error: string;
   /** Set if the disk is full: the minimum number of bytes to free, or 0 if that is unknown. */
   readonly missingBytes?: number;
-  /** Set if the failure caused a rollback: `restored` if the old container runs again, `none` if it failed too. */
+  /** Set if the failure caused a rollback: `none` if the old container also failed to start, otherwise `restored`. */
   readonly serving?: "restored" | "none";
 }
 
@@ -127,8 +128,8 @@ function planDeployment(
   const isNew = own.length === 0 && record.switching === undefined;
   const deployment = { record, revision: desired && revisionOf(desired), isNew, change };
   if (!change?.isResumed) return { deployment, slots };
-  // An interrupted change is being resumed, and itself handles the containers that it adds, replaces or removes. So
-  // only the plans of the unchanged containers are returned here.
+  // The agent is resuming an interrupted change. That change has its own steps for the containers that it adds,
+  // replaces or removes, so return only the plans of the other containers.
   const switched = new Set(change.slots.map(({ key }) => key));
   return { deployment, slots: slots.filter(({ key, wanted }) => wanted !== undefined && !switched.has(key)) };
 }
@@ -142,7 +143,10 @@ export function isRemoved({ entries, unreadable, whole }: DesiredState, deployme
   return whole && !entries.has(deploymentId) && !unreadable.has(deploymentId);
 }
 
-/** Whether this is a finished one-off container with damaged image layers. Other images can share those layers. */
+/**
+ * Whether this is a finished one-off container (a job) with damaged image layers. Such a container keeps those layers
+ * on the disk, where they can spoil another image that shares them.
+ */
 function isDamagedJob({ key, state, steps }: SlotPlan, facts: DamageFacts): boolean {
   if (state.kind !== "present" || steps.length > 0 || facts.endedJobOf(key) === undefined) return false;
   return Boolean(facts.inspectionOf(state.container.id)?.damage);

@@ -204,8 +204,8 @@ async function showLogs(
   let askAtMs = systemClock.monotonicMs() + FOLLOW_PAUSE_MS;
   while (follow) {
     await systemClock.sleep(askAtMs - systemClock.monotonicMs(), signal);
-    // The pause counts from the start of a request, so a request that times out is repeated at once. On a slow link its
-    // late answer may arrive at any moment, and would be missed during a pause.
+    // The pause counts from the start of a request, so a request that times out is repeated at once. On a slow link,
+    // the answer to the first try can still arrive, and nothing would be listening for it during a pause.
     askAtMs = systemClock.monotonicMs() + FOLLOW_PAUSE_MS;
     try {
       last = await read(defined({ tail: LOG_LINES_MAX, afterUs: last.cursorUs, afterHostCursor: last.hostCursor }), id);
