@@ -1,9 +1,9 @@
 /**
- * Runs the workload loop while an agent that has just started cannot become READY, most often because it cannot reach
- * NATS. Without a desired state, the loop looks after the workloads that the device has recorded, and finishes the
- * changes that it has begun. One of those workloads may even be the reason why the network is down.
+ * Runs the workload loop while an agent that has just started cannot finish its startup, most often because it cannot
+ * reach NATS. Without a desired state, the loop looks after the workloads that the device has recorded, and finishes
+ * the changes that it has begun. One of those workloads may even be the reason why the network is down.
  *
- * A new agent that the updater has not committed yet does none of this, because a rollback of that agent must leave the
+ * A newly upgraded agent does none of this while the updater can still roll it back, because a rollback must leave the
  * device as it was.
  *
  * @module

@@ -1,8 +1,8 @@
 /**
  * Reads a part of a container's log file, in Podman's format `k8s-file`.
  *
- * Podman's API would not do: 4.3 rounds times to seconds, joins the parts of a line to the line before, and bounds no
- * size.
+ * The file is read directly because Podman's log API is unsuitable. In Podman 4.3, it rounds times to seconds, joins
+ * the parts of a split line to the previous line, and does not limit the size of its response.
  *
  * @module
  */
@@ -15,12 +15,9 @@ import { type Cursor, firstAfter } from "./cursor.ts";
 
 /** How much of the file's end is read at first, in bytes. That is normally enough for a client that follows the log. */
 const NEAR_BYTES = 32 * 1_024;
-/** How many bytes of the log file to read if `NEAR_BYTES` held too few lines. This is more than one reply can carry. */
+/** How many bytes to read if `NEAR_BYTES` held too few lines. More would not fit in a reply to the client anyway. */
 const FAR_BYTES = 1_024 * 1_024;
-/**
- * The length above which a line is shown even if its start was not read, in bytes. Only the end of such a line is
- * shown.
- */
+/** A line whose start was not read is normally omitted. If it exceeds this many bytes, its end is shown instead. */
 const LONG_LINE_BYTES = 32 * 1_024;
 /**
  * If only part of the file is read, a line found within this many bytes of that part's start may lack its beginning.
@@ -46,9 +43,9 @@ export interface LogEnd {
   readonly lines: readonly PrintedLine[];
   /** Whether wanted lines lie too far back to be read. */
   readonly isCut: boolean;
-  /** The time of the last record, or 0 if there is none. */
+  /** The time of the last log record that was read, in microseconds, or 0 if there is none. */
   readonly cursorUs: number;
-  /** The position before these lines. Absent if the log begins with them. */
+  /** The position to pass as `before` to read the preceding lines. Absent if there are none. */
   readonly earlier?: string | undefined;
 }
 
@@ -140,7 +137,7 @@ interface LogRecord {
   readonly bytes: string;
 }
 
-/** Parses a window into records. Skips anything else, such as the zeros that a power failure leaves. */
+/** Parses a part of the log file into records. Skips anything else, such as the zeros that a power failure leaves. */
 function recordsOf(window: Buffer): LogRecord[] {
   const records: LogRecord[] = [];
   let offset = 0;

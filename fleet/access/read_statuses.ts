@@ -18,7 +18,7 @@ import { decodeEntry, type FleetAccess, type ReceivedStatus, reportedValue } fro
  * the whole bucket is cheaper.
  */
 export const STATUSES_ONE_BY_ONE_MAX = 8;
-/** The pauses before a watch that has failed is opened again. */
+/** The shortest and longest delay before a failed watch is reopened. */
 const WATCH_RETRY = { minMs: 1_000, maxMs: 30_000 };
 
 function filtersFor(ids: readonly string[] | undefined): string[] {
@@ -29,7 +29,7 @@ function deviceOf(key: string): string {
   return key.slice(0, key.indexOf("."));
 }
 
-/** The readable statuses, by device and then by key. */
+/** Holds the valid deployment statuses, by device ID and then by NATS key. */
 class Statuses {
   readonly #byDevice = new Map<string, Map<string, ReceivedStatus>>();
 

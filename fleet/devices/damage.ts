@@ -13,7 +13,7 @@ export const DAMAGE_SHOWN_MS = 3 * 24 * 3_600_000;
 
 export interface Damage {
   readonly message: string;
-  /** When the damage stops being shown, by the broker's clock. */
+  /** When the damage stops being shown, by the NATS server's clock. */
   readonly shownUntilMs: number;
 }
 

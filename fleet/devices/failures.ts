@@ -1,9 +1,12 @@
 /**
- * Remembers what has failed on a device, so that it is not retried while a release still offers it.
+ * Remembers which agent upgrades have failed on a device, so that they are not retried while a release still offers
+ * them.
  *
- * A binary that was fetched and then failed stays failed whatever its URL: only another version, other bytes or a
- * higher revision count as new. If the fetch itself failed, another URL counts as new too. An agent that root has
- * replaced with `fleet-updater repair --select` counts as failed, so that the operator does not send it back.
+ * If a binary was downloaded and then failed, a new URL does not cause a retry. Only another version, other bytes or a
+ * higher release revision do. If the download itself failed, a new URL causes a retry too.
+ *
+ * An administrator can replace an agent by hand, with `fleet-updater repair --select`. The replaced binary then counts
+ * as failed, so that fleet-operator does not install it again.
  *
  * @module
  */
@@ -64,8 +67,8 @@ export function nextFailures(
   const identity = upgrade?.releaseIdentity;
   if (upgrade === null || identity === undefined) return { failedIdentities, notRetried };
   if (upgrade.phase === "complete") {
-    // Skip computing the digest if the device has no failure to clear. Most have none, and this runs on every
-    // reconcile.
+    // `candidateOf` computes a hash, which is too costly for every reconcile. Skip it if the device has no failure to
+    // clear, as is usual.
     const candidate = notRetried.length === 0 ? undefined : candidateOf(upgrade, revision);
     return {
       failedIdentities: failedIdentities.filter((known) => known !== identity),
@@ -90,8 +93,8 @@ function candidateOf({ targetVersion, artifactSha256 }: FailureReport, revision:
 }
 
 /**
- * Once the list of failures is full, drops those that no release offers any more. If the list stays full, the device
- * gets no further attempts.
+ * Once the list of failed upgrades is full, drops the upgrades that no release offers any more. If the list stays full,
+ * the device is sent no further agent upgrades.
  */
 function pruneFailures(notRetried: readonly string[], releases: readonly AgentRelease[]): readonly string[] {
   if (notRetried.length < NOT_RETRIED_MAX) return notRetried;
@@ -152,11 +155,13 @@ interface RepairFacts {
 }
 
 /**
- * Returns when the device was first seen starting an unexpected agent version, or null if it is not doing so.
+ * Returns when the device was first seen starting an agent other than the desired `version`, or null if it is not doing
+ * so.
  *
- * Either the device was reflashed, or an administrator selected that agent by hand. The report that tells which arrives
- * later, so the caller waits for a while from this time. The time is saved in the `AgentReplaced` condition, because
- * the switch is no longer visible once the status shows the new version.
+ * Either the device was reflashed, or an administrator selected that agent by hand. A starting agent reports its
+ * version first, and a selection by hand only later. So the caller waits a while for that second report, counting from
+ * the returned time. The time is saved in the `AgentReplaced` condition, because the switch is no longer visible once
+ * the status shows the new version.
  */
 export function replacedSinceMs({ device, info, nowMs, upgrade }: RepairFacts, version: string): number | null {
   if (info === null || info.step === "ready" || info.agentVersion === version) return null;

@@ -16,11 +16,14 @@ import {
 } from "../../contracts/devices/machine_health.ts";
 import { bootNumber } from "./shared_id.ts";
 
-/** How long an agent must run before its restarts are forgotten, in ms: several times its start timeout. */
+/**
+ * How long an agent must stay up before its restarts are forgotten, in ms. This is several times as long as an agent is
+ * allowed to take to start.
+ */
 export const AGENT_STEADY_AFTER_MS = 30 * 60_000;
 /**
- * How many restarts of one version, with no steady run between them, count as a restart loop. An installation and a
- * reboot cause fewer.
+ * An agent is in a restart loop once the same version has restarted this often without staying up for
+ * `AGENT_STEADY_AFTER_MS`. An installation and a reboot cause fewer restarts.
  */
 export const RESTARTS_IN_A_ROW_MIN = 4;
 /**
@@ -39,8 +42,8 @@ export function bootMark({ bootId }: { readonly bootId: string }): number {
 }
 
 /**
- * The sorted mount points with less free space than an installation reserves. Boot partitions are left out: they are
- * small by design, and a system upgrade checks them itself.
+ * Lists, in sorted order, the mount points with less free space than must remain after an agent is installed. Boot
+ * partitions are left out: they are small by design, and a system upgrade checks them itself.
  */
 export function fullDisks({ freeBytes }: Heartbeat["vitals"]): string[] {
   return Object.entries(freeBytes)
@@ -57,7 +60,7 @@ export function isClockWrong({ clockSkewMs = 0 }: Heartbeat["vitals"]): boolean 
   return Math.abs(clockSkewMs) > CLOCK_SKEW_MAX_MS;
 }
 
-/** A heartbeat, and when the broker received it. */
+/** A heartbeat, and when the NATS server received it. */
 export interface HeartbeatReport {
   readonly receivedAtMs: number;
   readonly heartbeatIntervalMs?: number;
@@ -119,7 +122,7 @@ interface VitalsFacts {
   readonly nowMs: number;
   readonly info: AgentProcess | null;
   readonly heartbeat: HeartbeatReport | null;
-  /** How many agent restarts the operator has seen. The count resets once the agent has stayed up for a while. */
+  /** How many agent restarts this operator process has seen since the agent last stayed up for a while. */
   readonly restarts?: number | undefined;
 }
 
@@ -146,7 +149,7 @@ export function nextVitals(
   previous: DeviceStatus | undefined,
   { heartbeat, info, nowMs, restarts = 0 }: VitalsFacts,
 ): VitalsStatus {
-  // These fields are kept when the heartbeat is lost, because they may be why the device is silent.
+  // Without a heartbeat, keep the previous values. A full disk, for example, may be why the device is silent.
   const { clockWrong, credentialsExpireAt, fullDisks, heartbeatIntervalMs, memoryLow, tooHot } = heartbeat ??
     previous ?? {};
   const mayStayFull = heartbeat === null || heartbeat.diskLevel === "near";

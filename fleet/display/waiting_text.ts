@@ -18,7 +18,8 @@ export function awaitedBy({ metadata: { generation }, status }: StagedResource):
   // Treat a missing rollout as succeeded. The rollout of a changed secret or label is removed once it has succeeded in
   // one time zone, even if devices elsewhere still wait for their change window.
   const { hold, phase = "Succeeded" } = status.rollout ?? {};
-  // Name the change window only once the rollout is over. Until then, devices may be waiting for their wave instead.
+  // Report the change window as the cause only once the rollout is over. Until then, a device whose window is open can
+  // still be waiting for its wave.
   const isOver = hold === undefined && isStable({ phase });
   const waitsAlone = isOver && "window" in status && status.window?.waiting === status.pending;
   const [opening] = waitsAlone ? status.window?.openings ?? [] : [];
@@ -29,7 +30,7 @@ export function isAwaited(resource: StagedResource, ...reasons: AwaitedReason[])
   return awaitedBy(resource).some(({ reason }) => reasons.includes(reason as AwaitedReason));
 }
 
-/** Describes what a rollout waits for, with device names and end times. Several causes are separated by semicolons. */
+/** Describes what a rollout waits for, such as `the soak (until 2026-06-02T04:01:30Z); 1 device on hold (till-7)`. */
 export function waitingText(awaited: readonly Awaited[] = []): string | undefined {
   return joined(awaited.map((one) => withDetail(subjectOf(one), detailOf(one))), "; ");
 }

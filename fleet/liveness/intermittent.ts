@@ -1,5 +1,5 @@
 /**
- * The label for devices that come and go at no usual hours, such as vehicles. Their silence alone is no sign of
+ * The label for devices that go offline at unpredictable times, such as vehicles. Their silence alone is no sign of
  * trouble.
  *
  * @module

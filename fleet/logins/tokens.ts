@@ -23,7 +23,8 @@ export async function createToken(
   terms: TokenTerms,
 ): Promise<Pick<JoinFile, "fleetId" | "token"> & { id: string }> {
   // All join tokens share one fleet id, which is generated along with the first token. If the bucket is lost, a new
-  // fleet id is generated. That is safe, because each device's key keeps the fleet id that it joined with.
+  // fleet id is generated. That does not affect devices that have joined, because each device's key keeps the fleet id
+  // that it joined with.
   const fleetId = (await TOKENS.list(bucket))[0]?.record.fleetId ?? randomHex(16);
   while (true) {
     const id = randomHex(4);

@@ -1,5 +1,5 @@
 /**
- * Counts the devices' results for each agent release, ignoring results from before the release was last edited.
+ * Counts the devices' results for each agent release, ignoring results of its earlier versions and revisions.
  *
  * @module
  */
@@ -31,7 +31,10 @@ export function releaseRolloutCounts(
   return snapshots.filter(({ tally }) => tally.size > 0);
 }
 
-/** Whether the success or failure in a device's status is left over from before the release was last edited. */
+/**
+ * Whether a device's success or failure is left over from the release's previous version or revision. That happens just
+ * after the release is edited.
+ */
 function isOfEarlierSpec(status: DeviceStatus, { spec }: AgentRelease, target: ReleaseTarget | undefined): boolean {
   const { agentVersion, desiredReason, failedIdentities, notRetried = [], upgrade } = status;
   if (targetState(status) === "current") return agentVersion !== spec.version;

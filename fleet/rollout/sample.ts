@@ -1,5 +1,5 @@
 /**
- * Chooses the devices of a wave. The first wave is a sample: it should meet every kind of device that the fleet has.
+ * Chooses the devices of a wave. The first wave is a sample: it should include every kind of device in the fleet.
  *
  * @module
  */
@@ -15,7 +15,10 @@ const LABEL_VALUES_MAX = 8;
 
 export type Member = readonly [id: string, target: Target];
 
-/** The keys of the labels that have only a few values among these devices. Lacking a label counts as one more value. */
+/**
+ * Finds the labels that divide these devices into a few kinds, such as `model`, and returns their keys. A label with a
+ * single value qualifies only if some devices lack it.
+ */
 export function kindLabels(targets: Iterable<Target>): string[] {
   const values = new Map<string, Set<string>>();
   const carriers = new Map<string, number>();
@@ -38,17 +41,17 @@ export function traitOf({ labels }: Target, key: string): string {
 }
 
 /**
- * A device's priority for joining a wave; lower goes first. Online devices precede offline ones. Within each group, the
- * device's health decides, in the order of `PRIOR_STATES`.
+ * A device's priority for joining a wave; lower goes first. Online devices precede offline ones. After that, the
+ * device's state before the rollout decides, in the order of `PRIOR_STATES`.
  */
 function rankOf([, { isOnline, prior }]: Member): number {
   return PRIOR_STATES.indexOf(prior) + (isOnline ? 0 : PRIOR_STATES.length);
 }
 
 /**
- * Chooses the devices of a wave after the first, in the order of {@link rankOf}. These waves are large, so they are
- * varied enough without sampling. Devices are taken from many sites, so that simultaneous upgrades do not all fall on
- * one site.
+ * Chooses the devices of the second or a later wave, in the order of {@link rankOf}. Such a wave is large enough to be
+ * varied without sampling. Devices are taken from many sites, so that simultaneous upgrades can be spread over the
+ * sites too.
  */
 export function highestRanked(waiting: readonly Member[], count: number): Member[] {
   const siteOf = ([, { labels }]: Member) => labels[SITE_LABEL];
@@ -95,7 +98,10 @@ export function sample(waiting: readonly Member[], count: number, { keys, placed
   return chosen;
 }
 
-/** FNV-1a, with a shift that makes the last character count in the high bits. A digest per device would be too slow. */
+/**
+ * Hashes a text with FNV-1a, because a cryptographic hash per device would be too slow. A final mixing step lets the
+ * last character affect the high bits too.
+ */
 export function hash(text: string, seed: number): number {
   let state = seed ^ 0x811c9dc5;
   for (let index = 0; index < text.length; index++) state = Math.imul(state ^ text.charCodeAt(index), 0x01000193);

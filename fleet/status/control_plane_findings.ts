@@ -31,13 +31,13 @@ export function withControlPlane(others: readonly Finding[], plane: ControlPlane
     ...oldBackupFindings(plane, nowMs),
     ...heartbeatStorageFindings(plane),
   ];
-  // This client reads resources from a different store than the fleet uses. Drop the findings based on those resources.
+  // If this client reads a different store than the fleet uses, drop the findings based on that store's resources.
   if (plane.wrongStore !== undefined) return [wrongStoreFinding(plane.wrongStore), ...servers];
   const down = others.find(({ code }) => code === "OperatorDown");
   const causes = [...restoreHoldFindings(plane), ...fullDiskFindings(plane), ...standbyFindings(plane, down)];
   const isExplained = causes.length > 0 && (down !== undefined || causes.some(({ urgent }) => urgent));
-  // Unregistered devices normally suggest data loss. Ignore them while the operator is down or paused after a restore,
-  // because it cannot register new devices then.
+  // A device without a Device resource normally suggests data loss. Do not report it while the operator is down or
+  // paused for a restore, because only a working operator creates that resource for a new device.
   const loss = down === undefined && plane.hold === undefined ? plane : { lost: plane.lost };
   return [
     ...causes,
@@ -122,7 +122,7 @@ function* restoreHoldFindings({ hold }: ControlPlane): Iterable<Finding> {
 /**
  * Reports an operator process that is running but on standby.
  *
- * @param down Set if no operator process is working. The standby is then as urgent as that problem.
+ * @param down The finding that no operator process is working, if there is one. The new finding copies its urgency
  */
 function* standbyFindings({ standby }: ControlPlane, down: Finding | undefined): Iterable<Finding> {
   if (standby === undefined) return;

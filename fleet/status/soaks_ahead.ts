@@ -17,7 +17,7 @@ import { WAVE_GROWTH } from "../rollout/waves.ts";
 
 /**
  * Estimates how long a rollout will still spend soaking (watching updated devices before it continues), in ms. Returns
- * undefined if the rollout also waits for something else, such as a person, an offline device or a maintenance window.
+ * undefined if the rollout also waits for something else, such as a person, an offline device or a change window.
  */
 export function soakingAheadMs(resource: StagedResource, nowMs: number): number | undefined {
   const { status } = resource;

@@ -1,5 +1,6 @@
 /**
- * What a status and a preview say about the devices that wait for their window.
+ * Summarizes the devices that wait for their change window (the hours in which a deployment is allowed to change), and
+ * forecasts when they will start. Used in statuses and previews.
  *
  * @module
  */
@@ -54,7 +55,7 @@ export function windowStatusOf(waits: Waits): WindowStatus | undefined {
   });
 }
 
-/** The devices that may begin to download next. Every operator picks the same ones. */
+/** Chooses the devices that download next, ahead of their window. Every operator process picks the same ones. */
 export function nextDownloads(waits: Waits, maxInFlight: number, nowMs: number): string[] {
   const online = [...waits].filter(([, { isOnline }]) => isOnline);
   const busy = online.filter(([, { download }]) => download === "pulling").map(([id]) => id);
@@ -64,10 +65,7 @@ export function nextDownloads(waits: Waits, maxInFlight: number, nowMs: number):
 }
 
 export interface Forecast {
-  /**
-   * The number of maintenance windows needed to reach every device. With several time zones, this is the highest
-   * number.
-   */
+  /** How many change windows it takes until the last device starts, in the time zone that needs the most. */
   readonly windows: number;
   readonly lastStartAt: string;
 }
@@ -89,8 +87,9 @@ interface WaveSimulation {
 }
 
 /**
- * Estimates when a rollout will reach its last device, by simulating the canaries and waves without failures. Returns
- * undefined if the rollout cannot start, for example because all canaries are offline during their maintenance window.
+ * Estimates when a rollout will reach its last online device, by simulating the canaries and waves without failures.
+ * Returns undefined if the rollout cannot start, for example because all canaries are offline during their change
+ * window.
  */
 export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: ForecastFacts): Forecast | undefined {
   const { maxInFlight = Infinity, window } = spec;
@@ -139,7 +138,8 @@ export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: Forecast
     ? nowMs
     : Math.max(...simulations.map(({ simulation }) => simulation.atMs)) + soakMs;
   for (const { simulation, members } of simulations) {
-    // If the canaries make up the whole first wave, the trial period (`soakMs`) must be counted only once.
+    // `openedMs` includes the canaries' trial period (`soakMs`). If the canaries fill the first wave, `simulate` adds
+    // that same period again, so subtract it here.
     const isSoaked = canaries.length > 0 && simulation.started === FIRST_WAVE_SIZE;
     simulation.atMs = isSoaked ? openedMs - soakMs : openedMs;
     simulate(simulation, members.filter((wait) => !isFirst(wait)));

@@ -1,5 +1,5 @@
 /**
- * What `apply` says and asks before its documents take containers off devices.
+ * Warns the user, and asks for confirmation, before `fleetctl apply` removes containers from devices.
  *
  * @module
  */
@@ -27,9 +27,9 @@ import { currentRemoval, hasEarlierOperator, predictRemoval } from "./retention.
 import { exchangedVolumes, warnOfVolumeExchanges } from "./volume_exchanges.ts";
 
 /**
- * Reports the containers that the documents would remove, and asks for confirmation on a terminal.
+ * Reports the containers that the manifests would remove, and asks for confirmation on a terminal.
  *
- * @returns the documents to apply. If the user has confirmed a removal that the operator would delay, the document
+ * @returns the manifests to apply. If the user has confirmed a removal that the operator would delay, the manifest
  * carries that confirmation
  * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
  */
@@ -52,8 +52,8 @@ export async function reviewRemovals(
   const { deployments, removals = 0 } = impact;
   const losses = deployments.filter(({ lost }) => lost > 0);
   const isAsked = removals > 0 && willAsk(options, terminal);
-  // Only deployments whose targets are edited are checked for misspelled groups. The check needs the groups of all
-  // devices, and for other changes only some devices may have been read.
+  // The check for typos needs the groups of all devices. So it covers only the deployments from `retargetedBy`, which
+  // cause all devices to be read.
   const retargeted = byName(retargetedBy(applied, before));
   const narrowed = losses.filter(({ deployment }) => retargeted.has(deployment));
   for (const text of typoWarnings(narrowed, after)) await note(terminal, text);
@@ -95,7 +95,7 @@ interface DelayedRemoval {
   readonly warning: string;
 }
 
-/** The removals that the operator would delay after these documents, by the deployment's name. */
+/** Predicts which container removals the operator would delay if `inputs` were applied. Keyed by deployment name. */
 export async function delayedRemovals(
   inputs: readonly ManifestInput[],
   before: FleetState,
@@ -120,7 +120,7 @@ export async function delayedRemovals(
   return delayed;
 }
 
-/** A deployment and the devices, before and after the documents are applied. */
+/** A deployment and the devices, before and after the manifests are applied. */
 interface Edit {
   readonly stored: FleetDeployment;
   readonly deployment: FleetDeployment;
@@ -168,8 +168,8 @@ function waitText(stored: FleetDeployment, cause: string): string {
 }
 
 /**
- * Returns the deployments for which the manifests change the choice of devices. Also includes those in the manifests
- * that are already waiting to be removed from some devices.
+ * Returns the stored copy of each deployment in `inputs` whose manifest changes which devices it targets, or whose
+ * removal from some devices is already pending.
  */
 function retargetedBy(inputs: readonly ManifestInput[], fleet: FleetState): FleetDeployment[] {
   const deployments = byName(ofKind(fleet, "FleetDeployment"));
@@ -180,7 +180,7 @@ function retargetedBy(inputs: readonly ManifestInput[], fleet: FleetState): Flee
   });
 }
 
-/** Returns the names of the devices that must be read to review the documents, or undefined if all must be read. */
+/** Returns the names of the devices that must be read to review the manifests, or undefined if all must be read. */
 function concernedDevices(inputs: readonly ManifestInput[], deployments: FleetState): string[] | undefined {
   if (retargetedBy(inputs, deployments).length > 0 || renamesVolume(inputs, deployments)) return undefined;
   return inputs.filter(({ kind }) => kind === "Device").map(({ name }) => name);
@@ -195,8 +195,8 @@ function renamesVolume(inputs: readonly ManifestInput[], fleet: FleetState): boo
 }
 
 /**
- * Returns the manifests that `apply` will write. It stops with a conflict at the first manifest that is based on an
- * outdated version of its resource.
+ * Returns the manifests that `apply` will write. `apply` stops with a conflict at the first manifest that is based on
+ * an outdated version of its resource.
  */
 function inputsBeforeConflict(inputs: readonly ManifestInput[], before: FleetState): ManifestInput[] {
   const stored = new Map(before.map((resource) => [keyOf(resource), resource]));
@@ -209,8 +209,8 @@ function inputsBeforeConflict(inputs: readonly ManifestInput[], before: FleetSta
 }
 
 /**
- * Records in each deployment's manifest that the user has agreed to remove its containers. The confirmation is tied to
- * the deployment's next `metadata.generation`, so it covers only this edit.
+ * Records in the manifest of each `confirmed` deployment that the user has agreed to remove its containers. The
+ * confirmation is tied to the deployment's next `metadata.generation`, so it covers only this edit.
  */
 function withConfirmations(inputs: readonly ManifestInput[], confirmed: readonly DelayedRemoval[]): ManifestInput[] {
   const deployments = byName(confirmed.map(({ stored }) => stored));
@@ -222,7 +222,7 @@ function withConfirmations(inputs: readonly ManifestInput[], confirmed: readonly
   });
 }
 
-/** Returns warnings of misspelled groups and labels, which are the usual cause of an unintended removal. */
+/** Returns warnings about misspelled groups and labels, which are the usual cause of an unintended removal. */
 function typoWarnings(losses: readonly DeploymentImpact[], after: FleetState): string[] {
   const devices = ofKind(after, "Device");
   const groups = groupsOf(devices);

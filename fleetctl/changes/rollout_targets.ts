@@ -44,7 +44,7 @@ export interface RolloutSource {
   readonly stable: readonly StableVersion[];
   /**
    * Live details, such as the last heartbeat, keyed by device ID. They are read only for devices that are in their
-   * trial period or are holding up a wave.
+   * trial period or that a stuck wave is waiting for.
    */
   readonly vitals: ReadonlyMap<string, Vitals>;
   /**
@@ -190,7 +190,7 @@ function stagedOf(deployment: FleetDeployment, { entries, record, stable, values
   };
 }
 
-/** One of a resource's rollouts. */
+/** One of a resource's rollouts: either that of its spec, or that of changed secrets and labels. */
 export interface PredictedRollout {
   readonly part: Part;
   readonly record: RolloutRecord | undefined;
@@ -199,8 +199,8 @@ export interface PredictedRollout {
 }
 
 /**
- * Chooses whether to predict the rollout of a resource's version, or the separate rollout of changed secrets and
- * labels. The latter is chosen only while it is under way, and every online target has been sent the version.
+ * Chooses which of a resource's rollouts to predict. Normally that is the rollout of its spec. Changed secrets and
+ * labels have a separate rollout. That one is chosen if it is under way and every online target has been sent the spec.
  */
 export function rolloutToPredict(
   resource: StagedResource,
@@ -211,8 +211,8 @@ export function rolloutToPredict(
   const own = { part: "version", record: source.record, change, targets } as const;
   const record = source.values?.record;
   if (resource.kind !== "FleetDeployment" || record?.round === undefined) return own;
-  // After a retry or a further edit, the rollout of secrets and labels starts over. We cannot predict it until the
-  // operator has stored its new state, so predict the workload's rollout instead.
+  // A retry or a further edit restarts the rollout of secrets and labels, which makes `record` outdated. Only the
+  // operator can create the new record, so predict the rollout of the spec (`own`) instead.
   if (record.round.revision !== (resource.spec.revision ?? 1)) return own;
   const all = [...targets.values()];
   if (all.some(({ edit, isOnline, toldAtMs }) => edit !== undefined || (isOnline && toldAtMs === undefined))) {

@@ -1,6 +1,7 @@
 /**
- * Predicts what operators do when they take over a whole set of resources, after an import or a restore. The store does
- * not show what devices run at that point, so the resources are compared with what the devices themselves report.
+ * Predicts what fleet-operator does when it takes over a whole set of resources, after an import or a restore. The
+ * store does not show what devices run at that point, so the resources are compared with what the devices themselves
+ * report.
  *
  * @module
  */
@@ -21,17 +22,16 @@ import { PLACEHOLDER_METADATA } from "./preview.ts";
 import { UNREPORTED } from "./rollout_targets.ts";
 
 export interface Takeover {
-  /**
-   * The resources before the import or restore. The prediction omits any change that these would have caused anyway.
-   */
+  /** The resources before the import or restore. Changes that were already due then do not count as effects. */
   readonly before: FleetState;
   readonly after: FleetState;
-  /** Deployments that the store has seen deleted. If a deployment is merely missing, its containers stay. */
+  /** The deployments that were explicitly deleted. If a deployment is merely missing, its containers stay. */
   readonly deleted: ReadonlySet<string>;
   /** The devices that were explicitly deleted. Their containers are removed even after a backup is restored. */
   readonly deletedDevices?: ReadonlySet<string>;
   /**
-   * The time of the restore, if there was one. A restore also brings back old reports, and empties the desired state.
+   * When a backup was restored, if one was. A restore also brings back the devices' old reports, and empties their
+   * desired state.
    */
   readonly restoredAt?: string | undefined;
   readonly reports: ReadonlyMap<string, DeviceReport>;
@@ -51,7 +51,7 @@ export interface Effect {
 
 export interface DeviceEffects {
   readonly device: Device;
-  /** Whether the device reports but has no Device resource. The operator then creates one without groups. */
+  /** True if the agent sends reports but has no Device resource. The operator then creates one without groups. */
   readonly isUnlisted: boolean;
   /**
    * Whether restoring a backup left the device without its groups. It keeps its containers until it gets groups again.
@@ -68,8 +68,8 @@ export function takeoverEffects(takeover: Takeover): DeviceEffects[] {
   // Predicting for the time `Infinity` ignores devices' maintenance holds, which only delay an effect.
   const [outlookBefore, outlookAfter] = [outlookIn(before, Infinity), outlookIn(after, Infinity)];
   const [former, listed] = [byName(ofKind(before, "Device")), byName(ofKind(after, "Device"))];
-  // Keep only the deployments whose spec shows where they run. If `retained` is set, a deployment also runs on former
-  // targets, and only the devices' reports show which ones.
+  // Keep only the deployments whose spec shows where they run. A deployment with `status.retained` still runs on
+  // devices that it no longer targets, and only the devices' reports show which ones.
   const placing = ofKind(before, "FleetDeployment").filter(({ status }) => status?.retained === undefined);
   const formerUids = new Set(placing.map(({ metadata }) => resourceIdentity(metadata).uid));
   const refused = byName(ofKind(after, "FleetDeployment").filter(({ spec }) => !isAccepted(spec)));
@@ -114,7 +114,7 @@ function newDevice(name: string): Device {
 function mergeReport(device: Device, report: DeviceReport | undefined): Device {
   if (report === undefined) return device;
   const { upgrade, ...status } = device.status ?? UNREPORTED;
-  // The old status's upgrade is dropped unless it failed, because it may have ended or been superseded long ago.
+  // The upgrade in the old status may have ended or been superseded long ago. So keep it only if it failed.
   const hasFailed = upgrade?.phase === "failed";
   return { ...device, status: { ...status, ...(hasFailed && { upgrade }), ...report.status } };
 }

@@ -1,5 +1,6 @@
 /**
- * Asks a running server how it is configured, using the logins of the control plane's folder. It changes nothing.
+ * Asks a running NATS server how it is configured, and changes nothing. It logs in with the credentials that `fleetctl
+ * nats init` generated.
  *
  * @module
  */
@@ -62,7 +63,8 @@ export async function checkServer(check: ServerCheck): Promise<string[]> {
 }
 
 /**
- * Checks only that an address leads to this fleet. Behind a reverse proxy, each connection may reach another server.
+ * Checks that an address leads to this fleet, by logging in. It compares no settings, because behind a reverse proxy
+ * each connection might reach a different server.
  *
  * @throws {FleetError} `E_BUS_*` if it cannot be reached
  */

@@ -60,7 +60,8 @@ const claimPair = refined(identityWord, (pair, path) => {
   const { name, value } = claimOf(pair);
   if (name === "" || value === "") throw decodeError(path, "must be NAME=VALUE, such as /realm_access/roles=device");
   grantedClaimName(name, path);
-  // Keycloak's console writes nested claims with dots. Taken as one key, such a name would admit no device.
+  // Keycloak's console shows nested claims with dots, as in `realm_access.roles`. Here that would name a single
+  // top-level claim, which the tokens lack, so no device could log in.
   if (/^(?:realm|resource)_access\./.test(name)) {
     throw decodeError(path, `must name a nested claim with slashes: /${name.replaceAll(".", "/")}=${value}`);
   }
@@ -84,7 +85,7 @@ const EARLIER_HOSTS_MAX = 100;
 /** The fields of a plan. All but `earlierHosts` are named after their options of `fleetctl nats init`. */
 const planShape = object({
   host: list(host, 3, 1),
-  /** Names that devices were enrolled with, and that generated certificates therefore keep. */
+  /** The servers' former host names. Generated certificates keep them, because devices were enrolled with them. */
   earlierHosts: optional(list(host, EARLIER_HOSTS_MAX)),
   port,
   routePort: port,
@@ -140,12 +141,13 @@ export const plan = refined(planShape, (value) => {
   return value;
 });
 
-/** Which tokens admit a device; undefined without an issuer. */
+/** Returns the rules that a device's OpenID token must meet. Undefined if the plan names no identity provider. */
 export function tokenSettingsOf(plan: Plan): TokenSettings | undefined {
   const { zitadelUrl, zitadelProject = "", oidcIssuer, oidcAudience = "", oidcClaim = "" } = plan;
   if (zitadelUrl !== undefined) return zitadelTokenSettings(zitadelUrl, zitadelProject);
   if (oidcIssuer === undefined) return undefined;
-  // `azp` names the client that a token was issued to. Each device is a client of its own.
+  // The `azp` claim names the OpenID client that a token was issued to. Each device is a separate client, so the claim
+  // identifies the device.
   const deviceIdClaim = plan.oidcDeviceClaim ?? "azp";
   return { issuer: oidcIssuer, audience: oidcAudience, deviceIdClaim, requiredClaim: claimOf(oidcClaim) };
 }

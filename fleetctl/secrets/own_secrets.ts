@@ -1,5 +1,5 @@
 /**
- * What becomes of the secrets and registry logins that are set for one device, when another machine takes its place.
+ * Handles the secrets and registry logins that are set for a single device, when another machine replaces it.
  *
  * @module
  */
@@ -22,8 +22,8 @@ export function stampOf({ author, fleet }: CommandContext) {
 /**
  * Returns the secret with a new value, or the same object if the value is unchanged.
  *
- * The version is a keyed hash, so equal values get equal versions. Re-entering a value after restoring a backup
- * therefore restarts no container that already uses it.
+ * Each value is identified by its `version`, a keyed hash, so within one secret equal values get equal versions.
+ * Re-entering a value after restoring a backup therefore restarts no container that already uses it.
  */
 export async function withNewValue(secret: StoredSecret, value: SecretValue, context: CommandContext) {
   const { versionKey = randomBytes(32).toString("hex") } = secret;
@@ -58,8 +58,8 @@ export function setAgainText(secret: SecretRef, device: string): string {
 }
 
 /**
- * Copies the current value to another device, under a new version. If that device has its own value, it keeps that
- * value.
+ * Copies a secret's current value to `device`, under a new version. If `device` already has its own value for that
+ * secret, nothing changes.
  */
 export async function copySecretTo(secret: SecretRef, device: string, context: CommandContext): Promise<void> {
   const { fleet: { secrets }, terminal } = context;

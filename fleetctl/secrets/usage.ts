@@ -27,7 +27,7 @@ interface Use {
 /**
  * Reads each deployment on each device, with its desired state and whether it is ready.
  *
- * @param deviceId Reads only this device
+ * @param deviceId If given, only this device is read
  */
 export async function readUses(fleet: FleetAccess, deviceId?: string): Promise<Use[]> {
   const { store } = fleet;
@@ -55,7 +55,8 @@ function versionIn({ document }: DeviceEntry, { name, type }: Pick<SecretRef, "n
 }
 
 /**
- * Device ids: `devices` holds all users of a secret, and `earlier` those that have not yet confirmed its latest value.
+ * `devices` holds the IDs of all devices that use a secret. `earlier` holds those among them that have not yet reported
+ * using its current value.
  */
 type Users = Record<"devices" | "earlier", Set<string>>;
 

@@ -22,7 +22,7 @@ export function isEssentialEntry(
   const cached = entries.get(deploymentId);
   if (cached === undefined) {
     // The device might already run this deployment, if its desired state was lost or the deployment was recreated under
-    // the same name. The write is then essential, or the device would remove the running containers.
+    // the same name. Without the write, the device would then remove the running containers.
     const reports = cache.reports(id);
     return reports.has(deploymentId) || [...entries.values(), ...reports.values()].some((one) => one.name === name);
   }

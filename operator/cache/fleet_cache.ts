@@ -27,23 +27,23 @@ export interface DeviceRecord {
   readonly id: string;
   device: Device | null;
   /**
-   * The Device resource as the watch last delivered it. It may be newer than `device`, which the delayed response to
-   * one of this operator's writes can overwrite.
+   * The Device resource as the watch last delivered it. `device` can be older, because a late response to one of this
+   * process's writes can overwrite `device`.
    */
   watched: Device | null;
-  /** Why the resource cannot be read; then `device` is null. */
+  /** Why the Device resource cannot be read. If this is set, `device` is null. */
   deviceProblem: string | null;
   documents: { [B in DeviceBucket]: CachedDocument<B> | null };
   /** The device's groups, as the group source last reported them. */
   groups: readonly string[] | null;
   beats?: BeatHistory;
-  /** How often its agent has restarted since it last ran steadily. */
+  /** How often the device's agent has restarted since it last stayed up for a while. */
   restarts?: number;
-  /** True if someone deleted the previous Device resource of this name. A resource that was lost does not count. */
+  /** True if someone deleted the previous Device resource of this name, but not if the store merely lost it. */
   followsDeletion?: boolean;
 }
 
-/** How a resource differs from the one before it. */
+/** Which part of a resource differs between two copies of it. */
 export type ResourceChange = "none" | "status" | "spec";
 
 /**
@@ -55,7 +55,7 @@ export class FleetCache {
   readonly #releases = new Map<string, AgentRelease>();
   readonly #unreadableReleases = new Set<string>();
   readonly #byGroup = new Map<string, Set<string>>();
-  /** The `resourceVersion` that the device informer reported last. */
+  /** The last `resourceVersion` that the watch on Device resources reported. */
   watchedVersion: string | null = null;
   /** How far the device informer's watch has caught up with the store. */
   readonly deviceWatch: WatchProgress;
@@ -63,9 +63,9 @@ export class FleetCache {
   clockStep: Position | null = null;
   readonly deletions: Deletions;
   /**
-   * The devices whose Device resource vanished without being deleted. The value is true if the device had groups. The
-   * agent's next report recreates the resource, but not its groups. So a device that had groups stays listed until it
-   * is given groups again, or is retired.
+   * The devices whose Device resource is missing although nobody deleted it, for example after the store lost data. The
+   * value is true if the device had groups. The agent's next report recreates the resource, but not its groups. So a
+   * device that had groups stays listed until it is given groups again, or is retired.
    */
   readonly lost = new Map<string, boolean>();
   readonly counts = new ReleaseCounts();
@@ -182,7 +182,8 @@ export class FleetCache {
       record.documents[BUCKETS.deviceInfo] = { ...info, value: carryOverInfoTime(infoBefore, info.value) };
     }
     if (record.restarts && bucket === BUCKETS.deviceHeartbeat && beat?.value?.isSteady) record.restarts = 0;
-    // A rollback starts the previous agent again, so a few retries of a bad release would look like a restart loop.
+    // Reset the count after a rollback. Each rollback restarts the previous agent, so a few retries of a bad release
+    // would otherwise look like a restart loop.
     if (record.restarts && upgrade?.value?.rolledBack && upgrade.revision !== upgradeBefore?.revision) {
       record.restarts = 0;
     }
@@ -190,8 +191,8 @@ export class FleetCache {
   }
 
   /**
-   * Resets the count of a device's restarts after a task has rebooted the device. Several ordered reboots in a row must
-   * not count as a restart loop.
+   * Resets the count of a device's restarts after a task has rebooted the device. Several requested reboots in a row
+   * must not count as a restart loop.
    */
   forgetRestarts(id: string): void {
     const record = this.#devices.get(id);
@@ -315,8 +316,8 @@ export class FleetCache {
 }
 
 /**
- * Tells which part of a resource has changed. Labels and the identity annotation count as spec. Versions are opaque:
- * they can be compared for equality, but not ordered.
+ * Tells which part of a resource has changed. Labels and the identity annotation count as spec. It cannot tell which
+ * copy is newer, because a `resourceVersion` can only be compared for equality.
  */
 export function resourceChange(
   before: ResourceOf[ResourceKind] | null,
@@ -331,7 +332,7 @@ export function resourceChange(
   return sameJson(before.metadata.labels ?? {}, after.metadata.labels ?? {}) ? "status" : "spec";
 }
 
-/** Whether two copies of a resource differ in status at most. */
+/** Whether two copies of a resource are the same, ignoring their status. */
 export function isSameSpec(seen: ResourceOf[ResourceKind] | null, stored: ResourceOf[ResourceKind] | null): boolean {
   return seen === null || stored === null ? seen === stored : resourceChange(seen, stored) !== "spec";
 }

@@ -19,8 +19,8 @@ type Documents = DeviceRecord["documents"];
 const UPGRADE_BUCKETS = [BUCKETS.upgradeStatus, BUCKETS.deviceInfo, BUCKETS.upgradeIntent] as const;
 
 /**
- * How many times to try to confirm that the cache is up to date, before reading directly from NATS. The first try fails
- * if the cache is still catching up, so a second one often succeeds.
+ * How many times to try to confirm that the cache is up to date, before reading directly from NATS. A try fails if the
+ * device's documents change while the cache catches up. A second try then often succeeds.
  */
 const CHECKS_MAX = 2;
 
@@ -64,9 +64,10 @@ export class DocumentReader {
   }
 
   /**
-   * Returns the current documents that decide an upgrade attempt. The heartbeat always comes from the cache.
+   * Returns the up-to-date documents needed to decide whether to send a device an agent upgrade. The heartbeat always
+   * comes from the cache.
    *
-   * @param distrustsCache Whether to read the documents even if their watches are current
+   * @param distrustsCache Whether to read from NATS even if the cache has caught up
    */
   async readForAttempt(record: DeviceRecord, distrustsCache: boolean): Promise<Documents> {
     const confirmed = distrustsCache ? undefined : await this.#confirmCached(record.id, UPGRADE_BUCKETS);
@@ -95,8 +96,8 @@ export class DocumentReader {
   }
 
   async #readUpgrade(id: string): Promise<Omit<Documents, typeof BUCKETS.deviceHeartbeat>> {
-    // A device writes `device-info` before any upgrade status that depends on it. Reading them in the opposite order
-    // never pairs a new status with an outdated `device-info`.
+    // Read the upgrade status first. A device writes `device-info` before any status that depends on it, so the
+    // `device-info` read afterwards cannot be too old for that status.
     const status = await this.#read(BUCKETS.upgradeStatus, id);
     const [info, intent] = await Promise.all([
       this.#read(BUCKETS.deviceInfo, id),

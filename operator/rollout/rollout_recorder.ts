@@ -32,8 +32,8 @@ import { createWorkloadWriter, type WorkloadWriter } from "../history/workloads.
 import { LOST_RACE_PAUSE_MS } from "../runtime/work_queue.ts";
 
 /**
- * The time between updates of a rollout's history record, as a multiple of `statusWriteIntervalMs` (30 s by default).
- * Each update scans the whole fleet.
+ * The time between updates of a rollout's history record, as a multiple of `statusWriteIntervalMs` (1 s by default). It
+ * is long because each update scans the whole fleet.
  */
 const ROLLOUT_RECORD_INTERVALS = 30;
 /** Interval between checks that an unchanged rollout's record has not expired, in ms: a day. */
@@ -60,14 +60,15 @@ const KINDS = {
 const CHECK_ALL = "(all)";
 const TAKE_SNAPSHOTS = "(snapshots)";
 
-/** Records how far each rollout of one kind got, and the changes that no client has recorded. */
+/**
+ * Keeps the history of either agent releases or deployments. It records how far each rollout got, and the changes that
+ * `fleetctl` has not recorded itself.
+ */
 export class RolloutHistory {
   readonly #context: OperatorContext;
   readonly #source: HistorySource;
   readonly #queue: Queue;
-  /**
-   * Adds a change to the history. Used for changes that `fleetctl` does not record itself, such as edits with kubectl.
-   */
+  /** Adds a change that `fleetctl` does not record itself to the history, such as an edit with kubectl. */
   readonly record: Recorder;
   /** Stores the workloads that records refer to. Undefined for releases, which have no workloads. */
   readonly #writeWorkload: WorkloadWriter | undefined;
@@ -98,8 +99,8 @@ export class RolloutHistory {
   }
 
   /**
-   * Notes a rollout's outcome after each of its steps. If the outcome has no verdict, or no list of devices that went
-   * down, the previous verdict or list is kept.
+   * Notes how a rollout is going, after each of its steps. If `outcome` omits `verdict` or `died` (the devices that
+   * crashed or went silent), that field keeps its previous value.
    */
   onOutcome(name: string, outcome: RolloutOutcome): void {
     const known = this.#outcomes.get(name);
@@ -179,14 +180,14 @@ export class RolloutHistory {
         .finally(() => this.#writeWorkload?.(record.version, record.podmanV0));
       if (!isWritten) return LOST_RACE_PAUSE_MS;
     }
-    // More snapshots may have been taken meanwhile.
+    // Forget only the snapshots handled above. Any that were taken during the writes still have to be written.
     const unwritten = this.#unwritten.get(name);
     for (const [key, snapshot] of taken) if (unwritten?.get(key) === snapshot) unwritten.delete(key);
     if (unwritten?.size === 0) this.#unwritten.delete(name);
     return null;
   }
 
-  /** The stored rollouts of one name. */
+  /** Reads the history records of the named resource's rollouts. */
   async recordsOf(name: string): Promise<RolloutHistoryRecord[]> {
     return [...(await this.#read(name)).values()].flatMap(({ value }) => value ?? []);
   }

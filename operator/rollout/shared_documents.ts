@@ -1,5 +1,6 @@
 /**
- * Documents in `release-rollout` that operators change by compare-and-set, one for each resource.
+ * Reads and writes the documents in the `release-rollout` bucket, one for each resource. Several operator processes
+ * share them, so writes use compare-and-set.
  *
  * @module
  */
@@ -65,8 +66,8 @@ export class SharedDocuments<T> {
       onPut: ({ key, revision }) => onRevision(key, revision),
       onDelete: (key) => onRevision(key, null),
     });
-    // When the broker's clock jumps, correct only the documents written before the jump. A later document already has
-    // the new time, because the operator that wrote it has seen the jump too.
+    // When the NATS server's clock jumps, shift the times of the documents written before the jump. A later document
+    // needs no shift, because the operator process that wrote it had seen the jump too.
     time.onStep(({ byMs, cameAfter }) => {
       for (const [name, stored] of this.#stored) {
         if (!cameAfter(stored.writtenAtMs)) continue;

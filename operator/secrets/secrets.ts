@@ -26,7 +26,7 @@ import type { OperatorContext } from "../controller/context.ts";
 import { type Decoding, documentBytes, tryDecode } from "../runtime/documents.ts";
 import { RecentReads, REREAD_MS } from "../runtime/recent_reads.ts";
 
-/** Interval between checks of whether a denied bucket has become available, in ms. They cost no request. */
+/** How often to check whether the buckets of secrets have become available, in ms. The check sends no request. */
 const AVAILABILITY_POLL_MS = 5_000;
 
 /**
@@ -44,7 +44,7 @@ export class Secrets {
   readonly #listener: SecretListener;
   /** The records in `fleet-secrets`, by key. `secret` is undefined for a record that cannot be read. */
   readonly #records = new Map<string, { readonly revision: number; readonly secret: SecretRef | undefined }>();
-  /** The versions in `device-secrets`, by device. */
+  /** The secret versions that each device has a copy of in the `device-secrets` bucket, by device ID. */
   readonly #delivered = new Map<string, Set<string>>();
   readonly #recent: RecentReads<BusEntry | null>;
 
@@ -66,7 +66,7 @@ export class Secrets {
   }
 
   /**
-   * Whether the cached copies of these secrets are still the latest in the NATS bucket.
+   * Whether the cached copies of these secrets are still the latest in the NATS bucket. The watch can lag behind.
    *
    * @param isStrict Whether to read each record afresh, instead of reusing a read from the last second
    */
@@ -80,10 +80,10 @@ export class Secrets {
 
   /**
    * Gives the device a copy of each secret that the deployments in `entries` use. A secret that no longer exists is
-   * skipped, because the device might still have it. A revoked device gets no secrets.
+   * skipped without an error, because the device might still have it. A revoked device gets no secrets.
    *
-   * @param stored The deployments that the device already has. Only for their secrets is the cached "already delivered"
-   *   trusted. Another operator process might just have deleted any other secret as unused
+   * @param stored The deployments that the device already has. A secret that they do not use is written even if the
+   * cache lists it as delivered, because another operator process might just have deleted it as unused
    */
   async deliver(device: Recipient, entries: readonly DesiredDeployment[], stored = entries): Promise<void> {
     const { id } = device;
@@ -161,8 +161,8 @@ export class Secrets {
   }
 
   /**
-   * Returns a stream of the changes in a NATS bucket of secrets. While NATS denies access to the secrets, the stream
-   * reports an empty bucket, so that the rest of the operator need not wait.
+   * Returns a stream of the changes in a NATS bucket of secrets. While either bucket of secrets is unavailable, the
+   * stream reports an empty bucket, so that the rest of the operator need not wait.
    */
   #source(name: BucketName): Source<BusEntry> {
     const { bucket, clock } = this.#context;

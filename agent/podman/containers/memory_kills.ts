@@ -1,5 +1,6 @@
 /**
- * Works out whether the kernel killed a container for lack of memory. This takes several sources, as none is reliable.
+ * Works out whether the kernel caused a container's last failure by killing it for lack of memory. No single source
+ * tells reliably.
  *
  * Podman 5 sets the container's `OOMKilled` flag but never clears it, and Podman 4 loses the flag. Every version resets
  * the exit code when the container restarts. Podman's events keep the exit code, but a system user cannot read events
@@ -36,7 +37,7 @@ export function memoryVerdict(facts: MemoryFacts, exitCode: number | undefined):
   return facts.canMark ? undefined : "possible";
 }
 
-/** The exit code of the run before a restart. Undefined if Podman's events do not tell. */
+/** The code with which a container exited before its last restart. Undefined if Podman's events do not tell. */
 export async function exitCodeBeforeRestart(
   api: Pick<PodmanApi, "ask">,
   { id, startedAtS }: EngineContainer,

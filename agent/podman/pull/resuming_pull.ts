@@ -4,7 +4,7 @@
  * (docs/design/downloads.md#image-pulls).
  *
  * The download runs in the agent's own process. A child process would release its memory when it ends, but the agent
- * would need the permission to start the runtime, which amounts to all permissions. A worker thread leaves more memory
+ * would need the permission to start Deno, which amounts to all permissions. A worker thread leaves more memory
  * allocated than it saves.
  *
  * Some faults of Podman and of registries remain:
@@ -14,8 +14,8 @@
  * - Podman takes an image's configuration from the first source that delivers the manifest, and its API cannot skip a
  *   mirror. So a mirror that serves only manifests blocks the pull, even if the agent got the layers from the registry.
  * - If a mirror that runs the Distribution registry loses its upstream in the middle of a layer, it appends its error
- *   text to the body. Only the digest shows that, so the layer starts over. Dropping the last bytes after every break
- *   would keep the worst links from advancing.
+ *   text to the body. Only the layer's digest reveals that, so its download starts over. The agent could drop the last
+ *   bytes after every interruption, but downloads over the worst links would then never advance.
  *
  * @module
  */
@@ -76,7 +76,7 @@ interface Request extends PullOptions {
 /** State kept in memory between attempts to pull the same image. Times come from the monotonic clock. */
 interface RetryState {
   readonly authorizations: Map<string, KeptAuthorization>;
-  /** When the last byte of a layer arrived, or the tag was read. */
+  /** When the pull last made progress, by receiving bytes of a layer or by looking up the image's tag. */
   activeAtMs: number;
   /** Set while one try after another is interrupted without progress. */
   outage: { readonly sinceMs: number; readonly podmanTries: number } | undefined;
@@ -151,8 +151,8 @@ export class ResumingPull {
         await this.#fetchLayers(pull);
       } catch (error) {
         request.signal.throwIfAborted();
-        // Podman may succeed where the fault is the agent's own, as when the agent cannot open a port or write to its
-        // folder.
+        // If the fault is the agent's own, let Podman try the download. For example, the agent might be unable to open
+        // a port or to write to its folder.
         if (isFleetError(error) && error.code.startsWith("E_ENGINE_")) throw error;
         await this.#leaveToPodman(pull ?? request, errorText(error));
       }
@@ -177,7 +177,11 @@ export class ResumingPull {
     }
   }
 
-  /** Has Podman pull the real image, whose layers it should have by now. @returns the image's ID */
+  /**
+   * Asks Podman to pull the requested image. Podman should have all its layers by now, and download none.
+   *
+   * @returns the image's ID
+   */
   async #confirm(request: Request): Promise<string> {
     const confirm = () =>
       this.#askPodman(request, (pull) => confirmPull(this.#storage.api, pull, this.#settings.clock));
@@ -190,7 +194,8 @@ export class ResumingPull {
     });
     if (id !== undefined) return id;
     await forgetManifest();
-    // The agent might download the wrong layers again on every try, so let Podman download the image itself.
+    // Podman needs layers that it does not have. The agent might miss them on every try, so let Podman download the
+    // image itself.
     await this.#leaveToPodman(request, "Podman needs other layers than it has got");
     id = await confirm();
     if (id === undefined) throw pullFailure(request.image, "Podman still lacks a layer after its download", true);

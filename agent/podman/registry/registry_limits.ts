@@ -1,6 +1,6 @@
 /**
- * Keeps the agent away from a registry that has told it to wait. Registries limit an address or an account, so the wait
- * applies to all images of that registry, and another login ends it.
+ * Keeps the agent away from a registry that has told it to wait. Registries limit an IP address or an account. So the
+ * wait applies to all images of that registry, but not to a pull that logs in as another user.
  *
  * The waits are not saved. A device's clock cannot tell how long it was off, and a restart costs only one refusal.
  *
@@ -46,8 +46,8 @@ function keyOf(registry: string, { login }: Asker): string {
 }
 
 /**
- * Builds the error for a rate limit. Its message is constant during a wait, because each new message would be
- * published.
+ * Builds the error for a rate limit. The message contains no countdown, because the agent would publish a new status
+ * each time the message changed.
  */
 function limitError(registry: string, { image }: Asker, { askedMs }: Wait): RegistryLimitError {
   const asks = askedMs === undefined ? "" : ` and asks to wait ${Math.ceil(askedMs / 1_000)} s`;

@@ -73,7 +73,10 @@ interface LoopHooks {
    * @returns whether the state is on disk
    */
   readonly save: () => Promise<boolean>;
-  /** Called when a trial moves to the background. `ended` resolves with the trial's result, or rejects on a bug. */
+  /**
+   * Called when the trial of new containers continues in the background. `ended` resolves with the trial's result, or
+   * rejects on a bug.
+   */
   readonly onTrialEnd: (ended: Promise<Applied>) => void;
 }
 

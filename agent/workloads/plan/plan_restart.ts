@@ -17,7 +17,7 @@ import { hasEnded, isAwaitedJob, isUnstoppable, type SlotPlan } from "./plan_slo
 export interface Restarted {
   readonly name: string;
   readonly container: EngineContainer;
-  /** The container's spec and state. It names the image by ID, because the tag might now point to another image. */
+  /** The container's spec and state. It pins the current image by ID, because the tag might now point elsewhere. */
   readonly slot: SlotPlan;
   /**
    * Whether to kill the container instead of stopping it gracefully. Set for a job that other containers wait for: if
@@ -40,7 +40,7 @@ export function refusal(reason: NonNullable<RestartAnswer["problem"]>["reason"],
   return { schema: RESTART_SCHEMA, restarted: [], waiting: [], problem: { reason, message: bounded(message) } };
 }
 
-/** Refuses a restart while the deployment is being updated, because it would make the new containers look unstable. */
+/** Refuses a restart while the deployment is being updated, because the new containers would then fail their trial. */
 export function switchRefusal(deployment: string, records: Iterable<DeploymentRecord>): RestartAnswer | undefined {
   const isSwitching = [...records].some(({ name, switching }) => name === deployment && switching?.next !== undefined);
   return isSwitching
@@ -87,7 +87,7 @@ export function planRestart(
   return { deploymentId: first.owner.deploymentId, containers, recreates: recreate };
 }
 
-/** Why a container cannot be restarted now, if so. */
+/** Returns why a container cannot be restarted now, or undefined if it can be. */
 function obstacleOf({ awaitsOthers, owner, state, wanted }: SlotPlan, target: RestartTarget): string | undefined {
   // An empty ID stands for a run-once container (a job) that the agent removed during a repair.
   if (state.kind !== "present" || wanted === undefined || state.container.id === "") {
@@ -96,7 +96,8 @@ function obstacleOf({ awaitsOthers, owner, state, wanted }: SlotPlan, target: Re
   const { container } = state;
   if (awaitsOthers) return "is waiting for its dependencies";
   if (isUnstoppable(container) && container.state !== "paused") return `is ${container.state}`;
-  // A migration must not run twice only because someone has restarted the application.
+  // A finished job, such as a database migration, runs again only if the request names it. Restarting the whole
+  // application must not repeat it.
   const isNamed = target.container !== undefined;
   if (!isNamed && hasEnded(container, wanted)) return "is a job that has ended; name it to run it again";
   // Recreating a container needs its exact spec. If an earlier agent did not save that spec, `wanted` is only a guess.
@@ -117,7 +118,7 @@ export function exitOf(restarted: Restarted, container: EngineContainer): string
   const isUp = phase === "running" || state === "paused";
   if (isUp && restarts === 0) return undefined;
   if (wanted !== undefined && hasEnded(container, wanted) && exitCode === 0) return undefined;
-  // Podman resets the code when it restarts a container.
+  // Mention the exit code only while the container is stopped, because Podman resets it on a restart.
   const code = exitCode > 0 && phase === "exited" ? ` with code ${exitCode}` : "";
   return withMemoryNote(`${name} does not stay up: it exited${code} right after starting`, container, wanted);
 }

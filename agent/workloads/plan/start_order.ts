@@ -1,8 +1,8 @@
 /**
  * Decides whether a container may start yet. Pure.
  *
- * Only the agent keeps the order. Podman would start all containers at once at boot, so one with dependencies gets a
- * restart policy that a boot ignores, and the agent starts it, with or without NATS.
+ * At boot, Podman would start all containers at once, regardless of their dependencies. So a container with
+ * dependencies gets a restart policy that does not start it at boot. The agent starts it instead, even without NATS.
  *
  * @module
  */
@@ -29,7 +29,7 @@ export function inStartOrder(slots: readonly SlotPlan[], workload: Workload, own
 
 /**
  * Lists the containers that these plans treat as existing. A finished one-off job still counts if the agent removed its
- * container during a repair.
+ * container because it was damaged.
  */
 export function presentIn(slots: readonly SlotPlan[]): Owned[] {
   return slots.flatMap(({ owner, state }) => state.kind === "present" ? [{ owner, container: state.container }] : []);
@@ -38,7 +38,7 @@ export function presentIn(slots: readonly SlotPlan[]): Owned[] {
 /**
  * The names of the dependencies that a container still waits for.
  *
- * @param own The deployment's containers. A container of another workload satisfies no dependency
+ * @param own The deployment's containers. Only those created from the specs in `workload` can satisfy a dependency
  */
 export function awaitedBy({ dependsOn = [] }: WorkloadContainer, workload: Workload, own: readonly Owned[]): string[] {
   const isMet = (dependency: Dependency) =>

@@ -219,7 +219,7 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
   const { terminal } = world;
   if (out !== "-" && existsSync(out)) throw inputError(`--out: ${out} exists; delete it, or name another file`);
   const bucket = await openLoginsBucket(core);
-  // The control plane's folder is preferred because it lists every server address, not only those that fleetctl uses.
+  // Prefer the addresses in the control plane's `plan.json`. It lists every address, not only those that fleetctl uses.
   const folder = ownFolder(options, core.options);
   const servers = options.deviceServer ?? (folder ? deviceUrls(readPlan(folder)) : core.options.servers);
   // Only the certificates are copied from the CA file. It may also contain a private key, which must not reach devices.
@@ -280,8 +280,10 @@ async function groupWarnings(core: BusCore, groups: readonly string[], runner: C
 }
 
 /**
- * Whether no fleet-callout, the service that checks devices' logins, is running. It is detected by its watch on the
- * logins bucket; older versions watch only the revocations there. False if the user may not list the watches.
+ * Returns true if fleet-callout, the service that checks devices' logins, is not running.
+ *
+ * The check looks for that service's watch on the logins bucket. Older versions watch only the revocations in that
+ * bucket, which counts too. Returns false if the watches cannot be listed, for example for lack of permission.
  */
 async function lacksCallout(core: BusCore): Promise<boolean> {
   const subject = `${API_PREFIX}.CONSUMER.LIST.${streamName(BUCKETS.logins)}`;
