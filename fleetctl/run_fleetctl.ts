@@ -115,7 +115,8 @@ export async function runFleetctl(argv: readonly string[], world: FleetctlWorld)
 
 async function parseAndRun(root: Command, argv: readonly string[], runner: CommandRunner): Promise<ExitCode> {
   const { terminal, terminal: { width } } = runner.world;
-  // Commander writes synchronously, and only just before it exits.
+  // Collect Commander's output and print it afterwards, because Commander cannot await a write. This delays nothing,
+  // since Commander writes only just before it exits.
   let output = "";
   // Subcommands inherit these settings when they are created.
   root.exitOverride().configureOutput({
@@ -130,7 +131,7 @@ async function parseAndRun(root: Command, argv: readonly string[], runner: Comma
   addCommands(root, runner);
   addKubectlHabits(root);
   addStatusHints(root);
-  // Commander's own `help` ignores a subcommand.
+  // Turn `help device revoke` into `device revoke --help`, because Commander's own `help` ignores the subcommand.
   const words = argv[0] === "help" && argv.length > 2 ? [...argv.slice(1), "--help"] : argv;
   try {
     await root.parseAsync(words, { from: "user" });
@@ -183,8 +184,8 @@ function addConnectionOptions(root: Command): void {
     .option("-n, --namespace <name>", "use Kubernetes, in this namespace")
     .option("--config <file>", "read connection settings from this JSON file")
     .option("--timeout <seconds>", `how long to wait for the server (default: ${NATS_CONNECT_TIMEOUT_MS / 1_000})`)
-    // `--timeout` is parsed only once the command is known. With `wait` or `--wait` it limits the whole wait instead,
-    // and the command parses it.
+    // `--timeout` is parsed only once the command is known, because it has two meanings. It normally limits the wait
+    // for the server. With `wait` or `--wait` it limits the whole wait, and the command parses it.
     .hook("preAction", (_, command) => {
       const { timeout } = root.opts();
       if (timeout !== undefined && command.name() !== "wait" && !command.opts().wait) {

@@ -1,5 +1,6 @@
 /**
- * The steps from taking the lock to READY, in order.
+ * The agent's startup steps, in order. The first takes the lock that keeps a second agent out. After the last, the
+ * agent can tell systemd that it is READY.
  *
  * @module
  */
@@ -32,7 +33,8 @@ interface StartupOptions {
   /** Called once the agent has published its device info document, from which the operator learns of the device. */
   readonly onVisible: (session: Session) => void;
   /**
-   * Called if Podman does not answer. A system upgrade may have broken Podman, and the next system upgrade may fix it.
+   * Called if Podman does not answer, so that the caller can start handling upgrades while startup waits. A system
+   * upgrade may have broken Podman, and the next system upgrade may fix it.
    */
   readonly onPodmanWait: (session: Session) => void;
 }
@@ -58,10 +60,11 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
   await reporter.enter("device-info", "publishing device info");
   await askUpdaterOnce(options, session, signal);
   await window.retry("device-info", () => session.publishInfo(), signal);
-  // An agent that keeps crashing passes any pending agent upgrade to the updater now, before it can crash again. It
-  // does not if Podman is down, because the new agent would fail to start too, and its release would be blamed. If
-  // Podman breaks in the middle of an agent upgrade, the rollback waits for Podman and blocks system upgrades, so an
-  // administrator must repair the device by hand.
+  // An agent that keeps crashing passes any pending agent upgrade to the updater now, before it can crash again. This
+  // step is skipped if Podman is down: the new agent would fail to start too, and its release would be blamed.
+  //
+  // An administrator must repair the device by hand if Podman breaks in the middle of an agent upgrade. The rollback
+  // then waits for Podman, and blocks the system upgrades that could fix Podman.
   if (options.starts.mayBeCrashing && podmanError === null) await session.forwardIntentFirst(signal);
   onVisible(session);
   if (podmanError !== null) await awaitPodman(options, window, session, podmanError, signal);
@@ -69,7 +72,7 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
   await reporter.enter("version", `this agent is ${facts.version}`);
   requireVersion(options, state);
   await reporter.enter("snapshot", "loading the desired state");
-  // Loading can take minutes on a slow link, so it is abandoned if the agent is told to stop.
+  // Loading the desired state can take minutes on a slow link, so it is abandoned if the agent is told to stop.
   await window.retry("snapshot", () => untilAborted(session.desired.take(), signal), signal);
   await reporter.enter("status", "publishing the transaction's status");
   await window.retry("status", () => publishActive(session, state), signal);
@@ -77,8 +80,8 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
 }
 
 /**
- * Tries Podman once and returns the error, if any. Retries come after connecting to NATS, so that a device waiting for
- * Podman does not look offline.
+ * Tries Podman once and returns the error, if any. The agent retries only after it has connected to NATS, so that a
+ * device waiting for Podman does not look offline.
  */
 async function podmanProblem({ ports, reporter }: StartupOptions, signal: AbortSignal): Promise<FleetError | null> {
   const { engine, log } = ports;
@@ -144,7 +147,8 @@ function requireVersion({ config, facts, ports }: StartupOptions, { transaction 
 }
 
 /**
- * Publishes the status of an agent upgrade in progress. The upgrade loop later publishes that of a finished upgrade.
+ * Publishes the status of an agent upgrade in progress. If the upgrade has finished, the upgrade loop publishes its
+ * status later.
  */
 async function publishActive({ agentUpgrades }: Session, state: UpdaterState): Promise<void> {
   if (state.transaction === null || isTerminalPhase(state.transaction.status.phase)) return;
@@ -157,8 +161,9 @@ async function publishActive({ agentUpgrades }: Session, state: UpdaterState): P
 }
 
 /**
- * Waits indefinitely for the updater's state, which READY requires. Heartbeats and device info show the wait, and the
- * service manager's start timeout eventually restarts the agent.
+ * Asks the updater for its state until it answers, because the agent cannot finish starting without that state.
+ * Meanwhile, heartbeats and device info report that the agent is waiting. This loop has no time limit, but systemd's
+ * start timeout eventually restarts the agent.
  */
 async function awaitUpdater(
   { config, ports, reporter }: StartupOptions,
@@ -191,7 +196,7 @@ function previousVersion(paths: ManagedPaths, previousPath: string): string | un
   try {
     return versionOfBinary(paths, previousPath);
   } catch {
-    // After a repair, the previous binary may be outside the updater's directory, so its path gives no version.
+    // A repair of the installation may have selected a binary outside the managed directory. Its path has no version.
     return undefined;
   }
 }
@@ -219,9 +224,9 @@ export function judgeVersion(
 const STATE_DIRECTORY_MODE = 0o750;
 
 /**
- * Makes this the device's only agent, before anything else is touched.
+ * Takes the lock that allows only one agent per device. Call this before changing anything else on the device.
  *
- * @throws {StartupError} of class `environment` if another agent holds the lock, which is not this binary's fault
+ * @throws {StartupError} if another agent holds the lock. Its class is `environment`, so this release is not blamed
  */
 export async function takeLock(
   ports: Pick<AgentPorts, "fileSystem" | "lock">,

@@ -17,7 +17,7 @@ import type { DeviceFacts } from "../reporting/device_info.ts";
 
 /** Maximum size of the file, in bytes. */
 const STARTS_MAX_BYTES = 1_024;
-/** Crashes in a row that make a crash loop: a single one may be a power cut. */
+/** This many crashes in a row count as a crash loop. One is too few, because a power cut looks like a crash. */
 const CRASH_LOOP_MIN = 2;
 
 const name = text({ what: "text", maxChars: 256 });
@@ -32,18 +32,18 @@ const startsFile = object({
 type StartsFile = Decoded<typeof startsFile>;
 
 export interface Starts {
-  /** Starts since boot, including this one; undefined if the disk does not keep the count. */
+  /** The number of starts since boot, including this one. Undefined if the count could not be saved. */
   readonly sinceBoot: number | undefined;
   /**
-   * True if the agent has crashed repeatedly. Also true if the count cannot be saved, so that a crashing agent can
-   * still be replaced when the disk is full.
+   * True if the agent has crashed repeatedly. Startup then hands a pending agent upgrade to the updater early. Also
+   * true if the count cannot be saved, so that a crashing agent can still be replaced when the disk is full.
    */
   readonly mayBeCrashing: boolean;
   /** Records that this run did not crash. */
   endInOrder(): Promise<void>;
 }
 
-/** Counts this start. No problem with the file keeps the agent from starting. */
+/** Counts this start. If the file cannot be read or written, logs a warning and lets the agent start anyway. */
 export async function countStart(
   fs: FileSystem,
   path: string,

@@ -1,6 +1,6 @@
 /**
- * The container engine of the device, as a port: Podman's adapter and the fake pass the same conformance suite
- * (`tests/conformance/container_engine.ts`).
+ * The interface to the device's container engine. The Podman implementation and the fake for tests pass the same
+ * conformance suite (`tests/conformance/container_engine.ts`).
  *
  * Failures are {@link FleetError}s. After `E_ENGINE_TIMEOUT` or `E_ENGINE_UNREACHABLE` the operation may still have
  * happened, so call {@link ContainerEngine.list} before continuing.
@@ -20,7 +20,8 @@
  * | `E_ENGINE_REFUSED` | policy | any other refusal, with the engine's message |
  * | `E_ENGINE_ANSWER` | internal | the response is malformed or too large |
  *
- * All are transient: a path, device or network that is missing today may exist tomorrow.
+ * All these errors are marked as transient, so callers can retry: a path, device or network that is missing today may
+ * exist tomorrow.
  *
  * @module
  */
@@ -36,7 +37,7 @@ export type ContainerHealth = "starting" | "healthy" | "unhealthy";
 
 /** The exit code of a process that SIGKILL has ended. */
 export const KILLED_EXIT_CODE = 137;
-/** The exit codes that a stop can cause: a clean exit, or the end by SIGKILL or SIGTERM. */
+/** The exit codes that stopping a container can cause: 0 for a clean exit, 137 for SIGKILL and 143 for SIGTERM. */
 export const STOPPED_EXIT_CODES: readonly number[] = [0, KILLED_EXIT_CODE, 143];
 
 export interface EngineContainer {
@@ -110,7 +111,7 @@ export interface ContainerDetails {
   readonly isDamaged: boolean;
 }
 
-/** The secrets that containers can name. */
+/** The engine's store of secrets. A container's spec refers to them by name. */
 export interface SecretStore {
   /** Lists the names of all secrets, in no particular order. */
   names(): Promise<string[]>;
@@ -121,20 +122,21 @@ export interface SecretStore {
 }
 
 export interface Networking {
-  /** Removes the networks that have all the labels and no container, whether running or not. */
+  /** Removes the unused networks that have all of `labels`. A stopped container still counts as using its network. */
   prune(labels: Readonly<Record<string, string>>): Promise<void>;
-  /** Those of the device's name servers that every container can use. */
+  /** Lists the device's DNS servers, leaving out any that some containers could not use. */
   nameServers(): Promise<string[]>;
   /** Whether a running container started before the device had name servers, and would get them by a restart. */
   lacksNameServers(id: string): Promise<boolean>;
   /**
-   * Gives a running container the device's current name servers, and a route to any uplink that the device gets later.
+   * Gives a running container the device's current name servers. Also adds a missing default route, so that the
+   * container can use a network connection that the device gets later.
    *
    * @returns whether its name servers were out of date
    */
   refresh(id: string): Promise<boolean>;
   /**
-   * Whether a running container must be recreated because its address for the device is out of date.
+   * Whether a running container can no longer reach its host under `name`, but could if it were recreated.
    *
    * @param name The host name that the container maps to the device with `host-gateway`
    */
@@ -208,13 +210,13 @@ export interface ContainerEngine {
   /**
    * Pulls an image, writes it to the disk and returns its ID. Pulls must not overlap.
    *
-   * An interrupted download resumes at the next call, except after a `LostDownloadError`. Podman reuses local layers
+   * An aborted or failed pull resumes at the next call, unless it threw `LostDownloadError`. Podman reuses local layers
    * even if they are damaged, so to repair a layer, first remove every image that contains it.
    */
   pull(image: string, signal: AbortSignal, options?: PullOptions): Promise<string>;
   /**
-   * Deletes the partial downloads of unwanted images. Call this regularly, because Podman can keep downloading after a
-   * pull is aborted. Do not call it during a pull.
+   * Deletes the downloads, temporary images and layers left by unfinished pulls of unwanted images. Call this
+   * regularly, because Podman can keep downloading after a pull is aborted. Do not call it during a pull.
    */
   discardDownloads(isWanted: (image: string) => boolean, onPulled?: OnPulled): Promise<void>;
   /** Removes the layers that a failed pull has unpacked, but keeps its downloads. Do not call this during a pull. */
@@ -260,7 +262,7 @@ export interface ContainerEngine {
    * reserve for every operation except a pull.
    */
   reserveSpace(): Promise<void>;
-  /** Whether the disk has too little space or too few inodes left to start a container. This check is fast. */
+  /** Whether the engine's disk has too little space or too few inodes left to start a container. This check is fast. */
   isDiskFull(): boolean;
   /**
    * Runs `step`, which writes a small file for the agent. If the disk is full, frees the emergency reserve of space for

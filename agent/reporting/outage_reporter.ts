@@ -1,12 +1,12 @@
 /**
- * Logs the state of the NATS connection. An outage takes a few lines, however long it lasts.
+ * Logs the state of the NATS connection. An outage produces only a few log lines, however long it lasts.
  *
  * @module
  */
 import type { BusStatus } from "../../lib/bus/port.ts";
 import type { Logger } from "../../lib/log.ts";
 
-/** Maximum number of errors logged per NATS outage: each server may fail differently. */
+/** Maximum number of distinct errors logged per NATS outage. One is too few, as each server can fail differently. */
 export const OUTAGE_ERRORS_TOLD_MAX = 8;
 
 export class OutageReporter {

@@ -82,9 +82,9 @@ export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): Reboot
   if (attempt.bootId === UNKNOWN_BOOT || bootId === UNKNOWN_BOOT) {
     return reject("InvalidAttempt", "bootId: the device's boot was unknown, so the reboot could have happened twice");
   }
-  // Prefer the uptime to tell whether the device has already rebooted, because the boot ID in the request is
-  // unreliable. The operator may have missed a boot while the device was offline. It may also have written the request
-  // after the reboot, for example following a restore from backup.
+  // Prefer the uptime to tell whether the device has already rebooted, because the boot ID in the request can be wrong.
+  // That ID is too old if the device booted while it was offline. It is too new if the operator wrote the request after
+  // the reboot, for example following a restore from backup.
   const goesByUptime = published === null && uptimeMs !== null;
   if (!goesByUptime && bootToEnd(attempt, published) !== bootId) return { kind: "booted" };
   const accepted = progressAtUpdater(attempt.attemptId, updater);
@@ -112,8 +112,8 @@ export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): Reboot
 }
 
 /**
- * Decides the state of a reboot whose request disappeared after the agent reported `rebooting`. The agent only observes
- * the outcome, and never asks the updater to reboot again.
+ * Decides the state of a reboot whose request ("intent") disappeared after the agent reported `rebooting`. The agent
+ * only observes the outcome, and never asks the updater to reboot again.
  */
 export function decideWithoutIntent(
   published: SystemUpgradeStatus,
@@ -129,7 +129,7 @@ export function decideWithoutIntent(
 type AttemptIds = Pick<RebootAttempt, "attemptId" | "runId" | "deviceId">;
 type Moment = Pick<RebootFacts, "bootId" | "nowMs">;
 
-/** Builds the `rebooting` status. It records the current boot ID, which may differ from the one in the intent. */
+/** Builds the `rebooting` status. It records the current boot ID, which may differ from the one in the request. */
 export function rebootingStatus(
   { attemptId, deviceId, runId }: AttemptIds,
   { bootId, nowMs }: Moment,

@@ -23,7 +23,8 @@ const statusImages = object({
 
 /**
  * Groups the devices by the images that they report for each deployment. A large fleet has hundreds of thousands of
- * statuses but few different images, so little more than keys is kept.
+ * statuses but few different images, so each set of images is kept in memory once. Of each status, only the key is
+ * kept.
  */
 export async function readImageGroups(bus: Bus): Promise<Listing<ImageGroup[]>> {
   const groups = new Map<string, ImageGroup & { readonly deviceIds: string[] }>();
@@ -37,7 +38,8 @@ export async function readImageGroups(bus: Bus): Promise<Listing<ImageGroup[]>> 
     groups.set(content, group);
     membersByKey.set(entry.key, group.deviceIds);
   });
-  // Devices are grouped only after the snapshot, because a status that changes during the snapshot is delivered twice.
+  // Add the devices to their groups only after all statuses have been read. A status that changes during the read is
+  // delivered twice, and its device would otherwise be added twice.
   for (const [key, members] of membersByKey) members.push(key.slice(0, key.indexOf(".")));
   return { found: [...groups.values()].filter(({ deviceIds }) => deviceIds.length > 0) };
 }

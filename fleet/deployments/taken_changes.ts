@@ -18,7 +18,8 @@ export function takenChanges(uid: string, entry: DeviceEntry | undefined, report
   if (atMs === undefined) return [];
   const content = reportedVersion(report, [entry]) ?? `${report.generation}`;
   const subject = subjectOf(uid, "version");
-  // Also list the versions that ran well on this device earlier. Otherwise it would seem never to have run them.
+  // Also list the versions that ran well on this device earlier. The failure analysis compares devices with and without
+  // a version, and would otherwise treat this device as one that never had it.
   const earlier = entry?.ranWell.map((name) => ({ subject, content: name.split(".")[0] ?? name, atMs: 0 })) ?? [];
   const workloads = [{ subject, content, atMs }, ...earlier];
   if (entry?.round === undefined) return workloads;

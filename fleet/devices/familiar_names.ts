@@ -49,13 +49,14 @@ export function sortedBySiteAndHost<Row>(rows: readonly Row[], deviceOf: DeviceO
  */
 const COMMAND_OR_WORD_REGEXP = /(?:fleetctl|install\.sh) [^']*|(?<=^|[ (])[a-z0-9-]+(?=[,;:.)]*(?: |$))/g;
 /**
- * Matches a plain word or number. An id such as `canary` or `12` cannot be told from the words and counts around it.
+ * Matches a plain word or number. An id such as `canary` or `12` gets no familiar name, because it cannot be told apart
+ * from ordinary text.
  */
 const PLAIN_WORD_REGEXP = /^(?:[a-z]+|\d+)$/;
 
 /**
- * Returns a finding in which the first mention of each device has its {@link familiarName}. The ids are looked up in
- * the finished text, because a finding also quotes messages that the operator has stored.
+ * Adds each device's {@link familiarName} after the first mention of its id in a finding (a problem in the status
+ * report). This searches the finished text for ids, because a finding also quotes messages that the operator stored.
  */
 export function withFamiliarNames<F extends { what: string; why: readonly string[]; next: string }>(
   finding: F,

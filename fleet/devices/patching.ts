@@ -1,6 +1,6 @@
 /**
- * How long ago a task last upgraded a device's operating system. A task that found nothing to do counts, unless the
- * device has no apt source.
+ * Shows how long ago a task last upgraded a device's operating system. A task that found nothing to install also counts
+ * as an upgrade, unless the device has no apt source.
  *
  * @module
  */
@@ -8,7 +8,7 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { type Column, toned } from "../display/blocks.ts";
 import { ageOf } from "../display/format.ts";
 
-/** The periods that the dashboard and the metrics offer, in days. */
+/** The dashboard and the metrics can show the devices that have had no system upgrade for this many days. */
 export const UNPATCHED_DAYS = [7, 30, 90] as const;
 /** A device list highlights the age of a device's last system upgrade after this many days. */
 const OVERDUE_AFTER_DAYS = 30;

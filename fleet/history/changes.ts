@@ -2,7 +2,8 @@
  * Who changed a release or deployment, when and from what.
  *
  * A client records its own changes, because only it knows the author. The operator adds those that nobody has recorded,
- * such as changes made with kubectl. If several of those were made while no operator ran, it sees and records only the last.
+ * such as changes made with kubectl. If a resource had several such changes while the operator was down, the operator
+ * records only the last.
  *
  * @module
  */
@@ -34,13 +35,16 @@ type Spec = StagedResource["spec"];
 interface StoredChange {
   readonly key: string;
   readonly record: ChangeRecord<Spec> | StoredDeploymentChange;
-  /** The workloads that the record refers to. They must be stored after the record. */
+  /**
+   * The container specs that the record refers to by digest. Store them after the record. The history drops its oldest
+   * data first, so they then cannot expire before the record.
+   */
   readonly workloads: readonly PodmanV0[];
 }
 
 /**
- * Converts a change record into its stored form. If the specs have very long lists of groups and labels, the previous
- * spec is left out to fit.
+ * Converts a change record into its stored form. Very long lists of groups and labels can exceed the size limit of a
+ * record. The previous spec is then left out, and the new spec too if that is not enough.
  */
 export function storedChange(kind: StagedKind, whole: ChangeRecord<Spec>): StoredChange {
   const { previous, spec, ...bare } = whole;
@@ -61,7 +65,10 @@ function fitsHistory(record: unknown): boolean {
   return new TextEncoder().encode(JSON.stringify(record)).length <= TASK_HISTORY_MAX_BYTES;
 }
 
-/** The records that describe how the resource with one name has changed: none, one, or a deletion and a creation. */
+/**
+ * Builds the history records for the change from `before` to `after`, which have the same name. There is no record if
+ * the spec is unchanged. There are two if the resource was deleted and then recreated.
+ */
 export function changeRecords(
   before: StagedResource | null,
   after: StagedResource | null,
@@ -85,7 +92,7 @@ export function changeRecords(
 }
 
 /**
- * The fleet's store, with every change of a release or deployment recorded under an author.
+ * Wraps the fleet's store so that it records each change of a release or deployment in the history, under `author`.
  *
  * @param onUnrecorded Called if a record cannot be written. The change itself stands
  */

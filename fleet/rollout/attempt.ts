@@ -1,6 +1,6 @@
 /**
- * Judges one device's attempt to install a change, including the *soak*: the time for which the device must then run
- * the change without a restart.
+ * Judges one device's attempt to install a change. The attempt includes a trial period, called the *soak* in the code,
+ * during which the device must run the change without a restart.
  *
  * @module
  */
@@ -17,8 +17,9 @@ const SOAK_DEFAULT_HEARTBEATS = 2;
 export const LATE_AFTER_MS = 3_600_000;
 
 /**
- * Returns the default length of a device's trial period, in ms. It is 1.5 heartbeat intervals, so the second heartbeat
- * ends the trial even if it arrives a little early. A heartbeat also counts as overdue after this time.
+ * Returns the default length of a device's trial period (soak), in ms, before `defaultSoakFactor` multiplies it. It is
+ * 1.5 heartbeat intervals, so the second heartbeat ends the trial even if it arrives a little early. A heartbeat also
+ * counts as overdue after this time.
  */
 export function defaultSoakMs(heartbeatIntervalMs: number): number {
   return (SOAK_DEFAULT_HEARTBEATS - 0.5) * heartbeatIntervalMs;
@@ -80,8 +81,8 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   const runs = stage === "done" && process !== undefined;
   let soak = runs ? continueSoak(stored, process, facts.nowMs) : undefined;
   if (runs && soak === undefined) {
-    // The process has restarted. Report that before checking whether the device is offline, which would hide the
-    // failure.
+    // The agent or a container has restarted during the trial. Report that before checking whether the device is
+    // offline, which would hide the failure.
     if (prior !== "failing") return { result: "restarted", soak: stored };
     soak = continueSoak(undefined, process, facts.nowMs);
   }
@@ -91,7 +92,8 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
   // still alive.
   const hasPassed = facts.soakMs === 0 || (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
   if (hasPassed) return { result: "passed", soak };
-  // A power cut or a system upgrade may reboot any device, but a change that crashes the machine does so again.
+  // Tolerate one reboot, because a power cut or a system upgrade can reboot any device. A change that crashes the
+  // machine will cause a second one.
   return { result: (soak.reboots ?? 0) > 1 ? "rebooted" : "underWay", soak };
 }
 
@@ -102,8 +104,8 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
 export function isLate(target: Target, nowMs: number): boolean {
   const { isOnline, silentSinceMs, stage, toldAtMs } = target;
   if ((isOnline && stage === "done") || isOffAsUsual(target, nowMs)) return false;
-  // `toldAtMs` is when the device was sent the change. It can be missing after a retry of the rollout, which skips
-  // devices that already have the change.
+  // `toldAtMs` is when the device was sent the change, or last made progress with it. It can be missing after a retry
+  // of the rollout, which skips devices that already have the change.
   return nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
 }
 
@@ -116,7 +118,8 @@ function pauseSoak(soak: Soak, atMs: number): Soak {
  * if the process has restarted. After a reboot the trial starts over instead, because containers take a while to come
  * back.
  *
- * A restart goes unnoticed if the control plane never saw the first process. The second must still last a full trial.
+ * A restart goes unnoticed if it happens before the operator first sees the process. The restarted process must still
+ * last a full trial.
  */
 function continueSoak(soak: Soak | undefined, process: Process, nowMs: number): Soak | undefined {
   const { boot, id, order, sinceMs } = process;

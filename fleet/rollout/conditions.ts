@@ -33,13 +33,13 @@ export interface ConditionFacts {
   readonly noun: keyof typeof REASONS;
   readonly spec: StagedResource["spec"];
   readonly rollout: RolloutStatus | undefined;
-  /** True after an edit of the spec, until the devices have been counted again for the new spec. */
+  /** Whether the operator is still applying a new or edited spec to its targets, so that `counts` is not final. */
   readonly isPlacing: boolean;
   /** Whether devices that an edit has deselected still run the deployment, so that the spec is not yet fulfilled. */
   readonly isRemovalPending?: boolean;
   /** Numbers of targets. Those that are `waiting` have not been given the change. */
   readonly counts: Readonly<Record<"targets" | "succeeded" | "failed" | "changing" | "waiting", number>>;
-  /** Whether an online target has started and not finished. */
+  /** Whether any online target is in the middle of installing the change. */
   readonly isUnderWay: boolean;
   /** Whether every target that has not succeeded is offline or on hold. */
   readonly areOthersAway: boolean;
@@ -52,7 +52,11 @@ export function hasSucceeded(rollout: Pick<RolloutStatus, "phase"> | undefined):
   return rollout?.phase === "Succeeded";
 }
 
-/** Why a change does not count as a success yet, even if every target has installed it. */
+/**
+ * Why a change does not count as a success yet, even if every target has installed it. `Held` means that the rollout
+ * has stopped itself. `Dying` means that devices fell silent or began to fail soon after the change. `Soaking` means
+ * that the trial period is not over.
+ */
 export function unprovenState(rollout: RolloutStatus | undefined): "Held" | "Dying" | "Soaking" | undefined {
   if (rollout === undefined || hasSucceeded(rollout)) return undefined;
   const { dying, hold, soaking } = rollout;
@@ -66,8 +70,9 @@ export function isWithCanaries(rollout: RolloutStatus | undefined): boolean {
 }
 
 /**
- * Returns why the rollout is stopped, if that still deserves an alert. It does while some devices lack the change. Once
- * all have it, only trouble on the changed devices deserves one. A rollout with no devices left never does.
+ * Returns the rollout's automatic stop (its hold), if that still deserves an alert. A hold matters while some targets
+ * lack the change. Once all have the change, it matters only if it is about trouble on those devices, such as crashes.
+ * It never matters if there are no targets, as when a newer release has taken them over.
  */
 export function holdInForce(
   rollout: RolloutStatus | undefined,
@@ -92,7 +97,7 @@ export function rolloutState(
   succeeded: number,
   isPaused: boolean,
 ) {
-  // Counts for another spec say nothing about this one.
+  // If the status was computed for an earlier spec, its device counts say nothing about the current spec.
   if (status === undefined || (status.observedGeneration ?? generation) !== generation) return "New";
   if (conditionOf({ status }, "Accepted")?.status === "False") return "NotAccepted";
   if (conditionOf({ status }, "Ready")?.reason === "Placing") return "Placing";
@@ -159,10 +164,14 @@ function progressingCondition({ counts, isPlacing, noun, rollout, spec, texts }:
   return { ...common, status: "False", reason: "NothingLeft" };
 }
 
-/** Whether a stopped rollout will stay stopped until a person acts. If so, Helm and Flux should fail, not wait. */
+/**
+ * Whether a stopped rollout is expected to stay stopped until a person acts. It then gets the `Stalled` condition,
+ * which makes deployment tools such as Helm and Flux fail instead of waiting.
+ */
 function isFinal(hold: RolloutHold, { counts, isPlacing, isUnderWay }: ConditionFacts): boolean {
   const ends = holdRule(hold)?.ends;
-  // `results` means that only the upgrades in progress can unblock the rollout. Once they end, the stop is final if a
-  // device has failed. If none has, the rollout is waiting for silent devices, which may come back.
+  // `results` means that the rollout can continue if the devices that are still installing succeed. Once they finish,
+  // the stop is final if a device has failed. If none has, the rollout is waiting for silent devices, which may come
+  // back.
   return !isPlacing && (ends === "action" || (ends === "results" && counts.failed > 0 && !isUnderWay));
 }

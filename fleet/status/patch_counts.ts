@@ -1,5 +1,6 @@
 /**
- * Counts the devices that are behind with their patches, for the finding `DevicesUnpatched` and its metric.
+ * Counts the devices that are overdue for a system upgrade. The status report's `DevicesUnpatched` warning and its
+ * metric use the counts.
  *
  * @module
  */
@@ -12,8 +13,8 @@ import { Timeline } from "../rollout/timeline.ts";
 export const BEHIND_AFTER_DAYS = 35;
 
 /**
- * From when a device is behind with its patches, which may be in the future. A device is behind at once if its last
- * upgrade kept packages back. One that was never upgraded counts from the day that it joined the fleet.
+ * Returns the time at which a device becomes overdue for a system upgrade, which can be in the future. It is overdue at
+ * once if its last upgrade kept packages back. If it was never upgraded, the days count from when it joined.
  */
 export function behindFromMs({ metadata, status }: Device): number {
   const patchedAtMs = Date.parse(status?.systemUpgradedAt ?? metadata.creationTimestamp);

@@ -74,8 +74,9 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
 }
 
 /**
- * Counts, for each deployment UID, the offline devices that have yet to apply it. The caller can then skip deployments
- * that wait only for offline devices. Each offline device costs a request, so the map is empty if there are too many.
+ * Counts, for each deployment UID, the offline devices that have yet to apply it. If a deployment waits only for
+ * offline devices, no device is stuck, so the caller need not read its reports. Each offline device costs a request, so
+ * the map is empty if there are too many.
  */
 async function readOfflinePending({ devices }: FleetView, fleet: FleetAccess): Promise<Map<string, number>> {
   const offline = [...devices].filter(([, { status }]) => status?.liveness !== "Online");
@@ -179,8 +180,8 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
 
 function missedHeartbeats({ devices }: FleetView, lastMs: number | undefined, nowMs: number): OverdueWork[] {
   if (lastMs === undefined) return [];
-  // If the broker's clock was set back, the last heartbeat lies in the future. A running operator would have replaced
-  // it at once, so `Math.abs` treats such a heartbeat as old.
+  // If the broker's clock was set back, the last heartbeat lies in the future. A running operator sends a new one as
+  // soon as the clock jumps, so `Math.abs` treats such a heartbeat as old.
   const ageMs = Math.abs(nowMs - lastMs);
   // Allow two heartbeat intervals, because an operator misses one heartbeat during a normal restart.
   const sinceMs = nowMs - ageMs + 2 * OPERATOR_HEARTBEAT_MS;

@@ -50,8 +50,8 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
     };
     if (status.phase === "failed") {
       const failure = { kind: "failed", ...ended, reason: status.reason, error: failureLine(status) } as const;
-      // A partial upgrade is tolerated only if `firstHeartbeat` shows that the device still works afterwards. Older
-      // agent versions never set that field on a failure.
+      // A partial upgrade, which skipped some apt sources, is tolerated only if the device still works afterwards.
+      // `firstHeartbeat`, its first heartbeat after the upgrade, shows that. Older agents never set it on a failure.
       const isPartial = isPartialUpgrade(status) && status.firstHeartbeat !== undefined;
       return isPartial ? { ...failure, isPartial } : failure;
     }

@@ -15,7 +15,7 @@ export interface ComposeFile {
   /** The folder against which the file's relative paths are resolved. */
   readonly folder: string;
   readonly variables: ReadonlyMap<string, string>;
-  /** Limits the total size to which the project's files may expand. All files share it. */
+  /** Limits the project's total size, counting each reuse of a file or value, as by `extends`. All files share it. */
   readonly budget: Budget;
   readonly lineOf: (path: string) => number;
 }
@@ -149,7 +149,10 @@ export class Field {
     return [...new Set(this.items().flatMap((item) => item.text() ?? []))];
   }
 
-  /** Interpolates and parses a scalar. A `SyntaxError` becomes a finding, and the result is then undefined. */
+  /**
+   * Substitutes variables in a single value, and parses it. On a `SyntaxError`, records an error for the user and
+   * returns undefined.
+   */
   read<T>(parse: (text: string) => T): T | undefined {
     if (!this.isSet) return undefined;
     if (typeof this.written === "object") return this.error("must be a single value, not a list or a mapping");

@@ -18,10 +18,10 @@ import {
 import { parseSeconds } from "./units.ts";
 
 /**
- * The fields of the spec other than the workload.
+ * Reads the fields of the deployment's spec other than its containers, such as the groups and the selector.
  *
- * @param groups From `--group`. They replace those of the file
- * @throws {FleetError} `E_USAGE` if neither names a group
+ * @param groups The values of `--group`. They replace the groups in the Compose file
+ * @throws {FleetError} `E_USAGE` if neither `--group` nor the file names a group
  */
 export function rolloutSettingsOf(root: Field, groups: readonly string[] | undefined) {
   const own = deploymentExtension(root);

@@ -1,5 +1,5 @@
 /**
- * Explains the keys that a deployment has no place for.
+ * Tells the user which keys of a Compose file cannot be converted to a deployment, and why.
  *
  * @module
  */

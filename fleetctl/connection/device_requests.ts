@@ -24,7 +24,7 @@ import { ACCOUNTS } from "../nats/accounts.ts";
 interface DeviceRequest {
   readonly subject: string;
   readonly body: unknown;
-  /** Names the reply subject. */
+  /** The request's ID. It becomes the last part of the NATS subject on which the device replies. */
   readonly id: string;
   readonly timeoutMs: number;
   /** What to tell the user if no answer comes. */
@@ -120,7 +120,7 @@ export class DeviceRequests {
   }
 }
 
-/** Turns the error of a request without a responder into null. The bus reports that error as a missing bucket. */
+/** Returns null if a request failed because nobody was listening. The bus reports that as `E_BUS_NO_BUCKET`. */
 function ignoreNoResponder(error: unknown): null {
   if (isFleetError(error, "E_BUS_NO_BUCKET")) return null;
   throw error;

@@ -45,7 +45,10 @@ export type DecodedManifest =
   | { readonly ok: true; readonly input: ManifestInput }
   | { readonly ok: false; readonly problems: readonly ManifestProblem[] };
 
-/** Validates a document that a command has built. Unlike in a manifest file, no value is corrected. */
+/**
+ * Validates a document that a command has built. Obvious mistakes, such as a port number in quotes, are errors here,
+ * although they would be corrected in a manifest file.
+ */
 export function decodeManifest(value: unknown): DecodedManifest {
   const result = checkManifest(value, "");
   return result.ok ? { ok: true, input: inputOf(result.resource) } : result;

@@ -1,5 +1,5 @@
 /**
- * Lists the devices that a change of the servers must not leave behind.
+ * Lists the devices that must follow when the fleet moves to new NATS servers, so that none is left behind.
  *
  * @module
  */
@@ -11,7 +11,7 @@ import { decodeEntry, type FleetAccess, reportedValue } from "../../fleet/ports/
 import { type KeyRecord, KEYS, needsApproval, type Stored } from "../../fleet/logins/records.ts";
 import type { Bus } from "../../lib/bus/port.ts";
 
-/** What a device has reported, or why it has not. */
+/** What a device has reported about its move to new servers, or the reason why there is no report. */
 export type MovingDevice =
   | Pick<DeviceInfo, "blocked" | "serverMove" | "serverTrust">
   | "waits for approval"
@@ -45,7 +45,10 @@ export async function readMovingDevices(
   return devices;
 }
 
-/** Lists the devices' keys. A viewer gets none, which is safe because a viewer cannot run `nats move --withdraw`. */
+/**
+ * Lists the devices' login keys. A read-only user gets an empty list, and so might overlook some devices. That is safe,
+ * because such a user cannot run `nats move --withdraw`, which makes devices forget the old servers.
+ */
 function readKeys(bus: Bus): Promise<Stored<KeyRecord>[]> {
   return bus.bucket(BUCKETS.logins).then(
     (bucket) => KEYS.list(bucket),

@@ -17,7 +17,10 @@ interface Enrollment {
   /** A personal access token that may manage users and their grants. */
   readonly token: string;
   readonly deviceId: string;
-  /** Whether an existing user may get another key. Otherwise a typo would hand out a second key for another device. */
+  /**
+   * Whether to allow another key for a user that already exists. Without this check, a mistyped device id could hand
+   * out a key for a different device.
+   */
   readonly newKey: boolean;
 }
 

@@ -39,7 +39,10 @@ import { GROUPS_UNKNOWN } from "./placement.ts";
 import { Planner, UPDATER_LOOK_MS } from "./planner.ts";
 import { RunProgress, RunResults } from "./progress.ts";
 
-/** How long to wait after a deadline for results that the broker received in time, in ms. */
+/**
+ * How long to wait after a run's deadline before declaring a timeout, in ms. Results that the broker received in time
+ * may still be on their way to the operator.
+ */
 const DEADLINE_SETTLE_MS = 2_000;
 
 interface ActiveRun extends ReleasedRun {
@@ -81,8 +84,8 @@ export class RunReconciler {
     active.progress.release(deviceId);
     if (active.progress.hasEnded(deviceId)) active.finished.add(deviceId);
     else if (this.#isBarred(deviceId)) active.barred.add(deviceId);
-    // This method is called once for each device that is sent the task. A short delay batches those calls into one
-    // reconcile.
+    // The watch reports each request back to the operator that wrote it, so a wave causes many calls of this method. A
+    // short delay batches them into one reconcile.
     return LOST_RACE_PAUSE_MS;
   }
 
@@ -150,8 +153,8 @@ export class RunReconciler {
         return UPDATER_LOOK_MS;
       }
       case "copy":
-        // This run is a restored copy of an earlier one. Reuse the reason `PlanLost`, because older versions of Harmony
-        // Fleet could not decode a new reason.
+        // This run seems to be an old one that was restored from a backup, so it must not start again. It fails with
+        // the existing reason `PlanLost`, because older versions of Harmony Fleet could not decode a new reason.
         return await this.#end(run, {
           phase: "Failed",
           reason: "PlanLost",
@@ -250,8 +253,8 @@ export class RunReconciler {
   /** The status with which a run fails. */
   #failureStatus(run: TaskRun, { checks, expiresAtMs, progress }: ActiveRun, reason: TaskRunReason): StatusChange {
     const nowMs = this.#context.time.nowMs();
-    // Each canary has a time limit for proving healthy. If the run fails early, blame only a canary that is past its
-    // limit. If the whole run has timed out, treat every limit as passed.
+    // `unprovenCanary` names a canary that the task may have broken. If the run fails early, a canary that still has
+    // time to recover is not named. Once the whole run has timed out, no canary has time left.
     const byMs = nowMs >= expiresAtMs ? Infinity : nowMs;
     const failure = { phase: "Failed", reason, unprovenCanary: checks.unprovenCanary(byMs) } as const;
     const { awaited } = checks;
@@ -316,7 +319,7 @@ export class RunReconciler {
 
   /**
    * Whether the device's spec marks it as retired or on maintenance hold. A hold set on the device itself is ignored
-   * here, because the updater enforces it and can run the task once it ends.
+   * here, because the updater enforces that hold and can still run the task afterwards.
    */
   #isBarred(deviceId: string): boolean {
     const spec = this.#context.fleet.device(deviceId)?.device?.spec;
@@ -338,7 +341,10 @@ export class RunReconciler {
     return barred.size > 0 ? 0 : null;
   }
 
-  /** Reports what is delaying planning, on a best-effort basis: the cause may be an unreachable broker. */
+  /**
+   * Writes to the run's status why planning is delayed. A failed write is ignored, because an unreachable broker may be
+   * the very cause of the delay.
+   */
   async #reportPlanning(run: TaskRun, why: Omit<StatusChange, "phase">): Promise<void> {
     // A running run gets here when a restarted operator fails to read its plan. It must not go back to `Planning`.
     if (run.status?.phase === "Running" || this.#writer.throttle.waitMs(run.metadata.uid) > 0) return;
@@ -359,8 +365,9 @@ export class RunReconciler {
       reason: awaited === undefined ? runningReason(canaries, others) : "CanariesReleased",
       lastError,
       awaitedDeployment: awaited && { name: awaited.deployment, device: awaited.device },
-      // Record now which canary has yet to prove healthy. If it breaks, someone may delete the run before the run is
-      // marked as failed. The schedule that created the run needs this field to know that it must stop.
+      // Record now which canary has yet to prove healthy. Someone who sees that canary break might delete the run
+      // before the run is marked as failed. The schedule that created the run needs this field to know that it must
+      // stop.
       unprovenCanary: checks.unprovenCanary(Infinity),
     });
     return await this.#writer.write(run, next);

@@ -21,7 +21,7 @@ interface Runs {
 
 /** Facts about how a container exited that Podman's current exit code does not reveal. */
 export interface Ending {
-  /** The last nonzero exit code that the agent saw. It is remembered because Podman resets the code on restart. */
+  /** The exit code of the last failed run that the agent saw. Podman itself resets the code at each restart. */
   readonly failedWith?: number | undefined;
   /** Whether the agent has stopped the container, and not started it since. */
   readonly wasStopped?: boolean;
@@ -49,8 +49,8 @@ export class PastRuns {
    */
   async readRuns(container: EngineContainer, found: Listed, signal?: AbortSignal): Promise<Runs> {
     const { exitedAtS, id, phase, startedAtS } = container;
-    // Use Podman's own exit code. The code in `container` is one that the agent made up, if the container was stopped
-    // between an exit and its automatic restart.
+    // Use Podman's own exit code, from `found`. If the container was stopped between an exit and its automatic restart,
+    // `container.exitCode` is a substitute that the agent chose.
     if (found.ExitCode > 0 && !this.#stopped.has(id)) this.#failedWith.set(id, found.ExitCode);
     const hasExited = exitedAtS !== 0;
     if (!hasExited) return { restarts: found.Restarts ?? 0, outOfMemory: undefined };

@@ -8,7 +8,10 @@
  */
 
 const SYSTEMCTL = "/bin/systemctl";
-/** Matches `libpod-ID.scope`, but not the monitor's `libpod-conmon-ID.scope`. */
+/**
+ * Matches a container's systemd unit, `libpod-ID.scope`. Does not match `libpod-conmon-ID.scope`, which holds the
+ * process that monitors the container.
+ */
 const CONTAINER_SCOPES = "libpod-[0-9a-f][0-9a-f]*.scope";
 /**
  * Timeout for freezing or thawing the containers, in ms. Freezing must wait for any process that is blocked on a slow

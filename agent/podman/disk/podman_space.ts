@@ -42,7 +42,7 @@ export async function measurePodmanSpace(socket: string): Promise<PodmanSpace> {
   const sum = (sizes: readonly number[] = []) => sizes.reduce((total, bytes) => total + Math.max(0, bytes), 0);
   return {
     root,
-    // The sizes of images in Podman's answer count a shared layer once for each image.
+    // Add up the layers instead of Podman's image sizes, which count a shared layer once for each image.
     images: await layersBytes({ driver, root }),
     volumes: sum(Volumes?.map(({ Size }) => Size)),
     containers: sum(Containers?.map(({ RWSize }) => RWSize)),

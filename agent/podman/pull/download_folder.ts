@@ -1,9 +1,9 @@
 /**
  * The folder in which unfinished pulls keep their downloaded data.
  *
- * A blob is the file `SHA256.BYTES`. Its name says how many of its bytes have surely reached the disk, so a power
- * failure costs only what follows them. A pull is the file `ID.json`, which names the blobs that it needs and what it
- * may have left in Podman's storage.
+ * Each blob, such as a layer, is stored in a file named `SHA256.BYTES`. `BYTES` says how many bytes have been synced to
+ * disk, so the download resumes there after a power failure. Each pull has a file `ID.json`, which lists the blobs that
+ * the pull needs and what it may have left in Podman's storage.
  *
  * Failures are {@link FleetError}s with the codes `E_FS_*`.
  *
@@ -48,7 +48,7 @@ const pullRecord = object({
   isUnpacked: flag,
   /** The manifest that the image's tag pointed to. It is cached because registries count each read as a pull. */
   manifest: optional(storedManifest),
-  /** The generation of the deployment for which the manifest was read. */
+  /** The deployment's generation when `manifest` was cached. A new generation makes the pull read the tag again. */
   generation: optional(integer(0)),
   /** Additional digests, or prefixes of digests, by which Podman may know the image's layers and configuration. */
   layers: optional(list(anyString, OCI_LAYERS_MAX)),
@@ -64,7 +64,7 @@ const pullRecord = object({
 });
 /**
  * The stored state of an unfinished pull. The agent can hand downloaded layers to Podman by wrapping them in a
- * temporary image. In that case, `id` is the ID of the temporary image.
+ * temporary image (a "carrier"). In that case, `id` is the ID of the temporary image.
  */
 export type PullRecord = Decoded<typeof pullRecord> & { readonly id: string };
 
@@ -177,7 +177,10 @@ export class DownloadFolder {
     return (await this.#find(blob))?.syncedBytes ?? 0;
   }
 
-  /** Appends to a blob after its {@link downloadedBytes}. If `chunks` throws, the bytes received so far are kept. */
+  /**
+   * Resumes writing a blob at the offset {@link downloadedBytes}. If `chunks` throws, the bytes received so far are
+   * kept.
+   */
   async append(blob: OciDescriptor, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const pathAt = (sizeBytes: number) => `${this.path}/${hexOf(blob.digest)}.${sizeBytes}`;
     let { path, syncedBytes } = await this.#find(blob) ?? { path: pathAt(0), syncedBytes: 0 };

@@ -8,7 +8,8 @@ import type { Clock } from "../../../lib/deadline.ts";
 import type { PullProgress } from "../../podman/port.ts";
 
 /**
- * Time from the first bytes to the first report, in ms, so a quick pull sends no report. It doubles with each report.
+ * The delay from a pull's first bytes to its first report, in ms. A pull that finishes sooner sends no report. The
+ * delay doubles after each report.
  */
 export const PULL_REPORT_MIN_MS = 5_000;
 /** Longest time between two reports, in ms. */

@@ -3,9 +3,9 @@
  * wherever the order matters. Each step's work is in the folder of its name, and the terms are explained in
  * `docs/development/architecture.md`.
  *
- * One rule shapes the rest: a plan is only as good as its listing. So a pass ends once it has changed containers, and
- * the next pass lists them again. A pass reaches the last report and the cleanup only if it has changed nothing, or has
- * handed its change to a trial in the background.
+ * One rule shapes the rest: a plan is valid only for the list of containers from which it was made. So a pass ends once
+ * it has changed containers, and the next pass lists them again. A pass reaches the last report and the cleanup only if
+ * it has changed nothing, or has handed its change to a trial in the background.
  *
  * @module
  */
@@ -49,7 +49,7 @@ async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed 
   const { changes, desiredState, save, secrets, upkeepAttempts } = parts;
   // A trial is a background task that starts and tests a deployment's new containers. The plan must leave those
   // containers alone. Note the trials before listing containers, because a trial could end while the list is being
-  // read.
+  // read. The list would then show its work half done.
   const trials = new Map(changes.trials);
   const containers = await listContainers(parts, signal);
   if (containers === null) return null;
@@ -58,8 +58,8 @@ async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed 
   const isSaved = await save();
   // The desired state is read after the last `await`, so that it cannot change before the plan is made.
   const desired = desiredState();
-  // A new secret, registry login or retry may fix a container that has failed. Forget the affected failures now, so
-  // that the plan tries those containers again.
+  // A new secret, registry login or deployment revision may fix a container that has failed. Forget the affected
+  // failures now, so that the plan tries those containers again.
   const news = secrets.takeChanges(desired);
   upkeepAttempts.renew(news);
   changes.attempts.renew(news);
@@ -105,10 +105,11 @@ async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promi
   // rollout.
   if (await parts.fullLayers.tend(plan, parts)) return "changed";
   // Report the status before changing any container. The steps below can take minutes, and a device that keeps changing
-  // containers would otherwise never report. The code that restarts containers also checks whether this status was
-  // ready.
+  // containers would otherwise never report. A restart below also needs this status, to know whether the deployment was
+  // ready beforehand.
   report(plan, parts);
-  // Perform any needed restarts first. If the planned steps went first, they could delay a restart for many iterations.
+  // Restart containers that misbehave, or that a user asked to restart, before running the plan's steps. Those steps
+  // could otherwise delay a restart for many passes.
   if (await applyRemedy(plan, parts)) return "changed";
   const replan = (containers: readonly EngineContainer[]) => upkeepDuringChange(containers, parts);
   const outcome = await applyPlan(plan, { ...parts, slots: plan.upkeep, replan, signal });
@@ -120,7 +121,8 @@ async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promi
 }
 
 /**
- * Tells the background downloads which images are still wanted. Also starts downloading images for scheduled changes.
+ * Tells the background downloads which images are still wanted. Also starts downloading images for changes that are
+ * waiting for their time window.
  */
 async function steerPulls(plan: PassPlan, parts: LoopParts): Promise<void> {
   const { changes, images, prefetch, puller, pullReports, upkeepAttempts } = parts;
@@ -148,8 +150,8 @@ function releaseUnwanted(plan: PassPlan, { survey, volumes }: LoopParts): void {
 }
 
 /**
- * Restarts containers that misbehave, or that a user has asked to restart. Returns as soon as one of the checks acts.
- * User requests are checked first, because they expire if they wait too long.
+ * Restarts containers that already match their spec, but misbehave or were asked to restart by a user. Returns as soon
+ * as one of the checks acts. User requests are checked first, because they expire if they wait too long.
  *
  * @returns whether a container may have changed
  */
@@ -162,7 +164,8 @@ async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
 }
 
 /**
- * Plans the steps that restore each deployment's current containers in the middle of a change.
+ * Plans again in the middle of a change, from a fresh list of containers. The steps make those containers match the
+ * version that each deployment currently has in service.
  *
  * Damaged containers are not repaired here. A repair removes the container, which would lose the names of its volumes
  * if the agent has not saved them yet.

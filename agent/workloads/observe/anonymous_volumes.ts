@@ -1,10 +1,10 @@
 /**
- * Remembers the anonymous volumes of the agent's containers, which Podman creates for an image's `VOLUME`. A volume
- * belongs to the names of its deployment and container, so it passes from each container to the next.
+ * Remembers the anonymous volumes of the agent's containers, which Podman creates for an image's `VOLUME`. Volumes are
+ * looked up by deployment name and container name, so a replacement container inherits them.
  *
- * A deployment may leave the device by mistake, such as through a mistyped label. So its volumes wait for a deployment
- * of the same name, and are deleted only if none comes. The wait counts the time for which the agent has run, because
- * a wrong clock must not delete data.
+ * A deployment may leave the device by mistake, such as through a mistyped label. So its volumes are deleted only if no
+ * deployment of that name returns within 30 days. Those days are measured in the agent's running time, because a wrong
+ * clock must not delete data.
  *
  * @module
  */
@@ -28,8 +28,8 @@ interface Remembered extends Omit<KeptVolume, "isSpared" | "leftHours"> {
 }
 
 /**
- * Whether a volume belongs to a deployment. Older agents saved no deployment's name, so their volumes are known by the
- * deployment's ID alone.
+ * Whether a volume belongs to a deployment, by name or by ID. The ID is needed for volumes that older agents recorded,
+ * because they did not save the deployment's name.
  */
 function isOfDeployment(volume: Remembered, deploymentId: string, name: string): boolean {
   return volume.deployment === name || volume.slot.startsWith(slotKey(deploymentId, ""));

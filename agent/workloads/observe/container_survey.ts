@@ -1,7 +1,7 @@
 /**
  * Inspects the agent's containers for details that Podman's container list omits: anonymous volumes, image digests and
- * damage from a power failure. The results are cached until the agent exits. That is safe because a container's volumes
- * never change, and a power failure restarts the agent too.
+ * damage from a power failure. Each container is inspected once per agent process. That is safe because a container's
+ * volumes never change, and a power failure restarts the agent too.
  *
  * The exit status of a damaged container is kept after its removal, so that a finished one-off job does not run again.
  *
@@ -45,14 +45,14 @@ export class ContainerSurvey {
     for (const job of jobs) this.#rememberJob(job);
   }
 
-  /** The jobs to save for the next agent process. */
+  /** The exit statuses of damaged containers, which the agent saves so that they survive its restart. */
   get endedJobs(): EndedJob[] {
     return [...this.#endedJobs.values()];
   }
 
   /**
-   * Returns the saved exit status of a damaged container, in the form of an exited container. `key` combines the
-   * deployment id and the container name.
+   * Returns the saved exit status of a damaged container, so that a finished job does not run again. The result looks
+   * like an exited container. `key` is `<deployment id>/<container name>`.
    */
   endedJobOf(key: string): EngineContainer | undefined {
     const job = this.#endedJobs.get(key);
@@ -123,8 +123,8 @@ export class ContainerSurvey {
   }
 
   /**
-   * Whether an image is damaged or missing. If Podman refuses the check, the image counts as intact. The refusal may
-   * last, and must not block a replacement.
+   * Whether an image is damaged or missing. If Podman refuses the check, the image counts as intact. Otherwise a
+   * lasting refusal would keep the agent from ever replacing the container.
    */
   async #isImageDamaged(imageId: string, signal: AbortSignal): Promise<boolean> {
     try {
@@ -173,7 +173,7 @@ export class ContainerSurvey {
     return this.#volumes.inheritedBy(owner);
   }
 
-  /** Forgets the saved exit statuses of all containers that are not listed in `slots`. */
+  /** Forgets the saved exit statuses, except those of the planned containers in `slots`. */
   keepOnly(slots: readonly SlotPlan[]): void {
     const keys = new Set(slots.map(({ key }) => key));
     for (const key of this.#endedJobs.keys()) if (!keys.has(key)) this.#endedJobs.delete(key);
