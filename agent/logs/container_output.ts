@@ -32,8 +32,8 @@ export interface OwnContainer {
   readonly hasRun: boolean;
   readonly exitCode: number;
   /**
-   * Reads the container's last `tail` log lines within `bounds`. Returns null if the container does not log to a file,
-   * because the agent's account lacks access to the systemd journal.
+   * Reads the container's last `tail` log lines within `bounds`. Returns null if the container does not log to a file.
+   * The usual alternative is systemd's journal, which the agent has no permission to read.
    */
   read(tail: number, bounds?: LogBounds): Promise<LogEnd | null>;
 }

@@ -1,6 +1,7 @@
 /**
- * `servers.json`: the server addresses and CAs that this device has adopted. `agent.json` stays as root wrote it, so an
- * earlier agent still starts after a rollback.
+ * Stores the server addresses and CAs that this device has adopted from `fleetctl nats move`, in `servers.json`. The
+ * agent never adds them to `agent.json`, because an older agent must still be able to start with that file after a
+ * rollback.
  *
  * @module
  */

@@ -28,8 +28,8 @@ const KERNEL_IMAGE = /^linux-image-(?:unsigned-)?(\d.*?)(?:-unsigned)?$/;
 const KERNEL_WRAPPER = /^linux-(?:signed(?:-amd64|-arm64|-i386)?|meta)(?=-|$)/;
 
 /**
- * Lists every installed version of every source package. A kernel's source counts only with the version that runs,
- * because old kernels stay installed and a new one needs a reboot.
+ * Lists every installed version of every source package. For the kernel, it lists only the running version, because old
+ * kernels stay installed and a new one takes effect only after a reboot.
  */
 export function packageListOf(status: string, kernel: RunningKernel): PackageList {
   const packages = status.split("\n\n").flatMap((stanza) => parseStanza(stanza) ?? []);

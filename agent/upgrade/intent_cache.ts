@@ -23,7 +23,10 @@ export interface IntentCacheOptions {
   readonly log: Logger;
   /** Makes the upgrade loop run its next iteration now. */
   readonly wake: () => void;
-  /** Called whenever an upgrade request is added, rewritten or removed on the server. */
+  /**
+   * Called when an upgrade request is added or rewritten, or vanishes without a delete event, as after data loss on the
+   * server. An ordinary deletion does not call it.
+   */
   readonly onIntent?: () => void;
 }
 
@@ -37,7 +40,7 @@ export interface IntentSource<I> {
   /** Decodes an entry. Returns null for a key that cannot hold an intent. */
   readonly read: (entry: BusEntry) => I | null;
   /**
-   * Handles an entry of the same bucket that is not an intent.
+   * Lets the caller handle other documents that share the bucket with the intents. The cache skips a handled entry.
    *
    * @returns whether the entry was handled
    */
@@ -90,8 +93,8 @@ export class IntentCache<I extends IntentHeader> {
     const entry = await (await this.#source.bind()).get(key);
     // If the NATS watch delivered an update during the read, that update is at least as new, so `entry` is dropped.
     if (this.#events !== before) return;
-    // An entry that is missing, or older than the cached one, may come from a lagging NATS replica. The watch would not
-    // send the newer entry a second time, so all keys are listed again.
+    // A missing or older entry might come from a lagging NATS replica. It still replaces the cached entry below, and
+    // the watch would not resend the newer one. So list all keys again, which repairs the cache.
     if ((entry?.revision ?? 0) < (this.#intents.get(key)?.revision ?? 0)) this.informer.relist();
     if (entry === null) this.#delete(key);
     else this.#put(entry);

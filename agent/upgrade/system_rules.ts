@@ -87,7 +87,7 @@ function reject(rejection: SystemRejection): SystemIntentDecision {
 
 /**
  * Whether the updater has lost its record of an upgrade that it had accepted. Sending the request again could then run
- * the upgrade twice. If the updater knows of a later upgrade, it has merely moved on and has lost nothing.
+ * the upgrade twice. The updater reports only its latest upgrade, so a report of a later one does not indicate a loss.
  */
 function isLost(published: SystemUpgradeStatus | null, updater: UpdaterState): boolean {
   if (published === null) return false;
@@ -197,8 +197,8 @@ export function judgeSystemAnswer(runId: string, response: UpdaterResponse, isVa
     return DEFERRALS.wrongAnswer;
   }
   const { code, message, failureClass, retryable } = response.error;
-  // The updater judges expiry by the device's clock, which can be fast. If the request is still valid by the server's
-  // clock, retry later instead of rejecting it.
+  // The updater judges expiry by the device's clock, which can be fast. If the NATS server's clock says that the
+  // request has not expired (`isValid`), retry later instead of rejecting it.
   const isEarly = code === "E_EXPIRED" && isValid;
   if (retryable || isEarly) return defer(DEFER_REASONS[code] ?? "UpdaterRefused", message);
   return {
@@ -261,14 +261,14 @@ export function mirroredSystemStatus(
   { status, published, heartbeat, nowMs }: SystemMirrorFacts,
 ): SystemUpgradeStatus | null {
   if (published === null && isTerminalSystemPhase(status.phase)) {
-    // The bucket expires old statuses; do not keep restoring them.
+    // NATS deletes old statuses on purpose. Do not publish such a status again just because it is missing.
     const ageMs = nowMs - Date.parse(status.completedAt ?? status.updatedAt);
     if (ageMs > SYSTEM_STATUS_MAX_AGE_S * 1_000) return null;
   }
   const kept = published !== null && isSameAttempt(published, status) ? published.firstHeartbeat : undefined;
   const first = needsHeartbeat(status) ? kept ?? heartbeat ?? undefined : undefined;
-  // An upgrade that skipped apt sources is reported as failed, but is tolerated if a heartbeat proves that the device
-  // is online. Wait for that heartbeat before publishing, because the operator never reconsiders a failure.
+  // An upgrade that skipped apt sources has a failed status. fleet-operator tolerates this failure if the status
+  // includes a heartbeat. It never reconsiders a failure, so wait for the heartbeat before publishing.
   if (first === undefined && isPartialUpgrade(status)) return null;
   const wanted = first === undefined ? status : { ...status, firstHeartbeat: first };
   return published !== null && canonicalJson(published) === canonicalJson(wanted) ? null : wanted;

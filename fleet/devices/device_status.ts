@@ -13,7 +13,7 @@ import type { FailureMemory } from "./failures.ts";
 import type { LivenessJudgement } from "../liveness/liveness.ts";
 import type { VitalsStatus } from "./vitals.ts";
 
-/** The parts of an upgrade status that the device's status shows. */
+/** What a device has reported about an agent upgrade, reduced to the fields that its Device resource shows. */
 export interface UpgradeReport extends Omit<DeviceUpgrade, "releaseName" | "updatedAt" | "startedAt"> {
   readonly phase: UpgradePhase;
   /** When the attempt began by the device's clock, in ms since the epoch. */
@@ -56,7 +56,7 @@ export interface DeviceStatusFacts {
   readonly vitals?: VitalsStatus;
   readonly joined?: DeviceStatus["joined"];
   readonly systemUpgradedAtMs?: number | undefined;
-  /** How many packages the upgrade of `systemUpgradedAtMs` kept back. */
+  /** How many packages apt kept back in the system upgrade that succeeded at the time `systemUpgradedAtMs`. */
   readonly keptPackages?: number | undefined;
   readonly systemChangedAtMs?: number | undefined;
   readonly rebootOrderedAtMs?: number | undefined;
@@ -170,7 +170,7 @@ export function nextQuarantined(
   previous: Pick<DeviceStatus, "quarantined"> | undefined,
   upgrade: Pick<UpgradeReport, "phase"> | null,
 ): boolean {
-  // A quarantined device starts no upgrades, so a report of any other phase means that it has been repaired.
+  // A quarantined device starts no upgrades. So if it reports a phase other than `rollback-failed`, it was repaired.
   return upgrade === null ? previous?.quarantined ?? false : upgrade.phase === "rollback-failed";
 }
 
@@ -198,7 +198,7 @@ function nextUpgrade(previous: DeviceUpgrade | undefined, facts: DeviceStatusFac
     error: upgrade.error,
     rolledBack: upgrade.rolledBack || undefined,
     downloadedBytes: upgrade.downloadedBytes,
-    // The device's clock may be fast, but an attempt cannot start after the broker heard of it.
+    // Cap the start time at the time when NATS received the report, because the device's clock can be fast.
     startedAt: sameAttempt ? previous.startedAt : new Date(Math.min(startedAtMs, receivedAtMs)).toISOString(),
     updatedAt: new Date(receivedAtMs).toISOString(),
   });

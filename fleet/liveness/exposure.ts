@@ -1,6 +1,7 @@
 /**
- * How long a device has been online with a change. Only that time shows whether the change takes the device offline, so
- * neither a night nor the wait for somebody to restart the device counts.
+ * Measures how long a device has been online since a change. Only time online can show whether the change takes the
+ * device offline. So time offline does not count, such as a night when the device is off, or a wait for a manual
+ * restart.
  *
  * @module
  */
@@ -10,18 +11,19 @@ import { isIntermittent } from "./intermittent.ts";
 import { extraSilenceMs } from "./liveness.ts";
 
 /**
- * A change is blamed if a device goes silent within this many ms of installing it. An hour is longer than any startup,
- * but shorter than a working day.
+ * A change is blamed if a device goes silent within this many ms online after it. An hour covers any startup. It is
+ * also shorter than a working day, so a morning's change is not blamed when the device is switched off in the evening.
  */
 export const SOON_AFTER_MS = 3_600_000;
 
 /**
- * A device that went offline N minutes after a change must, once back, stay online for this factor times N minutes to
- * show that the change is safe. The margin is needed because a fault does not always take equally long to strike.
+ * Sets the length of the *probation*: the time for which a device must stay online after it reconnects. For example, a
+ * device that lasted 10 minutes with a change before it went offline must then last 20. The margin is needed because a
+ * fault does not always take equally long to strike.
  */
 const PROBATION_FACTOR = 2;
 
-/** The latest return of a device that went offline soon after a change. */
+/** The latest offline period of a device that went offline soon after a change, and has reconnected since. */
 export interface Comeback {
   readonly leftAtMs: number;
   readonly backAtMs: number;
@@ -32,8 +34,9 @@ export interface Comeback {
 }
 
 /**
- * Finds a device's latest return from an offline period that a change may have caused. That is a period that began in
- * the device's first hour online with the change, or soon after another such period (see {@link PROBATION_FACTOR}).
+ * Finds when a device last reconnected after an offline period that a change might have caused. Such a period begins in
+ * the device's first hour online with the change, or during the probation after another such period (see
+ * {@link PROBATION_FACTOR}).
  *
  * @returns undefined if the device has not been offline, if its latest offline period is unrelated to the change, or if
  *   it is labelled as intermittent
@@ -50,8 +53,8 @@ export function comebackAfter(
     const { backAtMs = changedAtMs, hourEndsMs = changedAtMs + SOON_AFTER_MS, probationEndsMs = 0 } = comeback ?? {};
     if (fromMs > Math.max(hourEndsMs + extraMs, probationEndsMs)) return undefined;
     lastedMs = Math.max(lastedMs, fromMs - backAtMs);
-    // If the device was already offline when the change was sent, the change is not the cause, so the device need not
-    // stay online for a probation period.
+    // `lastedMs` is 0 if the device was already offline when the change was sent. The change is then not the cause, so
+    // the device needs no probation.
     const probationMs = lastedMs === 0 ? 0 : PROBATION_FACTOR * Math.min(lastedMs, SOON_AFTER_MS) + extraMs;
     comeback = {
       leftAtMs: fromMs,
@@ -64,7 +67,7 @@ export function comebackAfter(
 }
 
 /**
- * Whether the device had been online for at most an hour since a change when its trouble began. Also true if the
+ * Whether a device's trouble, such as going silent, began within its first hour online after a change. Also true if the
  * trouble began before the change.
  */
 export function isSoonAfter(

@@ -45,7 +45,10 @@ export const registrySettings = object({
  */
 const ALGORITHMS = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"] as const;
 
-/** Claims that every user has or can ask for. Zitadel, for one, puts any requested project into `aud`. */
+/**
+ * Claims that cannot authorize a device, because every user has them or can ask for them. For example, Zitadel puts any
+ * requested project into `aud`.
+ */
 const UNPRIVILEGED_CLAIMS = ["aud", "iss"];
 
 export const grantedClaimName = refined(identityWord, (name, path) => {
@@ -88,7 +91,10 @@ export const tokenSettings = object({
 
 export type TokenSettings = Decoded<typeof tokenSettings>;
 
-/** Admits the service users that have a project's device role. A user's ID, which it cannot change, is the device ID. */
+/**
+ * Returns token settings for the identity provider Zitadel. They admit the service users (machine accounts) that have
+ * the project's device role. The user ID serves as the device ID, because a user cannot change it.
+ */
 export function zitadelTokenSettings(issuer: string, projectId: string): TokenSettings {
   const requiredClaim = { name: zitadelRolesClaim(projectId), value: ZITADEL_DEVICE_ROLE };
   return { issuer, audience: projectId, deviceIdClaim: "sub", requiredClaim };

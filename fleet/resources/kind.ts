@@ -42,7 +42,7 @@ export type ResourceRow<R> = R & {
   readonly heartbeatAtMs?: number | undefined;
   /** For a device: its latest status report for each of its deployments. */
   readonly deployments?: readonly ReceivedStatus[] | undefined;
-  /** For a release that no longer targets any device: the history record that shows how far its rollout got. */
+  /** For a release that no longer targets any device: how far its rollout got, according to the rollout history. */
   readonly replaced?: RolloutHistoryRecord | undefined;
 };
 
@@ -64,9 +64,9 @@ export interface Description {
 
 /** Everything that the store and its clients know about one kind. `nowMs` is always the broker's time. */
 export interface KindDefinition<R extends Resource> extends KindRules<R["spec"]> {
-  // Schema. The store checks every document against it, as a cluster does with a CRD.
+  // Schema. The store validates every document against the schema, as Kubernetes does with a CRD.
   readonly status: Decoder<NonNullable<R["status"]>>;
-  /** If the spec cannot change after creation, the error message for trying. */
+  /** The error message for an attempt to edit the spec. Set only if the spec cannot change after creation. */
   readonly immutable?: string;
 
   // Manifests.
@@ -194,7 +194,7 @@ export function phaseTone(phase: AgentUpgradeStatus["phase"] | SystemUpgradeStat
   return phase === "failed" || phase === "rollback-failed" || phase === "rolling-back" ? "bad" : "busy";
 }
 
-/** The actions that help with several problems of one rollout. */
+/** Actions that several problems of one rollout can all suggest. The user needs to see each only once. */
 const SHARED_REMEDIES: readonly SuggestedAction["verb"][] = ["describe", "retry", "undo"];
 
 /**

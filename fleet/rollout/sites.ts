@@ -1,5 +1,5 @@
 /**
- * Spreads devices over sites, because the devices of one site share an uplink.
+ * Chooses which devices to update together. It prefers different sites, because a site's devices share an uplink.
  *
  * @module
  */
@@ -34,8 +34,8 @@ export function spreadOverSites<T>(devices: Iterable<T>, count: number, facts: S
     countAtSite(site);
     (rounds[round] ??= []).push(device);
     if (++kept < count) continue;
-    // Enough devices are chosen, so a further one can only replace a device at a busier site. Drop the replaced device
-    // from the last round, which holds the devices of the busiest sites.
+    // `count` devices are chosen, so each further device replaces one at a busier site. Drop the surplus device from
+    // the last list in `rounds`, which holds the devices of the busiest sites.
     if (kept > count) rounds.at(-1)?.pop();
     while (!rounds.at(-1)?.length) rounds.pop();
     lastRound = rounds.length - 1;

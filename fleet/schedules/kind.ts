@@ -29,8 +29,8 @@ import { activeStop } from "./schedule_plan.ts";
 import { readTicks, recurrenceText, tickText } from "./ticks.ts";
 
 /**
- * A scheduled run that is this many ms overdue suggests that no operator is running. The value exceeds the time for
- * which a crashed operator process can keep a run reserved.
+ * A scheduled run that is this many ms overdue suggests that fleet-operator is not running. A crashed instance can keep
+ * a run reserved for `RUN_CLAIM_MS`. This limit is longer, so that another instance has time to take over.
  */
 const TICK_OVERDUE_MS = 5 * 60_000;
 

@@ -13,7 +13,10 @@ import { PatchCounts } from "./patch_counts.ts";
 import { findOutages, type Outages } from "./outages.ts";
 import { type DevicesByState, StateCounts } from "./state_counts.ts";
 
-/** How long an online device may stay in one phase of an upgrade, in ms: several times the longest phase's timeout. */
+/**
+ * An online device's upgrade counts as stalled after this many ms in one phase. That is several times the longest
+ * timeout of any phase.
+ */
 export const UPGRADE_STALLED_AFTER_MS = 3_600_000;
 
 export interface SiteCounts {
@@ -24,7 +27,7 @@ export interface SiteCounts {
   readonly silent: number;
   /** How many of the offline devices are usually switched off at this time of day. */
   readonly offAsUsual: number;
-  /** Devices on which their release has failed. */
+  /** How many devices have failed to upgrade to the agent release that targets them. */
   readonly failed: number;
 }
 
@@ -33,7 +36,7 @@ export class FleetCounts {
   readonly #liveness: Record<Liveness, number> = { Online: 0, Stale: 0, Lost: 0, Unknown: 0 };
   readonly states = new StateCounts();
   readonly #sites = new Map<string, StateCounts>();
-  /** The devices on which their release has failed, by site. */
+  /** For each site, how many devices have failed to upgrade to the agent release that targets them. */
   readonly #failedAtSite = new Map<string, number>();
   readonly #expiries = new Timeline();
   readonly #problems = new Map<DeviceProblemCode, number>();
@@ -42,8 +45,8 @@ export class FleetCounts {
   #devicesOnHold = 0;
 
   /**
-   * Updates the counts when a device changes. Null stands for a device that does not exist. The caller must pass as
-   * `before` what was last counted, which saves a second copy of the fleet.
+   * Updates the counts when a device changes. Null stands for a device that does not exist. To save memory, this class
+   * keeps no copy of the devices. So `before` must be the value that the caller last passed as `after` for this device.
    */
   replace(before: Device | null, after: Device | null): void {
     if (before !== null) this.#count(before, -1);

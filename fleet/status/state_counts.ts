@@ -20,15 +20,19 @@ export class StateCounts {
   offline = 0;
   /** For each device in the `down` state, the time at which it entered that state. */
   readonly down = new Timeline();
-  /** For each offline device that is not marked as intermittent, the time from which it counts as silent. */
-  readonly silences = new Timeline();
   /**
-   * When each device that is routinely switched off, such as overnight, is due back. `silences` has these times too.
+   * When each offline device starts to count as silent, that is, unexpectedly offline. Leaves out devices that are on
+   * hold or marked as intermittent.
    */
+  readonly silences = new Timeline();
+  /** When each device that is off as usual, such as overnight, is due back. These are a subset of `silences` above. */
   readonly usualReturns = new Timeline();
   /** When each offline device that is marked as intermittent (only sometimes connected) becomes overdue. */
   readonly intermittentReturns = new Timeline();
-  /** For each offline device, how much later than usual its outage can be noticed, for example on a metered link. */
+  /**
+   * For each device in `silences`, how many ms later than its neighbours it can show the same outage. For example, a
+   * device on a metered link sends fewer heartbeats, so its silence is noticed later.
+   */
   readonly silenceLags = new Timeline();
   readonly #states = { up: 0, down: 0, silent: 0, excused: 0 };
 
@@ -45,8 +49,8 @@ export class StateCounts {
     if (excuse === "intermittent") return this.intermittentReturns.add(fromMs, by);
     this.silences.add(fromMs, by);
     if (excuse === "usualHours") this.usualReturns.add(fromMs, by);
-    // A device that is off overnight becomes overdue at its usual start time, which varies within a site. Allow for
-    // that spread, so that one site outage is still recognized as a single event.
+    // A site's devices are switched on one after another, so an overnight outage makes them overdue at different times.
+    // Allow some slack for that, so that the outage is still recognized as one event.
     this.silenceLags.add(excuse === "usualHours" ? USUAL_HOURS_SLACK_MS : extraSilenceMs(status), by);
   }
 

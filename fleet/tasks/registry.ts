@@ -20,8 +20,8 @@ export function workloadOf(spec: TaskRunSpec): TaskWorkload {
 const intentOperation = object({ operation: shortText });
 
 /**
- * Returns the type of task, such as a reboot, that an encoded order to a device asks for. An unreadable order is
- * treated as a system upgrade, so that it still gets cleaned up.
+ * Returns the type of task ("workload") that an encoded request to a device ("intent") asks for, such as a reboot. An
+ * unreadable intent counts as a system upgrade, so that it still gets deleted.
  */
 export function workloadOfIntent(intent: Uint8Array): TaskWorkload {
   try {

@@ -30,7 +30,7 @@ export interface RunningDeployment extends Partial<ReportedDeployment> {
 }
 
 interface Situation {
-  /** The source of the device's secrets and labels. If undefined, they are not compared. */
+  /** Supplies the secrets and labels that the device should get. If undefined, changes to them are not predicted. */
   readonly source: ValueSource | undefined;
   readonly restoredAt: string | undefined;
   /** True if the device might not have reported since a backup was restored, so that its known state could be stale. */
@@ -61,8 +61,8 @@ export function containerEffects(
 function runsWorkload({ generation = 0, spec, version }: RunningDeployment, wanted: FleetDeployment): boolean {
   if (spec !== undefined) return sameContainers(spec.podmanV0, wanted.spec.podmanV0);
   if (version !== undefined) return version === deploymentChange(wanted).content;
-  // Older agent versions report no digest of their containers, only the deployment's generation. Every generation since
-  // the containers were last edited has the wanted containers.
+  // Older agents report only the deployment's generation, and no digest. Such a device runs the wanted containers if
+  // its generation lies between the last one that edited the containers and the current one.
   return generation >= workloadGenerationOf(wanted) && generation <= resourceIdentity(wanted.metadata).generation;
 }
 
@@ -74,8 +74,8 @@ function workloadEffect(
   if (runsWorkload(running, wanted)) return [];
   const { metadata: { name }, spec, status } = wanted;
   const images = imageChangeText(running.images ?? [], imagesOf(spec.podmanV0));
-  // Operators write nothing between a restore and `fleetctl nats resume`, so the status still describes the backup's
-  // workload. If the wanted spec matches that status, its workload is the backup's too.
+  // Find out whether the wanted workload came from the backup or from a later edit. The status still describes the
+  // backup's workload, because fleet-operator writes nothing between a restore and `fleetctl nats resume`.
   const isFromBackup = restoredAt !== undefined && status?.rollout?.identity === deploymentChange(wanted).identity;
   if (isFromBackup && (running.generation ?? 0) > workloadGenerationOf(wanted)) {
     return [{ verb: "revert", object: `deployment/${name} to the backup's older version${images}` }];
@@ -113,8 +113,8 @@ function valuesEffect(
   const hasNewerValues = running.values !== undefined && (running.receivedAtMs ?? 0) >= Date.parse(restoredAt);
   const isSameWorkload = runsWorkload(running, wanted);
   if (hasNewerValues && restored !== "") {
-    // A different digest does not prove that an old value comes back. It can also mean that the device's containers use
-    // other secrets, or that someone set a secret after the restore.
+    // The device's digest differs from the wanted one, but that does not prove that the backup reverts a value. The
+    // running containers might use other secrets, or someone might have set a secret after the restore.
     const isCertain = isSameWorkload && secrets.every(isFromBackup);
     const condition = isCertain ? "" : ", if it has changed since,";
     return [{ verb: "revert", object: `${restored} of deployment/${name} to the backup's value${condition}` }];

@@ -78,7 +78,7 @@ export async function predictLosses<K extends ResourceKind>(
   return fleetImpact(before, after, [], context.fleet.nowMs());
 }
 
-/** Prints the number of removals for a user who was not asked for confirmation. */
+/** Prints how many devices will lose containers, for a user who was not asked for confirmation. */
 export async function noteRemovals(devices: number, terminal: Terminal): Promise<void> {
   if (devices > 0) await note(terminal, `this will ${removalText(devices)}`);
 }

@@ -15,7 +15,7 @@ export async function unusedGroupWarnings(groups: readonly string[], store: Reso
     ...(await store.list("TaskSchedule")).map(({ spec }) => spec.template),
   ];
   const targeted = rules.flatMap(({ allowedGroups }) => allowedGroups);
-  // The devices are read only if they can change the answer, because there may be very many.
+  // If every group is targeted, none is unused. Return early, because listing a large fleet's devices is slow.
   if (groups.every((group) => targeted.includes(group))) return [];
   const used = [...new Set([...targeted, ...groupsOf(await store.list("Device"))])];
   // Every group is unused in a new fleet, so a warning would tell nothing.

@@ -101,8 +101,8 @@ function secretTarget(item: Field): string {
 
 function convertSecretMount(item: Field, declared: Field, groups: readonly string[]) {
   const source = (item.isMapping ? item.get("source") : item).text() ?? "";
-  // The secret's declaration is marked as handled without following its `file` or `environment`, because the value must
-  // stay out of the manifest.
+  // Do not read the secret's value from its declared `file` or `environment`, because the value must stay out of the
+  // manifest. `markHandled` keeps those unread keys from being reported as unsupported.
   const declaration = declared.get(source).markHandled();
   if (!declaration.isSet) item.error(`names ${JSON.stringify(source)}, which is not under the top-level secrets`);
   const name = declaration.get("name").text() ?? source;

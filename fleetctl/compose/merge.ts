@@ -24,7 +24,7 @@ const REMOTE_REGEXP = /^(?:[a-z]+:\/\/|git@)/;
 export interface ProjectLayers {
   /** The content of each Compose document. */
   readonly layers: readonly Layer[];
-  /** The definitions of each service, by name. They are listed separately, because `extends` adds inherited ones. */
+  /** The layers of each service, by name. Unlike `layers`, they can include what a service inherits with `extends`. */
   readonly services: ReadonlyMap<string, readonly Layer[]>;
 }
 
@@ -38,7 +38,7 @@ const NOTHING: ProjectLayers = { layers: [], services: new Map() };
 /**
  * Merges documents in order, after resolving the `include` and `extends` of each.
  *
- * @param including The paths of the files whose `include` has led here
+ * @param including The paths of the files that include these documents, directly or not. Used to detect cycles
  * @throws {FleetError} `E_USAGE` or `E_MANIFEST` if a file cannot be read at all
  */
 export async function mergeDocuments(
@@ -134,7 +134,8 @@ class Inheritance {
     if (link.layers.length === 0) return [...own];
     const inherited = link.isSet ? await this.#readInherited(link, source, depth) : [];
     const resets = resetsOfService(source.resets, name);
-    // A service that replaces an earlier definition with `!override` still inherits through its own `extends`.
+    // `"all"` means that the whole service is tagged `!override`. That drops its earlier definitions, but not what it
+    // inherits through its own `extends`.
     return [...applyResets(inherited, resets === "all" ? undefined : resets), ...applyResets(own, EXTENDS_KEY)];
   }
 

@@ -1,5 +1,6 @@
 /**
- * Which changes to the control plane's folder would cut off enrolled devices. Nobody can reach such a device to repair it.
+ * Finds the changes to the control plane's configuration that would lock out enrolled devices. Nobody can repair a
+ * locked-out device remotely.
  *
  * @module
  */
@@ -91,8 +92,8 @@ async function trustLoss(before: ServedSettings, after: ServedSettings, readTrus
     return [`enrolled devices trust another CA than ${AUTHORITY.cert} (restore the folder ca)`];
   }
   if (before.chain === "") return [];
-  // All of `after.hosts` count as covered, even if this certificate lacks some of them, because each server of a
-  // cluster gets a certificate for its own host.
+  // Find the host names that the old certificate covers and the new one does not. All of `after.hosts` count as covered
+  // even if `after.chain` lacks some, because each server of a cluster has a generated certificate for its own host.
   const names = await coveredHosts(before.chain, [...before.hosts, ...before.earlierHosts]);
   const covered = [...after.hosts, ...await coveredHosts(after.chain, names)];
   const lost = names.filter((name) => !covered.includes(name));
@@ -103,8 +104,8 @@ async function trustLoss(before: ServedSettings, after: ServedSettings, readTrus
 }
 
 /**
- * Reports a new certificate that devices or the operator would not trust. All devices trust the public CAs, and the CA
- * of the certificate that they currently accept.
+ * Reports a new certificate that devices or fleet-operator would not trust. Every device trusts the public CAs and the
+ * CA of the current certificate, so the devices' own CA lists matter only for any other CA.
  */
 async function authorityLoss(before: ServedSettings, after: ServedSettings, readTrust: ReadTrust): Promise<string[]> {
   if (before.chain === after.chain && before.trusted === after.trusted) return [];
@@ -124,7 +125,7 @@ function rejectionOf({ chain, hosts, key }: ServedSettings, authorities: string)
   return findRejectionReason({ cert: chain, key }, hosts[0] ?? "", authorities);
 }
 
-/** Whether the server may have run already: it has data, or its data is remote or hidden from this user. */
+/** Whether the server might have run before. True if it has data, or if its data folder is remote or unreadable. */
 function mayHaveRun({ isRemote, store }: ServedSettings): boolean {
   try {
     return isRemote || statSync(`${store}/jetstream`, { throwIfNoEntry: false }) !== undefined;
@@ -151,8 +152,8 @@ async function findDistrustReason(
   const known = [...fleet.offered, ...certificatesIn(before.trusted + after.trusted)];
   const rejectionWith = ({ authorities, caFile }: ServerTrust) => {
     const adopted = known.filter((pem) => authorities.includes(authorityDigest(pem)));
-    // A device's CA file is assumed to contain only the CA that `nats init` generated, because the device may have been
-    // installed before any other CA was added.
+    // A device's CA file can date from the fleet's first day, and so lack any CA that was added later. Count only on
+    // the CA that `nats init` generated.
     return rejectionOf(after, [...adopted, caFile ? before.authority : ""].join("\n"));
   };
   const refusal = (who: string, problem: string) => {

@@ -71,7 +71,7 @@ export const deviceSpecGroups: GroupSource = {
   },
   isMissing: () => false,
   run: () => Promise.resolve(),
-  // The device informer already reports these changes.
+  // No listener is needed: a change of groups edits the Device resource, which the operator already watches.
   onChange: () => () => {},
 };
 
@@ -96,7 +96,7 @@ export class BucketGroupSource implements GroupSource {
   readonly #options: BucketGroupSourceOptions;
   readonly #clock: Clock;
   readonly #bucket: Bus["bucket"];
-  /** The groups of each device. A delete marker is cached as an empty list. */
+  /** The groups of each device. A device whose key was deleted from the bucket has an empty list. */
   readonly #cached = new Map<string, GroupsEntry>();
   readonly #informer: Informer<BusEntry>;
   readonly #malformed: MalformedLog;
@@ -107,7 +107,7 @@ export class BucketGroupSource implements GroupSource {
    * sync.
    */
   readonly #due = new Set<string>();
-  /** The newest revision that the informer has reported. */
+  /** The newest revision of the bucket that the NATS watch has delivered. */
   #watchedRevision = 0;
   #waitUntilMs = 0;
   /** Aborted to wake the waiting group lookups, once the cache has loaded or the operator is stopping. */

@@ -1,6 +1,7 @@
 /**
- * What a working operator checks besides the fleet: the store's completeness, and the NATS servers' disks, certificates,
- * replicas, backups and auth callout. A check may remember what it saw before, so that a passing glitch raises no alarm.
+ * The health checks that fleet-operator runs on the control plane. They cover lost resources, the login service, and
+ * the NATS servers' disks, certificates, replicas and backups. Some checks remember earlier results, so that a brief
+ * glitch raises no alarm.
  *
  * @module
  */
@@ -36,7 +37,7 @@ const UNANSWERED_PROBES_MIN = 3;
 
 const CERTIFICATE_INTERVAL_MS = 60_000;
 
-/** Age of the last backup that raises the alarm. The daily backup may fail twice before anybody needs to know. */
+/** The alarm is raised once the last backup is this old. This tolerates two failures of the daily backup. */
 const BACKUP_OLD_AFTER_MS = 3 * 24 * 3_600_000;
 
 /**
@@ -45,17 +46,17 @@ const BACKUP_OLD_AFTER_MS = 3 * 24 * 3_600_000;
  */
 const CALLOUT_DOWN_AFTER_MS = 3 * CALLOUT_HEARTBEAT_MS;
 
-/** How long a replica may be offline before the alarm is raised: longer than the restart of a server takes. */
+/** The alarm is raised once a replica has been offline this long. An ordinary server restart takes less time. */
 const REPLICA_OFFLINE_AFTER_MS = 20_000;
 const REPLICA_BEHIND_AFTER_MS = 60_000;
-/** The lag that a healthy replica of a busy bucket may show at any instant, in entries of its log. */
+/** A healthy replica of a busy bucket can briefly be this many entries behind in the replication log. */
 const REPLICA_LAG_ORDINARY = 1_000;
 
 /** How long the search for lost resources runs before it lets other work run. */
 const SCAN_SLICE_MS = 2;
 /**
- * Limits the CPU cost of scanning a large fleet for lost resources. After a clean scan, the operator skips one scan per
- * 10,000 devices.
+ * Limits the CPU cost of scanning a large fleet for lost resources. After a scan that finds nothing, the operator skips
+ * one scan per this many devices. For example, it skips the next three scans in a fleet of 30,000.
  */
 const DEVICES_PER_SKIPPED_SCAN = 10_000;
 
@@ -72,9 +73,10 @@ export function diskCheck(bus: Pick<Bus, "bucket">, clock: Clock): Check<"disk">
       await bucket.put(DISK_PROBE_KEY, DISK_PROBE);
     } catch (error) {
       if (error instanceof ServerStorageError) return error.problem;
-      // Newer servers, such as 2.15, stop answering writes to a bucket once one has failed on the disk.
+      // An unanswered write can also mean a disk problem. Newer NATS servers, such as 2.15, stop answering writes to a
+      // bucket once one write has failed on the disk.
       if (isFleetError(error, "E_BUS_UNKNOWN_OUTCOME")) {
-        // If reads fail too, the server is frozen or cut off.
+        // If reads fail too, the server is frozen or unreachable. That is no sign of a bad disk, so reset the count.
         unanswered = await bucket.get(DISK_PROBE_KEY).then(() => unanswered + 1, () => 0);
         if (unanswered >= UNANSWERED_PROBES_MIN) {
           return "It answers reads but confirms no writes, as it does when its disk is full or broken";
@@ -121,8 +123,9 @@ export function certificateCheck(
 }
 
 /**
- * Checks that the login service (fleet-callout) still sends heartbeats. This times the silence locally, and ignores the
- * heartbeat's timestamp. That timestamp also looks old after a restore, a NATS outage or a clock jump.
+ * Checks that the login service (fleet-callout) still sends heartbeats. The local clock measures how long no new one
+ * has arrived. The heartbeat's own timestamp would cause false alarms, because it looks old after a restore, a NATS
+ * outage or a jump of the server's clock.
  *
  * @param isExpected Whether NATS is configured to use the service, and lets the operator read its heartbeat
  */
@@ -130,8 +133,8 @@ export function calloutCheck(bus: Pick<Bus, "bucket">, clock: Clock, isExpected:
   let last: { readonly revision: number | undefined; readonly sinceMs: number } | undefined;
   return async () => {
     const before = last;
-    // Restart the timeout if the read below throws. When NATS fails, the login service probably cannot write its
-    // heartbeat either, and should not be reported as down.
+    // Clear `last` first, so that the timeout starts over if the read below throws. When NATS fails, the login service
+    // probably cannot write its heartbeat either, and should not be reported as down.
     last = undefined;
     if (!isExpected()) return undefined;
     const heartbeat = await (await bus.bucket(BUCKETS.logins)).get(CALLOUT_HEARTBEAT_KEY);
@@ -197,7 +200,7 @@ export function replicaCheck(servers: Pick<ServerFacts, "replicas">, clock: Cloc
   };
 }
 
-/** Finds devices and deployments that the fleet had and the store lacks, although nobody deleted them. */
+/** Finds devices and deployments that have disappeared from the store although nobody deleted them. */
 export function lossCheck(store: ResourceStore, stateOf: () => OperatorState): Check<"lost"> {
   let wasSuspect = false;
   let known: ReadonlySet<string> = new Set();
@@ -226,7 +229,7 @@ export function lossCheck(store: ResourceStore, stateOf: () => OperatorState): C
 /**
  * Searches the caches for devices and deployments that seem to be lost.
  *
- * @param known The deployments that were suspect at the last check
+ * @param known The names of the deployments that seemed lost at the previous check
  */
 async function findSuspects(
   { deployments: cache, fleet }: OperatorState,
@@ -243,8 +246,9 @@ async function findSuspects(
     if (entries.size > 0 && !record?.device && !record?.deviceProblem && !fleet.isDeleted(id)) devices.add(id);
     for (const { name } of entries.values()) names.add(name);
     if (generation !== null) continue;
-    // This device has no desired state, so look for lost deployments in its status reports. Trust a reported name only
-    // if the store has no deployments at all, or if the previous check already suspected that name.
+    // This device has no desired state. If NATS lost its data along with the store, only the devices' reports still
+    // name the lost deployments. Once the store has a deployment again, count only the names that were already
+    // suspected.
     for (const { name = "" } of cache.reports(id).values()) if (hasNone || known.has(name)) names.add(name);
   }
   const deployments = [...names].flatMap((name) => name && !cache.named(name) && !cache.isDeleted(name) ? [name] : []);

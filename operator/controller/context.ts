@@ -20,11 +20,14 @@ import type { Reconcile, WorkQueue } from "../runtime/work_queue.ts";
 /** The methods with which a controller adds work to its queue. */
 export type Queue = Pick<WorkQueue, "add" | "addAfter">;
 
-/** Shared by all controllers of one operator. In observe mode the store and the buckets refuse every write. */
+/**
+ * Shared by all controllers of one operator. In observe mode, such as after a restore, the operator is read-only: the
+ * store and the buckets refuse every write.
+ */
 export interface OperatorContext {
   readonly store: ResourceStore;
   readonly bucket: (name: BucketName) => Promise<KvBucket>;
-  /** Measures and purges the buckets. Absent in observe mode. */
+  /** Measures and purges the buckets. Absent while the operator is read-only (observe mode). */
   readonly space?: BucketSpace | undefined;
   /** The optional buckets that NATS does not permit the operator to use. */
   readonly unavailable?: ReadonlySet<BucketName> | undefined;
@@ -36,7 +39,10 @@ export interface OperatorContext {
   readonly malformed: MalformedLog;
   /** Minimum time between two status writes of one resource. */
   readonly statusWriteIntervalMs: number;
-  /** Delay before reacting to a write by another operator, whose caches may be ahead of ours. */
+  /**
+   * How long to wait before reacting to a write by another operator instance. That instance might have seen newer data,
+   * so our caches need time to catch up.
+   */
   readonly foreignWriteSettleMs: number;
   /** How long work may block the event loop. */
   readonly sliceMs?: number;

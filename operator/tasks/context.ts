@@ -8,7 +8,7 @@ import type { WatchedTime } from "../runtime/broker_time.ts";
 import type { IntentCache, RunCache } from "./caches.ts";
 import type { UpgradeTimes } from "./upgrade_times.ts";
 
-/** Shared by everything in this folder. */
+/** The caches, clocks and connections that all parts of the task controller share. */
 export interface TaskContext
   extends
     InformerOptions,

@@ -1,8 +1,8 @@
 /**
  * A short-lived container that the agent needs for a task of its own, such as a probe or an edit of Podman's files.
  *
- * It always has the same name, so that each use removes what a killed agent has left behind. Uses must therefore be
- * serialized, since a rollback and the workload loop can need the container at the same time.
+ * The container always has the same name, so the agent can find and remove one that a killed agent left behind. Callers
+ * must therefore take turns. Otherwise a rollback and the workload loop could use the name at the same time.
  *
  * @module
  */
@@ -18,7 +18,7 @@ export class ScratchContainer {
   /**
    * Sets up the container's name without creating the container.
    *
-   * @param options `hasVolume` if a volume of the same name comes and goes with the container
+   * @param options Set `hasVolume` to also remove the volume of the same name whenever the container is removed
    */
   constructor(api: Pick<PodmanApi, "ask">, name: string, { hasVolume = false } = {}) {
     this.#api = api;
@@ -27,7 +27,7 @@ export class ScratchContainer {
   }
 
   /**
-   * Removes the container before and after `work`, which creates it.
+   * Runs `work`, which creates the container. Removes any leftover container first, and the new one afterwards.
    *
    * @param work Gets the container's path in Podman's API
    */

@@ -15,8 +15,8 @@ import { OWN_LABEL_PREFIX } from "../../../contracts/containers/podman_workload.
 import type { ContainerSpec } from "../port.ts";
 
 /**
- * The annotation that records a container's mounts. It is not a label, because Podman repeats labels in every list and
- * in every event.
+ * The annotation that records a container's mounts. A label would bloat Podman's responses, because Podman repeats
+ * labels in every container list and every event.
  */
 export const MOUNTS_ANNOTATION = `${OWN_LABEL_PREFIX}mounts`;
 
@@ -40,8 +40,8 @@ export interface MountingContainer {
 
 export interface VolumeEdit {
   /**
-   * What to do with the path. The removals apply only to an empty file or folder, and the folder must belong to
-   * `owner`.
+   * What to do with the path. `remove-file` removes a file only if it is empty. `remove-folder` removes a folder only
+   * if it is empty and belongs to `owner`.
    */
   readonly action: "remove-file" | "remove-folder" | "chown";
   readonly volume: string;
@@ -86,9 +86,10 @@ export function editsBeforeRemoval(leaving: MountingContainer, others: readonly 
 }
 
 /**
- * Returns the edits that remove the mount points (empty files and folders) that stopped containers have left in a new
- * container's volumes. Such containers exist because an update keeps some old containers until the new ones have proved
- * to work. If an old container starts again, the runtime recreates its mount points.
+ * Returns the edits that remove stopped containers' mount points (empty files and folders) from a new container's
+ * volumes, so that the new container does not see them. The stopped containers exist because an update keeps some old
+ * containers until the new ones pass their trial. If an old container starts again, the runtime recreates its mount
+ * points.
  */
 export function editsBeforeFirstStart(starting: MountingContainer, others: readonly MountingContainer[]): VolumeEdit[] {
   const names = new Set(starting.volumes.values());
@@ -121,8 +122,8 @@ export function ownerEditsToUndo(leaving: MountingContainer, staying: readonly M
 type Place = Omit<VolumeEdit, "action">;
 
 /**
- * Returns the edits that remove these mount points and their parent folders. Skips the mount points of running
- * containers, because removing a mount point would take the mount away from them.
+ * Returns the edits that remove the mount points in `points`, and their parent folders. Skips a mount point that a
+ * running container uses, because that container would lose its mount.
  */
 function planRemovals(points: readonly Place[], others: readonly MountingContainer[]): VolumeEdit[] {
   const active = others.filter(({ isIdle }) => !isIdle);
@@ -137,7 +138,10 @@ function planRemovals(points: readonly Place[], others: readonly MountingContain
   ];
 }
 
-/** The mounts of a container that lie directly inside one of its volumes. */
+/**
+ * Lists a container's mounts that lie inside one of its volumes, such as a file at `/data/app.conf` in a volume at
+ * `/data`. Only the nearest enclosing mount counts, so a file in a tmpfs at `/data/tmp` is not listed.
+ */
 function mountPointsOf({ record, volumes }: MountingContainer): Place[] {
   const targets = new Set([...record?.targets ?? [], ...volumes.keys()]);
   return [...targets].flatMap((target) => {

@@ -79,8 +79,8 @@ export class PodmanVolumes {
       await this.#api.expect({ what, method: "POST", path: `${containerPath(id)}/init` }, [204, 304]);
     }
     const edit = this.#edit(setting, edits);
-    // If the container has run before, its first start has already set the owner. A failure is then ignored, so that a
-    // disk that is too full for the helper container that runs `chown` does not keep the application down.
+    // `chown` runs in a helper container, which Podman can refuse on a full disk. That must not keep the application
+    // down. So ignore a refusal if the application's container has run before: its first start already set the owner.
     await (container.hasRun ? edit.catch(ignoreRefusal) : edit);
   }
 

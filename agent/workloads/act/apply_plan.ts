@@ -124,7 +124,8 @@ async function applyChanges(plan: PassPlan, touched: ReadonlySet<string>, option
   const { changes, onApplied } = options;
   let outcome: PlanOutcome = "unchanged";
   for (const change of plan.pendingChanges) {
-    // This is checked for each change in turn, since the previous change may have begun a trial that reserves a port.
+    // Call `isDue` here instead of filtering the list up front. The previous change might have begun a trial that
+    // reserves a port which this change needs.
     if (!changes.isDue(change)) continue;
     if (isStale(plan, options)) return "stale";
     // `applyUpkeep` has altered this deployment's containers since the change was planned. The change is skipped, so
@@ -135,7 +136,7 @@ async function applyChanges(plan: PassPlan, touched: ReadonlySet<string>, option
     }
     const isTooLate = () => changes.isTooLate(change, plan.desired);
     const applied = await changes.apply(change, { ...options, isTooLate });
-    // A trial goes on in the background, and wakes the loop when it ends.
+    // Null means that the new containers' trial continues in the background. It wakes the workload loop when it ends.
     if (applied === null) continue;
     onApplied(applied);
     if (applied.kind === "done" || applied.kind === "rolled-back" || applied.kind === "failed") outcome = "changed";

@@ -18,8 +18,8 @@ interface ListingParts extends ListingOptions {
 }
 
 /**
- * Lists the agent's containers and inspects any new ones. Containers that were interrupted, such as by a shutdown, are
- * marked so that they do not look finished.
+ * Lists the agent's containers and inspects any new ones. Marks the containers that were interrupted, such as by a
+ * shutdown, so that the agent does not mistake them for completed jobs.
  *
  * @returns null if Podman does not answer, or the signal has aborted
  */

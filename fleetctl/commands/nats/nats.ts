@@ -115,7 +115,7 @@ async function restoreCommand(
   const warn = (text: string) => note(terminal, `warning: ${text}`);
   if (options.dryRun || willAsk(options, terminal)) {
     const effect = await restoreEffect(core, folder, options);
-    // Nobody should be asked to confirm a restore that is then refused.
+    // A connected operator or other watcher blocks a restore. Check first, so that the user does not confirm in vain.
     if (!options.dryRun) await requireNobodyWatching(core);
     else if (await isAnybodyWatching(core)) await warn(`${STILL_CONNECTED}; stop them before you restore`);
     const consequence = { action: `Restore ${folder.path}`, effect: effect ?? "delete nothing" };
@@ -162,7 +162,8 @@ interface CheckOptions {
 async function checkCommand(options: CheckOptions, { terminal }: FleetctlWorld): Promise<ExitCode> {
   const folder = new Folder(options.dir);
   const plan = readPlan(folder);
-  // Every server is compared with the first server's configuration, because the checked settings are the same for all.
+  // Use the configuration of server 0 for all servers. A cluster's servers differ only in settings that are not
+  // checked.
   const want = serverConfig(plan, savedSecrets(folder, plan), 0);
   const encryptionKey = new EncryptionKey(folder.read(seedFile("encryption")) ?? "");
   const tls = { caFile: options.caFile ?? join(folder.path, CA_FILE) };
@@ -208,8 +209,8 @@ async function resumeCommand(
     const bus = new NatsBus(core);
     const history = await bus.bucket(BUCKETS.taskHistory);
     await recordResume(history);
-    // A restore makes schedules in NATS forget their latest runs, so it is recorded to keep them from repeating a run.
-    // Schedules in Kubernetes are not part of the backup, and forget nothing.
+    // Schedules stored in NATS have forgotten their runs since the backup. Record the restore's time, so that they do
+    // not repeat those runs. Schedules in Kubernetes are not part of the backup, and forget nothing.
     const isEmbedded = (await readActiveStore(bus))?.namespace === undefined;
     if (isEmbedded) await recordRestore(history, restoredAt);
   } catch (error) {

@@ -147,7 +147,7 @@ class Waiter {
   readonly #options: WaitOptions;
   readonly #context: CommandContext;
   readonly #names: ReadonlySet<string>;
-  /** The resources that are not done, and why. A missing one has no `resource`. */
+  /** The resources that are not done, by name. `text` says why. `resource` is absent if none has been found. */
   readonly #open: Map<string, { readonly resource?: Resource | undefined; text?: string }>;
   #hasListed = false;
   #hasPicked = false;
@@ -220,8 +220,8 @@ class Waiter {
         await terminal.out(`${qualifiedName(kind, name)} condition met\n`);
         continue;
       }
-      // Failed devices are not mentioned if the wait is blocked, because `printAdvice` explains that below. Nor are
-      // they if the status is outdated, because its failures belong to the previous change.
+      // Leave out the failed devices in two cases. If the wait is blocked, `printAdvice` explains the problem below. If
+      // the status is outdated, its failures belong to the previous change.
       const failures = unmet.state === "waiting" && outdated === undefined ? failuresOf(resource) : undefined;
       const awaited = unmet.state === "waiting" && outdated === undefined ? awaitedText(resource) : undefined;
       const why = [unmet.text, failures, awaited].filter(Boolean).join("; ");
@@ -254,14 +254,14 @@ function failuresOf(resource: Resource | undefined): string | undefined {
 }
 
 /**
- * Whether every target of a deployment that is not ready has gone back to its previous containers. Such a device does
- * not try the change again for at least an hour. A release needs no such check, because its status says `Stuck`.
+ * Whether all of a deployment's unready devices have gone back to their previous containers. Waiting is then pointless,
+ * because they do not retry for at least an hour. A release needs no such check, because its status says `Stuck`.
  */
 async function hasRolledBack(resource: Resource | undefined, fleet: FleetAccess): Promise<boolean> {
   if (resource?.kind !== "FleetDeployment" || deploymentState(resource) !== "Degraded") return false;
   const { failed, pending } = resource.status ?? {};
-  // The deployment's status quotes the error of just one device. Unless that device has rolled back, the answer is no,
-  // which saves reading every device's report.
+  // First check the one failed device that the deployment's status quotes. If it has not rolled back, then not all
+  // have. This avoids reading every device's report while devices are still retrying.
   if (pending !== 0 || !isRolledBack(lastFailureOf(resource.status))) return false;
   const { found } = await fleet.deployments({ deploymentId: resourceIdentity(resource.metadata).uid });
   const unready = targetsOfDeployment(resource, found, new Map()).filter(({ state }) => state !== "ready");

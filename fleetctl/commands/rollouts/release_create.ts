@@ -115,7 +115,7 @@ export function addReleaseCreate(release: Command, runner: CommandRunner): void 
       };
       if (print) return await runner.runStandalone(printCommand, request);
       await runner.runConnected((_, context) => {
-        // Devices that have joined trust the fleet's CA for downloads, so the check of the download does too.
+        // By default, the test download trusts the fleet's CA, because joined devices trust it for their downloads.
         const caFile = registryCaFile(options.registryCaFile, world.environment) ?? runner.settings?.caFile;
         return createCommand({ ...request, ...defined({ registryCaFile: caFile }) }, context, world);
       }, request);
@@ -129,8 +129,9 @@ function parseSoak(text: string): number {
 }
 
 /**
- * Plans the publication of a release folder in an OCI registry. The tag is the version, unless the address has a tag.
- * If the folder has both build types, the compiled agents get that tag, and the script gets it with `-script` added.
+ * Plans the publication of a release folder in an OCI registry. The tag is the version, unless the address has a tag. A
+ * folder can hold the agent both as compiled binaries and as a script. The binaries then get the tag, such as `1.5.0`,
+ * and the script gets `1.5.0-script`.
  */
 function planRegistryPublication({ builds, version }: ReleaseFolder, address: string): Publication {
   const [, repository, tag] = /^(oci:\/\/[^/]*\/[^:@]+?)\/*(?::([^/]+))?$/.exec(address) ?? [];
@@ -199,7 +200,8 @@ async function createCommand(request: CreateRequest, context: CommandContext, wo
 /**
  * Previews the release's effect on devices, and asks for confirmation.
  *
- * @throws {FleetError} `E_CONFLICT` if it cannot be applied; `E_NOT_CONFIRMED` if the user declines; `E_USAGE` for a downgrade that nobody can confirm
+ * @throws {FleetError} `E_CONFLICT` if it cannot be applied; `E_NOT_CONFIRMED` if the user declines; `E_USAGE` for a
+ *   downgrade that nobody can confirm
  */
 async function review(
   input: ManifestInput,
@@ -213,7 +215,8 @@ async function review(
   await say(terminal, `${qualifiedName(input.kind, input.name)}\n${indentLines(lines)}`);
   for (const text of misspelledGroups(group, groups)) await note(terminal, `warning: ${text}`);
   if (yes) return;
-  // A downgrade needs confirmation, because a typo in `--group` can make every device fall back to an older release.
+  // A downgrade needs confirmation, because it can come from a typo in `--group`. The release then no longer targets
+  // its devices, and they fall back to an older release.
   if (impact.downgrades !== undefined && !terminal.canAsk) {
     throw inputError(
       `Cannot downgrade ${counted(impact.downgrades, "device")} without confirmation: use a terminal, or pass --yes`,
