@@ -12,7 +12,7 @@ import { isSameDisk, readDiskSpace } from "../podman/disk/disk_space.ts";
 import type { PodmanSpace } from "../podman/disk/podman_space.ts";
 
 const MIB = 1_024 * 1_024;
-/** Maximum number of entries visited in one folder tree. The rest is reported as `other`. */
+/** The most files and folders to visit in one folder tree. The space of the rest counts as `DiskUse.other`. */
 const VISITED_MAX = 20_000;
 
 export interface Disk {
@@ -47,8 +47,8 @@ export function fullerDisk(root: string, podmanFolder?: string): Disk | null {
   const [disk] = places.flatMap((place) => readDisk(root, place) ?? [])
     .sort((one, other) => other.percent - one.percent);
   if (disk === undefined) return null;
-  // A simulated device, as in the demo, is a folder on its host's disk. Report no disk if that one is nearly full, so
-  // that the device does not look unhealthy.
+  // A simulated device, as in the demo, is a folder on its host's disk. If the host's disk is nearly full, report no
+  // disk, so that the device does not look unhealthy.
   const isHosts = () => root !== "" && deviceOf(folderOf(root, disk)) === deviceOf(dirname(root));
   return disk.percent > DISK_NEARLY_FULL_PERCENT && isHosts() ? null : disk;
 }
@@ -63,7 +63,7 @@ function readDisk(root: string, place: DiskPlace): Disk | null {
   const space = readDiskSpace(folderOf(root, place));
   if (space === null) return null;
   const { free, totalBytes, used } = space;
-  // A read-only image, such as a squashfs, is always full and has no blocks to free.
+  // Ignore a completely full `/usr`: a read-only image, such as a squashfs, is always full and has nothing to free.
   if (totalBytes === 0 || (place.mount === "/usr" && used.bytes === totalBytes)) return null;
   const inodesPercent = percentInUse(used.inodes, free.inodes);
   const percent = Math.max(percentInUse(used.bytes, free.bytes), inodesPercent);
@@ -83,7 +83,7 @@ function deviceOf(path: string): number | undefined {
 }
 
 interface DiskSources {
-  /** Prefix of all managed paths. */
+  /** The folder that stands for `/`. Empty on a real device. */
   readonly root: string;
   readonly binariesDirectory: string;
   /** Measures Podman's files. Absent if the agent manages no workloads. */
@@ -122,8 +122,8 @@ export async function measureDiskUse(disk: Disk, sources: DiskSources): Promise<
 }
 
 /**
- * The disk space of the files under a folder, in bytes. This includes the journal's files, which the agent may list but
- * not read.
+ * The disk space of the files under a folder, in bytes. No file is opened, so this also works for the systemd journal,
+ * whose files the agent is allowed to list but not to read.
  */
 async function folderBytes(top: string): Promise<number> {
   let [bytes, visited] = [0, 0];

@@ -39,7 +39,7 @@ export class OwnDocument<T> {
   readonly #options: OwnDocumentOptions<T>;
   #cached: Cached<T> | null = null;
   #isStale = false;
-  /** The text of a write that has failed, and may have been applied all the same. */
+  /** The JSON of a write that threw an error. The server might have stored it anyway, for example after a timeout. */
   #unconfirmed: string | undefined;
 
   constructor(options: OwnDocumentOptions<T>) {
@@ -69,7 +69,7 @@ export class OwnDocument<T> {
     const bytes = ENCODER.encode(text);
     const writing = revision === null ? bucket.create(key, bytes) : bucket.update(key, bytes, revision);
     const result = await writing.catch((error) => {
-      // The cached copy stays, so that the next read can still tell whether the server has lost the document.
+      // Mark the cached copy as stale, but keep it. The next read compares it with the server's copy to detect a loss.
       this.#unconfirmed = text;
       this.invalidate();
       throw error;

@@ -28,7 +28,7 @@ import type { Blockers } from "../reporting/heartbeat.ts";
 type Exchange = (document: unknown, timeoutMs: number, signal: AbortSignal) => Promise<unknown>;
 
 export interface UpdaterClient {
-  /** The machine readings that came with the last {@link status}. Undefined with an older updater. */
+  /** The memory and temperature readings that came with the last {@link status}. Undefined with an older updater. */
   readonly machine?: MachineReadings | undefined;
   /**
    * Reads the updater's state.
@@ -58,8 +58,8 @@ export interface UpdaterClient {
   /** Like {@link upgrade}, but resolves as soon as the attempt is durably accepted. */
   systemUpgrade(document: unknown, timeoutMs: number, signal: AbortSignal): Promise<UpdaterResponse>;
   /**
-   * Asks for a reboot, and resolves once the updater has accepted or refused. The state in the response names the
-   * reboot.
+   * Asks for a reboot, and resolves once the updater has accepted or refused. If it accepted, `state.reboot` in the
+   * response identifies this request.
    */
   reboot(attempt: RebootAttempt, signal: AbortSignal): Promise<UpdaterResponse>;
 }
@@ -79,8 +79,8 @@ function refusalError({ code, message }: UpdaterRefusal): FleetError {
  */
 export function updaterClient(exchange: Exchange, agentVersion?: string): UpdaterClient {
   /**
-   * The updater's last state, exactly as received. `untilChange` sends its digest for the updater to compare, so the
-   * fields that only a newer updater knows must be kept.
+   * The updater's last state, exactly as received. `untilChange` sends its digest, which the updater compares with its
+   * own. Decoding would drop the fields that only a newer updater knows, and the digests would never match.
    */
   let known: unknown = null;
   let machine: MachineReadings | undefined;
@@ -170,8 +170,8 @@ export class UpdaterMonitor {
   }
 
   /**
-   * The device's maintenance hold. It is kept while the updater is unreachable, because whoever set the hold may have
-   * stopped the updater.
+   * The hold with which an administrator has suspended changes to this device. The last known hold still applies while
+   * the updater is unreachable, because that administrator might also have stopped the updater.
    */
   get hold(): DeviceHold | undefined {
     return this.#hold;
@@ -260,8 +260,8 @@ export const DEFERRALS = {
 };
 
 /**
- * Turns a failed request to the updater into a reason to retry the upgrade later. If the updater accepted the upgrade
- * despite the error, the next poll reveals that.
+ * Turns a failed request to the updater into a reason to retry later. The updater might have accepted the attempt
+ * despite the error. If so, the next poll shows the attempt.
  */
 export function errorDeferral(error: unknown): Deferral {
   return defer(isFleetError(error, "E_DECODE") ? "UpdaterRefused" : "UpdaterUnavailable", errorText(error));
@@ -273,7 +273,7 @@ export interface DeviceTime {
   readonly clockSkewMs: number | null;
 }
 
-/** Defers on a clock that was never set. A clock that has merely drifted is no reason to wait. */
+/** Postpones an attempt if the device's clock was never set. A clock that has merely drifted is no reason to wait. */
 export function clockDeferral(nowMs: number): Deferral | undefined {
   if (nowMs >= CLOCK_EARLIEST_MS) return undefined;
   const earliest = new Date(CLOCK_EARLIEST_MS).toISOString();

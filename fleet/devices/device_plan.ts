@@ -54,7 +54,7 @@ export type InfoReport = InfoMembers & Pick<DeviceInfo, "metered"> & {
   readonly boot?: number;
 };
 
-/** The parts of an upgrade status that the decision and the device's status need. */
+/** The parts of a device's upgrade report that `decideAttempt` and `nextDeviceStatus` need. */
 export type UpgradeStatusReport = UpgradeReport & UpgradeFacts;
 
 /** Everything that `planDevice` needs to know about a device. All times are by the NATS server's clock. */
@@ -72,12 +72,12 @@ export interface DeviceFacts {
   readonly entryAtMs?: number | undefined;
   /** The health of the device's deployments, if it has any. */
   readonly workloadHealth?: WorkloadHealth | undefined;
-  /** When a system upgrade succeeded on the device. Undefined if this process has seen no such report. */
+  /** When a system upgrade succeeded. Undefined if this operator process has not seen the device report that. */
   readonly systemUpgradedAtMs?: number | undefined;
-  /** How many packages the upgrade of `systemUpgradedAtMs` kept back. */
+  /** How many packages apt kept back (did not upgrade) in the successful system upgrade above. */
   readonly keptPackages?: number | undefined;
   readonly systemChangedAtMs?: number | undefined;
-  /** When the device accepted a request to reboot. Undefined if this process has seen no such report. */
+  /** When the device accepted a reboot task. Undefined if this operator process has not seen the device report that. */
   readonly rebootOrderedAtMs?: number | undefined;
   /** When and with which token the device joined. Absent until the record of its key has been read. */
   readonly joined?: DeviceStatus["joined"];
@@ -119,7 +119,7 @@ export interface DevicePlan {
   readonly recheckAtMs: number | null;
 }
 
-/** Plans one device. */
+/** Decides which agent release a device should run, whether to tell it to upgrade, and what its status becomes. */
 export function planDevice(facts: DeviceFacts, releases: ReleaseFacts, bounds: LivenessBounds): DevicePlan {
   const { device, upgrade, nowMs } = facts;
   const previous = device.status;
@@ -216,24 +216,26 @@ export function onlyAnnouncesAttempt(previous: DeviceStatus | undefined, { attem
 
 /**
  * Decides whether to tell the device to upgrade. `gate` says whether the rollout allows that now. Returns null if the
- * rollout must first choose its canaries, which is too brief a wait to show in the status.
+ * upgrade must wait until the rollout has chosen its canaries. That wait is too brief to show in the status.
  */
 function decideAtGate(gate: Gate, heartbeat: HeartbeatReport | null, facts: AttemptFacts): AttemptDecision | null {
   const decision = decideAttempt(facts);
   if (gate === "undecided") return decision.write === null ? decision : null;
-  // A device that postpones its upgrade gives up its place among the `maxInFlight` concurrent upgrades, so it can show
-  // as `Queued` again. Keep its upgrade request, so that it need not wait for a place a second time.
+  // A device that postpones its upgrade gives up its place among the `maxInFlight` concurrent upgrades, so its gate can
+  // be `Queued` again. Do not withdraw its upgrade request, or the device would ask for a place a second time.
   const isDeferring = gate === "Queued" && decision.write === null && heartbeat?.deferred !== undefined;
   return gate === "open" || isDeferring ? decision : blockAtGate(decision, facts, gate);
 }
 
 /**
- * Briefly delays an upgrade attempt while an unexpected agent version is starting. An administrator may have replaced
- * the agent by hand, and the device's report of that may still be on its way. The device is `Pending` meanwhile. If it
- * stayed `UpToDate`, a rollout would count that as a success of the release's current version.
+ * Briefly delays an upgrade attempt while an unexpected agent version is starting. An administrator may have selected
+ * that version by hand, and the report that says so arrives later.
+ *
+ * The device shows as `Pending` during the delay. If it stayed `UpToDate`, the rollout would count it as a success,
+ * although it does not run the release's version.
  */
 function awaitingRepairReport(decision: AttemptDecision, replacedAtMs: number | null, nowMs: number): AttemptDecision {
-  // The stored time is in the future if the broker's clock has been set back.
+  // Use the absolute difference, because `replacedAtMs` can be in the future if the NATS server's clock was set back.
   const isOver = replacedAtMs === null || Math.abs(nowMs - replacedAtMs) >= DEVICE_INFO_SETTLE_MS;
   if (decision.write === null || isOver) return decision;
   return { ...decision, write: null, recheckAtMs: replacedAtMs + DEVICE_INFO_SETTLE_MS };
@@ -254,19 +256,19 @@ function desiredRelease(facts: DeviceFacts, { releases, unreadable }: ReleaseFac
   const { device, groups } = facts;
   if (groups === null) return null;
   const lastDesired = device.status?.desiredRelease;
-  // No other release takes over from an unreadable one until it is fixed or deleted.
+  // If the device's release has become unreadable, select no other release until that one is fixed or deleted.
   if (lastDesired !== undefined && unreadable.has(lastDesired)) return { kind: "unreadable", name: lastDesired };
   return selectRelease(releases, { groups, labels: device.metadata.labels ?? {} });
 }
 
-/** The release revision of the attempt that the device reports, if it is still known. */
+/** Finds the `spec.revision` that the release had when the reported upgrade was requested, if that is still known. */
 function attemptedRevision({ info, intent, upgrade }: DeviceFacts, desired: DesiredRelease | null): number | undefined {
   if (upgrade === null || upgrade.attemptId === undefined) return undefined;
   if (intent?.attempt?.attemptId === upgrade.attemptId && intent.attempt.releaseRevision !== undefined) {
     return intent.attempt.releaseRevision;
   }
-  // Older versions of `fleet-operator` left the revision out of upgrade requests. If the reported upgrade matches the
-  // desired release, assume that release's revision.
+  // Older versions of `fleet-operator` left the revision out of the upgrade request (`intent`). If the reported upgrade
+  // matches the desired release, assume that release's revision.
   if (desired?.kind !== "release" || info === null) return undefined;
   const target = releaseTarget(desired.release, info.arch, info.form);
   return target?.identity === upgrade.releaseIdentity ? desired.release.spec.revision : undefined;

@@ -1,5 +1,5 @@
 /**
- * Who has restarted containers, and how it went.
+ * Displays the history of requested container restarts: who asked for each, and how it ended.
  *
  * @module
  */

@@ -20,7 +20,7 @@ import type { Change } from "../rollout/change.ts";
 
 interface StagedDefinition {
   readonly noun: StagedNoun;
-  /** The word for what the kind rolls out. `attemptNoun` is the word for applying that on one device. */
+  /** What messages call the thing that is rolled out. `attemptNoun` is what they call its installation on a device. */
   readonly contentNoun: "version" | "workload";
   readonly attemptNoun: "upgrade" | "change";
   /** The resource name that examples in help texts use. */
@@ -57,8 +57,8 @@ export function changeOf(resource: StagedResource): Change {
 }
 
 /**
- * Returns the status of the rollout of the resource's current spec. Undefined if the status still describes an older
- * spec, or if the rollout has not yet decided whether to use canaries.
+ * Returns the rollout in a resource's status. Undefined if the spec has since changed in a way that starts a new
+ * rollout, or if the rollout has not yet decided whether to use canaries.
  */
 export function continuedRollout(resource: StagedResource | undefined): RolloutStatus | undefined {
   const rollout = resource?.status?.rollout;

@@ -5,8 +5,8 @@
  * Both ids are revoked briefly to close their connections. Only the login service (the NATS auth callout) is allowed to
  * close connections, and it does so when an id is revoked. The old key stays revoked for good.
  *
- * The new key's record remembers the id under which the machine joined. The machine can still present proof of that
- * join. If no record matched the proof, the server would appear to have been restored from a backup.
+ * The new key's record remembers the id under which the machine joined. The machine still has its join receipt for
+ * that id. A receipt without a matching record would be taken as a sign that the server was restored from a backup.
  *
  * This is separate from `device approve --as`, which handles only devices that await approval, and in which a typo must
  * never lock a device out.
@@ -34,7 +34,7 @@ export interface Handover {
   readonly replaced: readonly Stored<KeyRecord>[];
   /** True if the new key already has the old device's id. All that remains is to remove the id that it joined under. */
   readonly isDone: boolean;
-  /** When the name was revoked, if it is revoked. */
+  /** When the old device's id was revoked. Undefined if it is not revoked. */
   readonly revokedAt: string | undefined;
 }
 

@@ -41,14 +41,14 @@ export interface RolloutOutcome {
   readonly startMs: number;
   readonly verdict?: Verdict;
   /**
-   * The devices that stopped the rollout by crashing or going silent. Ignored if a person later accepted those failures
-   * with the `proceed` command, whose time is `acceptedAt`.
+   * The devices that stopped the rollout by crashing or going silent. A person can accept such failures with the
+   * `proceed` command. `acceptedAt` is the time of that command, and it covers only the failures up to then.
    */
   readonly died?: RolloutHistoryRecord["died"];
   readonly acceptedAt?: string | undefined;
 }
 
-/** A resource's targets at one moment. */
+/** A release or deployment, and how many of its devices were in each state at one moment. */
 export interface RolloutCount {
   readonly resource: Versioned;
   readonly tally: Tally<keyof RolloutCounts>;
@@ -65,9 +65,9 @@ export function outcomeOf(record: RolloutRecord, facts: RolloutFacts): RolloutOu
 }
 
 /**
- * Updates `died`, the record of devices that crashed or went silent during a rollout. It is cleared only when a person
- * accepts those failures. It must outlast the rollout's own alarm, which also clears when the devices move to another
- * release or deployment.
+ * Updates `died`, the list of devices that stopped a rollout by crashing or going silent. The list is cleared only when
+ * a person accepts those failures. It is not cleared when the rollout's stop (its hold) ends, because a hold also ends
+ * when the devices merely move to another release or deployment.
  */
 function withDeaths(record: RolloutHistoryRecord, { died = record.died, acceptedAt }: Partial<RolloutOutcome>) {
   const isAccepted = died !== undefined && Date.parse(died.at) <= Date.parse(acceptedAt ?? "");
@@ -135,10 +135,10 @@ export function rolloutOf(
 
 interface HistoryFacts {
   readonly nowMs: number;
-  /** Undefined if no resource has the name. */
+  /** The release or deployment whose history is being updated. Undefined if it no longer exists. */
   readonly resource: Versioned | undefined;
   readonly hasTargets: boolean;
-  /** Oldest first. */
+  /** The observed states of the resource's rollouts that are to be recorded, oldest first. */
   readonly snapshots: readonly RolloutSnapshot[];
 }
 

@@ -1,6 +1,7 @@
 /**
- * The state of one device in a rollout. Each kind of resource derives it in one function, from stored documents alone,
- * so that every operator and every preview sees the same. Times are the broker's.
+ * Defines `Target`, the state of one device in a rollout. Releases and deployments each compute it in one function,
+ * from stored documents alone. So every operator process and every preview gets the same result. All times are by the
+ * NATS server's clock.
  *
  * @module
  */
@@ -15,7 +16,7 @@ import { extraSilenceMs } from "../liveness/liveness.ts";
 
 export { SOON_AFTER_MS };
 
-/** How long a device may have been down before anybody can tell, in ms. */
+/** How long it can take to notice that a device is down, in ms. */
 export const UNNOTICED_MS = 300_000;
 
 export const UNKNOWN_ARCHITECTURE = "unknown";
@@ -26,7 +27,8 @@ export const SITE_LABEL = "site";
 /**
  * The states in which a device can be before it gets a change. Waves pick devices in this order.
  *
- * * `broken`: an earlier change broke it, or it might have this change already. Picking it adds no harm.
+ * * `broken`: an earlier, unproven change of the same kind broke it, or it might have this change already. Picking it
+ *   harms no additional device.
  * * `unstable`: it is healthy, but runs a version that no rollout has proven yet.
  * * `healthy`: it runs a proven version, or nothing yet.
  * * `failing`: it fails for reasons of its own, so its result says little about the change.
@@ -52,7 +54,10 @@ export interface Target {
    * - `device`: anything else, such as a failed download or a problem that predates the change.
    */
   readonly fault: "change" | "crash" | "device" | undefined;
-  /** Whether the failure is the restart of a container, which the device will soon stop reporting. */
+  /**
+   * Whether the failure is that a container has restarted. A device reports that only for a short time, so the rollout
+   * has to remember it.
+   */
   readonly hasRestarted?: boolean;
   readonly prior: PriorState;
   /** The group of similar devices whose waves this device joins. See {@link cohortName}. */
@@ -60,7 +65,7 @@ export interface Target {
   readonly labels: Readonly<Record<string, string>>;
   readonly isOnline: boolean;
   readonly isOnHold: boolean;
-  /** Whether a change window keeps the device from starting. See `fleet/windows/waiting.ts`. */
+  /** Whether the device must wait for its change window (maintenance window). See `fleet/windows/waiting.ts`. */
   readonly isOutsideWindow?: boolean;
   /** The change window that the device waits for, and whether the device was offline throughout the last one. */
   readonly window?: { readonly opensMs: number; readonly wasAbsent: boolean } | undefined;
@@ -78,9 +83,9 @@ export interface Target {
   /** When the device began to crash on the version that it ran before this change. */
   readonly failingSinceMs: number | undefined;
   readonly silentSinceMs: number | undefined;
-  /** When the device is expected back, if it is switched off at its usual hours. See `usuallyBackByMs`. */
+  /** When the device is expected back, if it is usually off at this time, such as overnight. See `usuallyBackByMs`. */
   readonly backByMs?: number | undefined;
-  /** How much later than usual the device's silence shows, because a metered device sends fewer heartbeats. */
+  /** How much longer than usual it takes to notice that the device is silent. Metered devices send fewer heartbeats. */
   readonly extraSilenceMs: number;
   readonly heartbeatAtMs: number | undefined;
   readonly process: Process | undefined;
@@ -98,7 +103,7 @@ export type Targets = ReadonlyMap<string, Target>;
 export interface Process {
   readonly id: number;
   readonly boot?: number | undefined;
-  /** The process has been up since this time, or longer. */
+  /** The process started at or before this time. */
   readonly sinceMs: number;
   /**
    * Changes whenever a restart is ordered on purpose, for example by a retry or a reboot task. Such a restart does not
@@ -127,8 +132,8 @@ export function isCanary({ labels = {} }: { readonly labels?: Readonly<Record<st
  */
 export function silenceOf({ creationTimestamp }: StoredMetadata, status: DeviceStatus | undefined): Silence {
   const sinceMs = status?.liveness === "Online" ? NaN : Date.parse(status?.livenessSince ?? "");
-  // A device that has never sent a heartbeat is treated as silent since time 0. Otherwise many newly enrolled devices
-  // would seem to have gone silent at the same moment, which looks like an outage.
+  // Treat a device that has never sent a heartbeat as if it had always been silent. If its silence began at its
+  // enrollment, enrolling many devices at once would look like an outage.
   const isNew = status?.liveness === "Unknown" && sinceMs - Date.parse(creationTimestamp) < HEARTBEAT_INTERVAL_MS;
   const silentSinceMs = isNew ? 0 : sinceMs || undefined;
   return { silentSinceMs, backByMs: usuallyBackByMs(status), extraSilenceMs: extraSilenceMs(status) };
@@ -145,7 +150,10 @@ export function agentChangedAtMs({ upgrade }: Pick<DeviceStatus, "upgrade"> = {}
 
 export type Silence = Pick<Target, "silentSinceMs" | "backByMs" | "extraSilenceMs">;
 
-/** Whether the device is switched off at its usual hours. Such silence counts neither for nor against a change. */
+/**
+ * Whether the device is off at a time when it usually is, such as overnight. Such silence counts neither for nor
+ * against a change.
+ */
 export function isOffAsUsual({ backByMs = -Infinity }: Silence, nowMs: number): boolean {
   return nowMs < backByMs;
 }
@@ -169,7 +177,10 @@ export function isTrying({ isOnline, stage, toldAtMs }: Target): boolean {
   return isOnline && toldAtMs !== undefined && (stage === "due" || stage === "underWay");
 }
 
-/** Whether the device installed the change at or after `sinceMs`, and fell silent in its first hour online with it. */
+/**
+ * Whether the device fell silent within its first hour online after it installed the change. Installs before `sinceMs`
+ * and devices on hold do not count.
+ */
 export function fellSilent(target: Target, sinceMs: number): boolean {
   const { comeback, extraSilenceMs, isOnHold, silentSinceMs, tookAtMs } = target;
   if (silentSinceMs === undefined || tookAtMs === undefined || isOnHold) return false;

@@ -1,6 +1,8 @@
 /**
- * Finds registries that limit the pulls of devices, and tags that stand for different images on devices of one
- * architecture.
+ * Finds two problems with container images:
+ *
+ * - A registry is rate-limiting the devices' pulls.
+ * - Devices of the same architecture have different images under the same tag.
  *
  * @module
  */
@@ -23,8 +25,8 @@ interface ImageUse {
 }
 
 /**
- * Whether an image name can come to mean another image in a registry. A digest cannot, and every device builds or loads
- * its own `localhost/` images.
+ * Whether a push to a registry can change which image this name refers to. That is impossible for a name with a digest,
+ * and for `localhost/` images, which each device builds or loads itself.
  */
 function canMove(image: string): boolean {
   return !image.includes("@") && !image.startsWith("localhost/");
@@ -44,7 +46,7 @@ export function imageFindings(groups: readonly ImageGroup[], devices: ReadonlyMa
   return [...limitFindings(groups, devices), ...movedTagFindings(groups, devices)];
 }
 
-/** One finding for each registry that limits pulls. Offline devices are left out, as their status may be outdated. */
+/** One finding for each registry that rate-limits pulls. Offline devices are left out: their status can be outdated. */
 function limitFindings(groups: readonly ImageGroup[], devices: ReadonlyMap<string, Device>): Finding[] {
   const isOnline = (id: string) => devices.get(id)?.status?.liveness === "Online" && !devices.get(id)?.spec.retired;
   return [...Map.groupBy(groups, ({ limitedBy }) => limitedBy)].flatMap(([registry, limited]): Finding[] => {
@@ -71,8 +73,8 @@ function subjectOf(affected: readonly { readonly deployment: string | undefined 
 }
 
 /**
- * One finding for each tag that someone has pushed again, however many architectures it affects. A device keeps the
- * image that it has, and one that pulls later gets the new one.
+ * One finding for each tag that was pushed again, however many architectures it affects. Such a push makes devices
+ * differ: those that pulled before it keep the old image, and those that pull after it get the new one.
  */
 function movedTagFindings(groups: readonly ImageGroup[], devices: ReadonlyMap<string, Device>): Finding[] {
   const uses = groups.flatMap((group) => usesIn(group, devices));

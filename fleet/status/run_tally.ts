@@ -1,5 +1,6 @@
 /**
- * Follows one run's devices from their statuses, which can come from a listing or a watch.
+ * Tracks the progress of a task run from the statuses that its devices report. The statuses can come from a listing or
+ * a watch.
  *
  * @module
  */
@@ -29,8 +30,8 @@ export class RunTally extends Tally {
   readonly #workload: TaskWorkload;
   readonly #lateFromMs: number;
   /**
-   * The devices that have no result yet, by id. Each value is the Device as it was when it was added to the totals, so
-   * that it can be subtracted again.
+   * The targets that have no result yet, by id. Each value is the Device that was added to the totals. When a result
+   * arrives, that same Device is subtracted again.
    */
   readonly #unfinished = new Map<string, Device | undefined>();
   readonly #openCanaries: Set<string>;
@@ -65,7 +66,7 @@ export class RunTally extends Tally {
     }
   }
 
-  /** Counts a status that a device has reported. A device's first result is final, as it is for the operator. */
+  /** Counts a status that a device has reported. Like the operator, this counts only a device's first result. */
   report(deviceId: string, status: SystemUpgradeStatus, atMs: number): void {
     const result = this.#workload.judge(status, { deviceId, runId: this.#runId }, atMs >= this.#lateFromMs);
     if (result.kind === "ignored" || !this.#unfinished.has(deviceId)) return;
@@ -120,7 +121,10 @@ export class RunTally extends Tally {
     });
   }
 
-  /** Devices that have not reported the end of their reboot, longest first. Some may be online. */
+  /**
+   * The devices that have been `rebooting` for over {@link REBOOT_OVERDUE_MS}, longest first. This includes devices
+   * that are online but have not reported the end of their reboot.
+   */
   notBack(nowMs: number): [deviceId: string, sinceMs: number][] {
     return [...this.#rebootingSinceMs]
       .filter(([id, sinceMs]) => nowMs - sinceMs > REBOOT_OVERDUE_MS && !this.#isRevoked(id))
@@ -138,8 +142,8 @@ export class RunTally extends Tally {
   }
 
   /**
-   * The trait that best separates failures from successes, ignoring the kernel. A successful upgrade replaces the
-   * kernel, so the old one would always seem to cause the failures.
+   * Finds the device property that best separates failures from successes. The kernel version is ignored: a successful
+   * upgrade replaces the kernel, so the old one would always seem to cause the failures.
    */
   override commonTrait(): CommonTrait | undefined {
     return super.commonTrait(/^kernel /);

@@ -166,17 +166,18 @@ async function canaryAdvice({ metadata, status }: TaskRun, nowMs: number, fleet:
 }
 
 /**
- * The advice to fix a bad package at its source. A repaired canary has nothing left to install, so it would pass the
- * next task without trying the bad package.
+ * The advice to fix a bad package at its source. Repairing only the canary is not enough: it then has nothing left to
+ * install, so it passes the next task, and the other devices install the bad package.
  */
 export const CORRECT_PACKAGE_STEP =
   "if a package is at fault, correct or withdraw it at its source: repairing the canary protects no other device";
 
 /**
- * What to do about a task that is blocked or has failed. A failed task never resumes, so most advice ends with starting a
- * new one.
+ * What to do about a task that is blocked or has failed. A failed task never resumes, so most advice ends with starting
+ * a new one.
  *
- * @param leftOut The devices that the task left out. They decide which steps help after `CanaryIncapable`
+ * @param leftOut The devices that the task left out. The advice for `CanaryIncapable` depends on why canaries are among
+ *   them
  */
 export function taskAdvice({ metadata, spec, status }: TaskRun, leftOut: readonly LeftOutDevice[] = []): Advice[] {
   if (status === undefined) return [NO_STATUS_ADVICE];

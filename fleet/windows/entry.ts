@@ -47,13 +47,19 @@ import {
   type WindowStanding,
 } from "./waiting.ts";
 
-/** Devices start within this time after their window opens, in ms, so that they do not all stop in the same second. */
+/**
+ * The longest delay between the opening of a window and the start of a device's change, in ms. Delays vary by device,
+ * so that the devices do not all stop their containers in the same second.
+ */
 export const SPREAD_MAX_MS = 120_000;
 /** Devices stagger their starts over at most the first tenth of a maintenance window. */
 const SPREAD_ONE_IN = 10;
 
 export interface WindowAssignment extends Assignment {
-  /** When to check this device again, in ms from now: as its maintenance window opens or closes, or its turn comes. */
+  /**
+   * When to check this device again, in ms from now. That is when its maintenance window opens or closes, or when its
+   * start delay (see {@link SPREAD_MAX_MS}) ends.
+   */
   readonly recheckMs?: number | undefined;
 }
 
@@ -75,7 +81,7 @@ interface Situation {
 /**
  * Decides what a device should run for a deployment, respecting the deployment's maintenance window if it has one.
  *
- * @param mayDownload False if the limit on simultaneous downloads, `maxInFlight`, has been reached
+ * @param mayDownload False while `maxInFlight` other devices are downloading, which is the limit
  */
 export function assignInWindow(
   deployment: StagedDeployment,
@@ -132,9 +138,9 @@ function assignNewContent(
   }
   const mustWait = needsWindow(deployment, view, content);
   if (mustWait && openUntil === undefined) return undefined;
-  // The device may have working containers that must not be replaced outside the maintenance window. When unsure, send
-  // a deadline and let the agent decide. Outside the window, that deadline is already expired. The agent goes ahead
-  // anyway if its containers are missing or failing.
+  // Sometimes only the agent knows whether the change would replace working containers. So send a deadline in that case
+  // too. Outside the window, send an expired one, which makes the agent wait unless its containers are missing or
+  // failing.
   const { skipWindowFor, window } = deployment.resource.spec;
   const mayReplace = mayStillServe(view) && window !== undefined && skipWindowFor !== content.version;
   const startBy = mustWait || mayReplace ? openUntil ?? EXPIRED_START_BY : undefined;
@@ -150,8 +156,9 @@ function keepCurrentContent({ put: offered }: Assignment, situation: Situation):
   if (entry === undefined || unknown !== undefined) return {};
   const { identity, values } = offered === undefined ? { identity: undefined } : entryContent(offered);
   const settings = identity === entry.identity && values === entry.values ? offered : undefined;
-  // Do not refresh the deadline or registry logins of an offline device. The timestamp of its desired state tells when
-  // the change was sent. A rewrite would make it look as if the device had already been offline by then.
+  // Do not refresh the deadline or registry logins of an offline device. The rollout takes the entry's timestamp as the
+  // time at which the change was sent. After a rewrite, a device that went offline after the change would seem to have
+  // gone offline before it.
   if (device.status?.liveness !== "Online") return defined({ put: settings });
   const { document } = entry;
   // Registry logins restart no container, so they are updated even while a change waits for its window.
@@ -241,8 +248,8 @@ function withTimeOfChange(
 ): WindowAssignment {
   const { put } = proposed;
   if (put === undefined || entry === undefined || !hasAnswered(entry, report)) return proposed;
-  // Only maintenance windows and unfinished rollouts need `changedAtMs`. Otherwise leave it out, so that the desired
-  // state can be identical for all devices.
+  // `changedAtMs` is needed only if the deployment has a window, or a rollout that has not succeeded. In all other
+  // cases leave it out: it differs between devices, whose entries could otherwise be identical.
   const isJudged = resource.spec.window !== undefined || !hasSucceeded(records.version) ||
     !hasSucceeded(records.values ?? records.version);
   if (!isJudged || entryState(entry, report) === "pending" || sameJson(put, entry.stored)) return proposed;

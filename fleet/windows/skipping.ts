@@ -26,8 +26,8 @@ export function skipsWindowForValues(
   const { latest } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   if (valuesDigest(latest) !== values) return false;
   const changes = changesBetween(entry.document.values, latest, source);
-  // If nothing differs, the latest secrets and labels were already sent to the device. The start of their rollout,
-  // `entry.round`, stands in for the time of the edit, which cannot have been later.
+  // If nothing differs, the device was already sent the latest secrets and labels, and has yet to apply them. They were
+  // edited no later than the start of their rollout (`entry.round`), so compare that time.
   if (changes.length === 0) return (entry.round ?? Infinity) <= Date.parse(before);
   // Some edits, such as those of labels, have no timestamp. Use the start time of their rollout (`round.id`) instead.
   const roundMs = deployment.records.values?.round?.id ?? Infinity;

@@ -29,7 +29,7 @@ interface RunPreview {
   readonly offline: number;
   /** The ids of the canaries that are offline, if there are any. */
   readonly offlineCanaries?: readonly string[];
-  /** Targets that have not reported their capabilities. The operator waits briefly, then leaves them out. */
+  /** Targets that have not reported their capabilities. The operator leaves them out unless they report soon. */
   readonly unknown: number;
   /** Devices that match but cannot run the workload. They are not targets. */
   readonly incapable: number;
@@ -83,7 +83,7 @@ export function previewRun(spec: TaskRunSpec, devices: Iterable<Device>, nowMs =
     if (!spec.allowedGroups.some((group) => groups.includes(group))) unauthorized++;
     if (status?.liveness === "Online") online.add(id);
     if (status?.capabilities === undefined) unknown.add(id);
-    // A device that has not reported its capabilities may still do so, and therefore counts as a target.
+    // If a device has not reported its capabilities, assume that it can run the task: its report can still arrive.
     const capabilities = status?.capabilities ?? [workloadOf(spec).capability];
     collector.add({
       id,

@@ -1,15 +1,18 @@
 /**
- * Keeps the heartbeat bucket quick to list. NATS looks up every revision between the oldest and the newest entry of a
- * bucket in memory, so the last heartbeat of one device that is switched off would make each listing slower for ever.
- * Each lookup takes about 20 ns and blocks the bucket, and 1,000 devices send a billion heartbeats a year. So the
- * operator copies old heartbeats to keys of their own, and purges the originals.
+ * Keeps the heartbeat bucket quick to list.
+ *
+ * To list an in-memory bucket, NATS looks up every revision between the oldest and the newest entry. Each lookup takes
+ * about 20 ns and blocks the bucket, and 1,000 devices send a billion heartbeats a year. If one device stays switched
+ * off, its last heartbeat remains the oldest entry, and listings get slower and slower. So the operator compacts the
+ * bucket: it copies old heartbeats to separate keys, and purges the originals.
  *
  * Buckets on disk need none of this: they get far fewer writes, and the server skips their empty blocks.
  *
- * A bucket that has aged under an earlier operator is rebuilt instead: the operator reads each key, empties the bucket,
- * and writes the copies. If it is killed between the last two steps, the heartbeats are lost, as in a restart of the
- * server. In a cluster, the servers look up every revision once more if a heartbeat arrives just as the bucket is
- * emptied.
+ * Older operator versions did not compact, so a bucket can span too many revisions for a compaction. The operator then
+ * rebuilds it: it reads each key, empties the bucket, and writes the copies. A rebuild has two risks:
+ *
+ * - If the operator is killed between the last two steps, the heartbeats are lost, as in a restart of the server.
+ * - In a cluster, the servers look up every revision once more if a heartbeat arrives just as the bucket is emptied.
  *
  * @module
  */
@@ -31,8 +34,8 @@ const CHECK_INTERVAL_MS = 60_000;
  */
 const REFUSED_PAUSE_MS = 3_600_000;
 /**
- * The bucket is compacted once its range of revisions exceeds this number times its entry count. One device sends this
- * many heartbeats in about two hours.
+ * How many revisions the bucket can span for each of its entries, in {@link spanLimit}. A device sends this many
+ * heartbeats in about two hours, so the limit amounts to about two hours of the fleet's heartbeats.
  */
 const SPAN_PER_ENTRY = 250;
 /**
@@ -41,8 +44,8 @@ const SPAN_PER_ENTRY = 250;
  */
 const SPAN_MIN = 250_000;
 /**
- * If the bucket's range of revisions exceeds {@link spanLimit} by more than this, the bucket is emptied and refilled.
- * Purging old heartbeats one by one would block it for seconds or minutes.
+ * If the bucket exceeds {@link spanLimit} by more than this many revisions, it is rebuilt: emptied and refilled. A
+ * normal compaction would block such a bucket for seconds or minutes.
  */
 export const REBUILD_EXCESS = 50_000_000;
 /** The maximum number of concurrent requests: enough to hide network latency, but too few to delay other work. */
@@ -65,7 +68,10 @@ function excessOf({ entries, firstRevision, lastRevision }: BucketExtent): numbe
   return lastRevision - firstRevision - spanLimit(entries);
 }
 
-/** An old `entry` to purge from the bucket. If `original` is set, a copy of that value is written first. */
+/**
+ * One step of a compaction. `entry` is the old entry to purge. `original` is the value that it holds, which is copied
+ * before the purge. `original` is undefined if the value need not be kept.
+ */
 interface Move {
   readonly entry: BusEntry;
   readonly original: BusEntry | undefined;

@@ -43,11 +43,11 @@ export interface Retention {
    * revision, which readers would mistake for a lagging replica.
    */
   readonly keepsNewest?: true;
-  /** Tells which delete markers must be kept as evidence of a deletion. By default, none must. */
+  /** Tells which delete markers are still needed as proof of a deletion. If omitted, no marker is needed. */
   readonly neededMarkers?: () => IsNeeded | Promise<IsNeeded>;
   /**
-   * Tells which of a device's entries must be kept even if the device uses more than its share of the bucket. Set for
-   * buckets in which a device can create keys.
+   * Tells which of a device's entries must be kept even if the device uses more than its share of the bucket. Only the
+   * buckets in which devices can create keys have this callback.
    */
   readonly neededOfDevice?: (deviceId: string) => Promise<IsNeeded>;
   /**
@@ -93,8 +93,8 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     { bucket: BUCKETS.deviceHeartbeat },
     {
       bucket: BUCKETS.deviceGroups,
-      // This must match the filter that `BucketGroupSource` watches. Otherwise `keepsNewest` could protect an entry
-      // that the watch never sees.
+      // Use the same filter as `BucketGroupSource`, which reads this bucket. `keepsNewest` then protects the newest
+      // entry that this reader can see.
       filter: "*",
       keepsNewest: true,
       // Keep the delete marker while the device has containers. Without it, the deletion of the device's groups would
@@ -105,8 +105,8 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
 }
 
 /**
- * Makes the operator's caches forget long-deleted deployments and devices, once no workload refers to them. The same
- * rule applies to their delete markers in NATS.
+ * Makes the operator's caches forget old deletions of deployments and devices. A deletion is remembered while a
+ * workload still refers to the deleted resource, just as its delete marker is kept in NATS.
  */
 export function expireDeletions({ fleet }: Pick<Context, "fleet">, deployments: DeploymentCache): void {
   const names = deployments.referencedNames();
@@ -146,7 +146,7 @@ function neededDeletions(deployments: DeploymentCache): IsNeeded {
 }
 
 async function neededReports(context: Context, deployments: DeploymentCache, id: string): Promise<IsNeeded> {
-  // A report is needed while its deployment is in the device's desired state, where it has the same key.
+  // Keep a report while its deployment is in the device's desired state. Both buckets use the same key for it.
   const desired = await listKeys(context, BUCKETS.desiredState, `${id}.*`);
   return (key) => {
     const [, uid] = splitKey(key);

@@ -43,7 +43,8 @@ export interface DeploymentsContext extends Omit<RolloutContext, "enqueue" | "en
 
 /**
  * How often to recheck a deployment while none of its devices is up and some are `excused`, in ms. A device is excused
- * while it is expected to be offline, such as overnight. No event marks the end of that period, so it takes polling.
+ * while it has a good reason not to be up, such as being off overnight. No event marks the end of that period, so it
+ * takes polling.
  */
 const EXCUSE_POLL_MS = 60_000;
 
@@ -112,7 +113,7 @@ export class Deployments {
       onPut: (entry) => this.#onReport(entry.key, entry),
       onDelete: (key) => this.#onReport(key, null),
     });
-    // This watch starts last, so that each deployment finds all of its devices in the cache.
+    // Start this watch last, so that the watches above have cached the devices' data before any deployment is handled.
     inform(storeSource(store, "FleetDeployment"), {
       cachedKeys: () => new Set([...cache.deployments].map(({ name }) => name)),
       onPut: (entry) => this.#onDeployment(entry),
@@ -125,8 +126,8 @@ export class Deployments {
   }
 
   /**
-   * Queues a device for reconciling after its online state or capabilities change. If its desired state is missing from
-   * NATS, waits a moment first, so that the device can report what it is running.
+   * Queues a device for reconciling after its online state or capabilities change. If NATS has reports from the device
+   * but no desired state, this waits a moment first, so that the device can report everything that it runs.
    */
   onPresence(id: string): void {
     if (this.#cache.desiredState(id).generation === null && this.#cache.reports(id).size > 0) {
@@ -223,7 +224,7 @@ export class Deployments {
   }
 
   #reconcileDevice(id: string): Promise<number | null> {
-    // The device may no longer be a target of these deployments.
+    // Re-evaluate the device in each deployment that counts it now, because it might no longer be a target.
     for (const name of this.#staging.standings.namesOf(id)) this.#touch(id, name);
     return this.#desired.reconcile(id);
   }
@@ -311,9 +312,9 @@ export class Deployments {
     }
     malformed.report(BUCKETS.deploymentStatus, rawKey, read?.problem);
     this.#touch(id, this.#cache.nameOf(uid));
-    // Recompute what the device should run if this report could affect that. For example, the report shows which
-    // version the device must keep until its wave begins. It also decides whether a missing desired state
-    // (`generation === null`) can safely be written again.
+    // Recompute the device's desired state if it can depend on this report. For example, a device that waits for its
+    // wave keeps the version that it reports. And if the device has no desired state (`generation === null`), its
+    // reports decide whether it is safe to write one.
     const { entries, generation } = this.#cache.desiredState(id);
     const { identity, values } = entries.get(uid)?.content ?? {};
     const isOfEarlier = identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;

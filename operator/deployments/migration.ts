@@ -29,7 +29,7 @@ type Stores = Readonly<Record<Part, Rollouts<FleetDeployment>>>;
 /**
  * Converts a deployment's old document, if it has one.
  *
- * @returns false if another operator was first
+ * @returns false if a write failed because another operator process had written the same record first
  */
 export async function migrate(context: OperatorContext, resource: FleetDeployment, stores: Stores): Promise<boolean> {
   const { name } = resource.metadata;
@@ -60,9 +60,9 @@ async function migrateRound(
   const { value: known } = await rollouts.values.records.load(name);
   const isOnlyValues = over === workload.identity && !isGood;
   const hasValues = isOnlyValues && shared !== undefined && shared.phase === undefined && isRolloutOf(workload, shared);
-  // Each edit of secrets or labels has a number, and devices with that number count towards the edit's rollout. If the
-  // edit went out together with new containers, devices should count only towards the containers' rollout. Adding 1
-  // achieves that, because no device has the new number.
+  // Each edit of secrets or labels has an `id`. A device whose desired state carries that id counts towards the edit's
+  // rollout. But if the edit went out together with new containers, the device should count only towards the
+  // containers' rollout. So add 1, which gives an id that no device carries.
   const numbers = isOnlyValues ? { id, since } : { id: id + 1, since: id + 1 };
   const round = { ...numbers, revision: resource.spec.revision ?? 1, change, versions, earlier };
   const values = valuesChange({ resource, workloadGeneration: 0, stable: [], records: {} }, round);

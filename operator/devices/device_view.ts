@@ -1,5 +1,5 @@
 /**
- * What a release's rollout gets to know about a device.
+ * Collects the facts about one device that the rollout of an agent release needs.
  *
  * @module
  */

@@ -15,11 +15,9 @@ export interface ReleaseStatusFacts {
   readonly generation: number;
   readonly spec: AgentReleaseSpec;
   readonly counts: TargetCounts;
-  /**
-   * How many waiting devices could upgrade now, because they are online and not on hold. Defaults to `counts.pending`.
-   */
+  /** How many of the pending targets are online and not on hold. Defaults to `counts.pending`. */
   readonly due?: number;
-  /** Ineligible targets whose updater has not answered yet. */
+  /** How many targets count as `ineligible` because their updater has not answered yet. */
   readonly awaitingUpdater?: number;
   readonly updaters?: UpdaterCounts;
   /** Devices for which the release is tied with another of the same priority. */
@@ -96,8 +94,9 @@ export function countAwaited(
 }
 
 /**
- * Returns extra status conditions for tools that wait for a release, such as Helm and Flux. `Stalled` makes them fail
- * if devices have failed or cannot upgrade. `Reconciling` makes them wait while two releases tie in priority.
+ * Returns extra status conditions for tools that wait for a release, such as Helm and Flux. `Reconciling` makes them
+ * wait while two releases tie in priority. `Stalled` makes them fail if devices have failed or cannot upgrade. It is
+ * added here only if no device is still awaited and the rollout has not stopped itself.
  */
 function obstacleConditions(facts: ReleaseStatusFacts): ConditionInput[] {
   const { awaitingUpdater = 0, counts, isPlacing, rollout, ties } = facts;

@@ -14,13 +14,13 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { LOG_STATES_MAX, type Logger } from "../../lib/log.ts";
 
 /**
- * The base capacity of the cache that deduplicates strings such as version numbers. No fleet has nearly this many
- * versions.
+ * How many values the {@link Interner} holds, before the extra room for each device. No fleet has nearly this many
+ * distinct version numbers.
  */
 export const INTERNED_TEXTS_MAX = 10_000;
 /**
- * The log remembers errors so as not to repeat them. Each device adds room for this many: one per document that it
- * writes.
+ * The log remembers a limited number of errors, so as not to repeat them. Each device raises the limit by this number:
+ * one for each of its documents.
  */
 const LOG_STATES_PER_DEVICE = 4;
 /** How long to wait before logging the same error about a malformed document again, in ms. */

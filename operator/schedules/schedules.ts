@@ -17,7 +17,7 @@ import type { OperatorContext, Queue } from "../controller/context.ts";
 import type { Recorder } from "../history/records.ts";
 import { wasObserved } from "../runtime/observe.ts";
 
-/** Longest wait between two checks of a schedule, in ms: timers do not notice when the wall clock is stepped. */
+/** The longest wait between two checks of a schedule, in ms. A long timer would miss a jump of the wall clock. */
 const SCHEDULE_LOOK_MS = 60 * 1_000;
 /**
  * The maximum number of ended runs kept per schedule, so that the store does not fill up. Older runs remain in the task

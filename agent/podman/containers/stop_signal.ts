@@ -1,8 +1,9 @@
 /**
  * Stops a container gracefully on a full disk, by sending the stop signal directly.
  *
- * Podman's `stop` fails on a full disk, because it writes to its database first. Freeing the agent's reserved disk
- * space for the whole stop would not help: containers are frozen while that space is free, so they cannot shut down.
+ * Podman's `stop` fails on a full disk, because it writes to its database before it sends the signal. The agent can
+ * lend Podman some reserved disk space, but it freezes the containers meanwhile, so that they do not take that space. A
+ * frozen container cannot act on the signal, so the loan cannot cover the whole stop.
  *
  * @module
  */
@@ -30,8 +31,8 @@ export async function signalAndWait(
   const found = await inspectContainer(api, id, inspectedStop);
   if (found === null || found.State.Pid === 0) return;
   const { Config, State } = found;
-  // Podman needs disk space to record that the exit is intended, or it would restart the container. Podman sends the
-  // signal even without that space.
+  // Podman can send the signal on a full disk, but it needs space to record that the exit is intended. Without that
+  // record it would restart the container. `withRoom` provides the space.
   const query = { signal: Config.StopSignal };
   await withRoom(() =>
     api.ask({ what: `stop ${id.slice(0, 12)}`, method: "POST", path: `${containerPath(id)}/kill`, query })

@@ -1,6 +1,7 @@
 /**
- * Keeps the agent's copy of its desired state up to date. When a NATS watch signals a change, the agent lists all its
- * keys again (a "snapshot"). Neither step downloads values, which come from the {@link EntryCache}.
+ * Keeps the agent's copy of its desired state up to date. A NATS watch only signals that something has changed. The
+ * agent then lists all its keys again (a "snapshot"). The watch and the listing carry no values: the {@link EntryCache}
+ * supplies those, and downloads the ones that it lacks.
  *
  * @module
  */
@@ -49,7 +50,7 @@ interface DesiredStateOptions {
   readonly onChange?: () => void;
 }
 
-/** Identifies a write, even across a recreated bucket. */
+/** Identifies a write. The time is included because revisions start over when a bucket is recreated. */
 function stampOf({ revision, receivedAtMs }: BusEntry): string {
   return `${revision}@${receivedAtMs}`;
 }
@@ -59,7 +60,7 @@ export class DesiredStateFollower {
   #current: DesiredState = NO_DESIRED_STATE;
   #dirty = false;
   #isTaking = false;
-  /** What the last full read of the desired state saw: the highest revision, and the version of each key. */
+  /** What the last snapshot saw: the highest revision, and the {@link stampOf} of each key. */
   #taken: { readonly lastRevision: number; readonly stamps: ReadonlyMap<string, string> } | null = null;
   /** The highest revision that the NATS watch has announced but no snapshot has included yet; 0 for none. */
   #awaitedRevision = 0;
@@ -84,14 +85,14 @@ export class DesiredStateFollower {
     return this.#current;
   }
 
-  /** Lists the keys again, after the server has lost data. */
+  /** Makes the watch list the keys again. Call this when the server has lost data. */
   invalidate(): void {
     this.#informer?.relist();
   }
 
   /**
-   * Takes one complete snapshot. Invalid content is reported and leaves the current desired state unchanged: a workload
-   * must never keep the agent from becoming READY.
+   * Reads the whole desired state once. Invalid content is reported, and the current desired state stays. It does not
+   * throw in that case, because a bad workload must never keep the agent from completing its startup (READY).
    *
    * @returns what changed, or undefined if the content is invalid
    * @throws {FleetError} `E_BUS_*` if the snapshot is incomplete
@@ -132,8 +133,8 @@ export class DesiredStateFollower {
   }
 
   /**
-   * Lists the device's keys. Keeps at most one entry more than a device may have, so that a broken bucket cannot
-   * exhaust memory.
+   * Lists the device's keys. Once the list exceeds the limit for one device, further keys are dropped, so that a broken
+   * bucket cannot exhaust memory.
    */
   async #list(): Promise<{ listed: Map<string, BusEntry>; lastRevision: number }> {
     const { deviceId, onProgress } = this.#options;
@@ -187,8 +188,8 @@ export class DesiredStateFollower {
 
   async run(signal: AbortSignal): Promise<void> {
     const { bucket, clock, deviceId, log } = this.#options;
-    // Each snapshot of the desired state makes the NATS server create a consumer. So a new snapshot is taken only if a
-    // key differs from the last snapshot, or if a snapshot in progress may have missed the event.
+    // Snapshots are costly, because the NATS server creates a consumer for each. So take a new one only if a key
+    // differs from the last snapshot, or if a snapshot in progress might have missed the event.
     const changedIf = (differs: boolean) => {
       if (differs || this.#isTaking) this.#takeAgain();
     };

@@ -1,5 +1,5 @@
 /**
- * Plans the change of a whole deployment from the workload in service to another. Pure.
+ * Plans how a deployment switches from its current workload (its set of containers) to another. Does no I/O.
  *
  * @module
  */
@@ -44,7 +44,7 @@ export interface Outgoing {
    * - `first`: at once. It is a leftover of an interrupted change.
    * - `early`: before the new containers are created. Otherwise a reboot would start both old and new.
    * - `last`: after the new containers have proved to work. A reboot would not start it, so it can stay until then.
-   * - `spared`: as late as `last`, even though a reboot may start it. A rollback could not recreate it.
+   * - `spared`: as late as `last`, because a rollback could not recreate it. A reboot might start it meanwhile.
    */
   readonly removal: "first" | "early" | "last" | "spared";
   /**
@@ -164,21 +164,21 @@ function awaitsUnchanged(incoming: readonly Incoming[], workload: Workload, serv
 }
 
 /**
- * The key that identifies the pull of a container's new image. It differs from the container's own key, because its
- * current image may be being pulled at the same time.
+ * The key that identifies the pull of a container's new image. It differs from the container's own key, because the
+ * agent might be pulling the current image under that key.
  */
 export function pullKeyOf({ key }: SlotPlan): string {
   return `${key}_next`;
 }
 
-/** Whether a change only waits for a container that Podman is busy with. */
+/** Whether Podman is busy with a container that the change must stop. A paused container does not count as busy. */
 export function awaitsContainer({ outgoing }: ChangePlan): boolean {
   return outgoing.some(({ container }) => isUnstoppable(container) && container.state !== "paused");
 }
 
 /**
- * Whether a container needs a host port of the old containers that a change stops. Those containers need the port back
- * if the change is rolled back.
+ * Whether a container wants a host port that a change frees by stopping its old containers. A rollback of that change
+ * would need the port again.
  */
 export function wantsFreedPort({ wanted }: SlotPlan, { freedPorts }: ChangePlan): boolean {
   return wanted !== undefined && hostPortsOf(wanted).some((port) => freedPorts.includes(port));

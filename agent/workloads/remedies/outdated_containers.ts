@@ -1,5 +1,5 @@
 /**
- * Restarts or recreates the containers that a change of the device has left behind:
+ * Restarts or recreates the containers that no longer work because something on the device has changed:
  *
  * - Hardware was unplugged and is back. The kernel makes a new device node, and a container keeps the old, dead one.
  * - Podman was upgraded, and cannot start what its earlier version has created.
@@ -22,11 +22,11 @@ import type { PassPlan } from "../plan/plan_pass.ts";
 import { isAwaitedJob, type SlotPlan } from "../plan/plan_slots.ts";
 import type { Remedy, RequestedRestarts } from "./requested_restarts.ts";
 
-/** The shortest time between two checks, in ms. Podman starts a process for each device node. */
+/** The shortest time between two checks, in ms. A check is costly: Podman starts a process for each `/dev` node. */
 const CHECK_INTERVAL_MS = 10_000;
 /**
- * How long a container must keep failing to start before the agent considers recreating it, in ms. This must be under
- * three minutes, after which an agent that cannot reach NATS exits.
+ * How long a container must keep failing to start before the agent considers recreating it, in ms. Keep this under
+ * three minutes: an agent that cannot reach NATS exits after that time, and the next process counts from zero.
  */
 const FAILING_MIN_MS = 60_000;
 /** The first pause before a remedy that has not helped is tried again, in ms. It doubles each time. */
@@ -127,8 +127,8 @@ export class OutdatedContainers {
   }
 
   /**
-   * Whether it is time to restart or recreate a container. If the container fails to start, this returns true at most
-   * once per failure. So the agent recreates it no more often than it retries the start.
+   * Whether it is time to restart or recreate a container. A container that does not start is due at most once per
+   * failed start. So the backoff between starts also limits how often it is recreated.
    */
   #isDue(remedy: Remedy, trouble: Trouble, slot: SlotPlan): boolean {
     const nowMs = this.#clock.monotonicMs();
@@ -147,7 +147,7 @@ async function remedyWhileRunning(
   slots: readonly SlotPlan[],
   { engine }: ApplyOptions,
 ): Promise<Remedy | undefined> {
-  // A job must not run twice, and one that flashes firmware replugs its hardware on purpose.
+  // Never restart a job, because it must not run twice. Also, a job that flashes firmware replugs hardware on purpose.
   if (isJob(slot, slots)) return undefined;
   const { devices = [], extraHosts = [] } = slot.wanted ?? {};
   const gateway = extraHosts.find(({ address }) => address === HOST_GATEWAY);
@@ -164,9 +164,10 @@ function isJob({ owner, wanted }: SlotPlan, slots: readonly SlotPlan[]): boolean
 }
 
 /**
- * Checks that a container's hardware and paths exist, by creating a test container: the agent cannot look into `/dev`,
- * but Podman refuses the creation if something is missing. In that case a running container could not start again, and
- * recreating a stopped one would not help.
+ * Checks that the hardware and paths that a container needs exist. Without them, a running container would not come
+ * back from a restart, and recreating a stopped one would not help.
+ *
+ * The agent cannot look into `/dev`. So it creates a test container, which Podman refuses if something is missing.
  *
  * @throws {StepFailure} if something is missing
  */

@@ -1,5 +1,5 @@
 /**
- * The resource store on the custom resources of one Kubernetes namespace.
+ * Stores the fleet's resources as Kubernetes custom resources, in one namespace.
  *
  * @module
  */
@@ -38,7 +38,7 @@ import { collectionPath, IMPLIED_SPECS, pluralOf, resourceOf, storeChangeOf } fr
 import { watchKind, type WatchOptions } from "./watch.ts";
 
 export interface KubernetesStoreOptions extends ClientOptions, WatchOptions {
-  /** The program, as `metadata.managedFields` shows it. */
+  /** The name under which Kubernetes records this program's writes in `metadata.managedFields`. */
   readonly fieldManager: string;
   /**
    * Whether the store gives up ownership of the fields that it writes, so that GitOps tools can change them. See
@@ -199,8 +199,9 @@ export class KubernetesStore implements ResourceStore {
   }
 
   /**
-   * Writes an object. With the option `yieldsFields`, it then gives up its `managedFields` ownership of the fields that
-   * `claim` does not list. Writes of a status pass no `claim`.
+   * Writes an object. With the option `yieldsFields`, the store then gives up ownership of the unclaimed fields.
+   *
+   * @param claim The labels and spec fields that the store goes on owning. Omitted for a status, which yields nothing
    */
   async #write<K extends ResourceKind>(
     kind: K,
@@ -216,8 +217,8 @@ export class KubernetesStore implements ResourceStore {
   }
 
   /**
-   * Gives up the `managedFields` ownership of the fields that `claim` does not list. That takes an additional write. If
-   * it fails, the object's content has still been stored.
+   * Gives up ownership of the fields that `claim` does not list. Kubernetes records the owners in `managedFields`, and
+   * only a second write can change that. If the second write fails, the first one still stands.
    *
    * @returns the object as it was written, never with another writer's changes
    */

@@ -103,7 +103,7 @@ function descriptionLines(schema: Schema, width: number): string[] {
   const values = elementOf(schema).enum;
   const limits = [...values === undefined ? [] : [`Values: ${values.join(", ")}.`], ...constraintsOf(schema)];
   const indent = "    ";
-  // As many words as fit, or one that is longer than a line.
+  // Matches one line of output: as many words as fit, or a single word that is too long to fit.
   const line = new RegExp(`\\S.{0,${Math.max(width - indent.length - 1, 0)}}(?= |$)|\\S+`, "g");
   return [schema.description ?? "", limits.join(" ")].flatMap((text) => text.match(line) ?? [])
     .map((text) => indent + text);
