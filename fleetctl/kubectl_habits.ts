@@ -9,7 +9,10 @@ import { STAGED } from "../fleet/kinds/staged.ts";
 import { shell } from "../lib/shell_command.ts";
 import { findKind } from "./arguments.ts";
 
-/** The advice for each guessed command. A function receives the words after the command, up to the first option. */
+/**
+ * Maps each guessed command to a function that builds the advice. `words` holds the command's arguments, up to the
+ * first option.
+ */
 const HABITS: Readonly<Record<string, (words: readonly string[]) => string>> = {
   rollout: rolloutAdvice,
   list: ([kind = "KIND"]) => `use '${shell`fleetctl get ${kind}`}'`,

@@ -56,8 +56,8 @@ export interface OperatorOptions
    */
   readonly taskSettleMs?: number;
   /**
-   * Tracks the NATS server's clock. Pass it in to share one instance with the store. The operator keeps it
-   * synchronized.
+   * An estimate of the NATS server's clock, which the operator keeps up to date. Pass one in if the resource store
+   * needs the same clock.
    */
   readonly time?: BrokerTime;
   readonly clock?: Clock;
@@ -65,7 +65,7 @@ export interface OperatorOptions
   readonly sliceMs?: number;
 }
 
-/** The operator, for the lifetime of one bus. */
+/** Runs the control plane's controllers. An instance uses the same NATS client (`options.bus`) all its life. */
 export class Operator {
   readonly #context: OperatorContext;
   readonly #informers: RunnableInformer[] = [];
@@ -114,8 +114,8 @@ export class Operator {
       this.#tasks.onDevice(id);
     };
     const onPresence = (id: string) => this.#deployments.onPresence(id);
-    // A missing Device counts as lost if it still has desired state in NATS and nobody deleted it. That applies only to
-    // Kubernetes: the embedded store is in NATS too, and is lost together with the desired state.
+    // Detects that Kubernetes has lost a Device resource: nobody deleted it, and NATS still has its desired state. This
+    // cannot happen if resources are stored in NATS, because both would be lost together.
     const isLost = (id: string) =>
       shared.store.namespace !== undefined && deployments.desiredState(id).entries.size > 0 &&
       !context.fleet.isDeleted(id);
@@ -141,8 +141,8 @@ export class Operator {
       }),
       joins: options.joins,
     });
-    // A device on a metered link rarely sends heartbeats, but must respond promptly to new desired state. Reconcile it,
-    // so that a missing response is noticed before its next heartbeat is due.
+    // A device on a metered link rarely sends heartbeats, but must respond promptly to new desired state (an entry).
+    // Recheck that device's liveness, so that a missing response is noticed before the next heartbeat is due.
     const onEntry = (id: string) => {
       if (context.fleet.device(id)?.device?.status?.heartbeatIntervalMs !== undefined) this.#devices.enqueue(id);
     };
@@ -168,8 +168,8 @@ export class Operator {
     this.#compactor = admin && new HeartbeatCompactor(context, admin.space);
     time.onStep(({ byMs }) => {
       log.warn("the NATS server's clock has stepped, or this machine was suspended", { byMs });
-      // The queues wait by the monotonic clock, even for dates such as a task's deadline. After a clock step, those
-      // waits are wrong.
+      // Reconcile everything, to set the timers again. The queues turn a date, such as a task's deadline, into a delay
+      // on the monotonic clock. Those delays are wrong once the server's clock has jumped (stepped).
       this.#resync();
     });
     this.#keeper = new ConnectionKeeper({

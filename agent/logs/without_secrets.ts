@@ -18,8 +18,8 @@ const SECRET_LINE_MIN_CHARS = 4;
 /** Matches a value in a damaged secrets file. The last value may be cut off. */
 const STORED_VALUE_REGEXP = /:\s*"([\w+/]+)/g;
 /**
- * Matches the start of a journal line written by the agent's logger, or by systemd about the agent. Such lines never
- * contain secrets.
+ * Matches the journal lines that never contain secrets: those from the agent's logger, those from systemd about the
+ * agent, and the boot marker.
  */
 const SAFE_AGENT_LINE_REGEXP = /^((DEBUG|INFO |WARN |ERROR) |fleet-agent\.service: |-- the device booted --$)/;
 

@@ -18,7 +18,7 @@ const REASONS_WITH_OUTPUT: readonly string[] = [
   "RolledBack",
 ] satisfies DeploymentReason[];
 
-/** The action that reads the output of a failed container. Undefined if no output would explain the failure. */
+/** Suggests the command that shows a failed container's output. Undefined if no output would explain the failure. */
 export function failureLogsAction(
   device: string | undefined,
   deployment: string,

@@ -28,7 +28,7 @@ export const KINDS: { readonly [K in ResourceKind]: KindDefinition<ResourceOf[K]
   TaskSchedule: SCHEDULE_KIND,
 };
 
-/** Wraps a kind so that its description does not repeat the errors that its advice quotes. */
+/** Wraps a kind's `describe` to avoid showing an error twice. If the advice quotes an error, the details omit it. */
 function withoutRepeatedErrors<R extends ResourceOf[ResourceKind]>(kind: KindDefinition<R>): KindDefinition<R> {
   return {
     ...kind,

@@ -17,7 +17,7 @@ import type { WatchProgress } from "../../lib/bus/watch_progress.ts";
 
 /**
  * Maximum number of times `fleetctl` retries a change after a conflict. Each conflict means that another writer
- * succeeded.
+ * succeeded, so about this many simultaneous writers can all get their turn.
  */
 export const CONFLICT_RETRIES_MAX = 16;
 
@@ -30,7 +30,7 @@ export interface ResourceOf {
   readonly TaskSchedule: TaskSchedule;
 }
 
-/** What is left of a resource whose spec, labels or annotations do not decode. */
+/** The readable parts of a resource whose spec, labels or annotations cannot be decoded. */
 export interface UnreadableResource<K extends ResourceKind = ResourceKind>
   extends StoredResource<K, Readonly<Record<string, unknown>>, NonNullable<ResourceOf[K]["status"]>> {
   /** The field, and what is wrong with it. */
@@ -66,7 +66,7 @@ export type StoreDelete = { readonly ok: true } | { readonly ok: false; readonly
 export type StoreChange<K extends ResourceKind> =
   | { readonly kind: "put"; readonly resource: ResourceOf[K] }
   | { readonly kind: "delete"; readonly name: string }
-  /** The resource exists but cannot be read: treat it as neither absent nor unchanged. */
+  /** The resource exists but cannot be read. Do not treat it as deleted, or assume that a cached copy is current. */
   | MalformedChange<K>;
 
 export interface MalformedChange<K extends ResourceKind = ResourceKind> {
@@ -93,7 +93,10 @@ export interface ChangesSpan {
    * Report changes after this `resourceVersion`, taken from the watch's last `put` event. Null reports all resources.
    */
   readonly since: string | null;
-  /** A `resourceVersion` of any kind that the caller has seen. The answer is at least this recent. */
+  /**
+   * The answer must be at least as recent as this `resourceVersion`. The caller can take it from any resource that it
+   * has seen, even one of another kind.
+   */
   readonly notOlderThan: string;
   /**
    * The version of each resource in the caller's cache. A store without a change log compares against these to find
@@ -112,8 +115,9 @@ export interface ResourceStore {
    */
   list<K extends ResourceKind>(kind: K, onSkipped?: (change: MalformedChange<K>) => void): Promise<ResourceOf[K][]>;
   /**
-   * Passes recent changes to `onEvent`, so that a caller with a lagging watch can catch up to the present. A resource
-   * can be reported more than once, and its last event is the one that counts.
+   * Passes the changes that a lagging watch has not delivered yet to `onEvent`. The watch and these events together
+   * give the state at the time of the call, or later. A resource can be reported more than once, and its last event
+   * counts.
    *
    * @throws `E_STORE_BEHIND` (transient) if the server's data is older than `span.notOlderThan`. The caller must then
    * discard the events
@@ -128,10 +132,10 @@ export interface ResourceStore {
   /** Creates a resource. Fails with `exists` if the name is taken. */
   create<K extends ResourceKind>(kind: K, input: ResourceInput<K>): Promise<StoreWrite<K>>;
   /**
-   * Replaces labels and spec if `resourceVersion` is the newest; status is kept; generation rises if the spec changed.
-   * It also overwrites an {@link UnreadableResource}.
+   * Replaces the labels and the spec, provided that `resourceVersion` is current. Keeps the status, and raises
+   * `generation` if the spec changed. It can also overwrite an {@link UnreadableResource}.
    *
-   * @throws `E_STORE_IMMUTABLE` when the kind's spec never changes, and this one would
+   * @throws `E_STORE_IMMUTABLE` if the spec differs, and this kind of resource does not allow changes to its spec
    */
   replace<K extends ResourceKind>(kind: K, input: ResourceInput<K>, resourceVersion: string): Promise<StoreWrite<K>>;
   /**
@@ -172,8 +176,9 @@ export interface ResourceStore {
   /**
    * Yields all existing resources, then a `current` event, then each change, until the signal aborts.
    *
-   * @param progress Tracks whether the watch has caught up. Pass it only for the watch that feeds the cache used for
-   * status writes. A store with unordered versions never updates it, so there the watch never counts as caught up
+   * @param progress Tracks whether the watch has caught up. Only the one caller that caches these resources and writes
+   * their statuses should pass it. If a store's `resourceVersion` values have no order, the store never updates
+   * `progress`, and the watch never counts as caught up
    */
   watch<K extends ResourceKind>(kind: K, signal: AbortSignal, progress?: WatchProgress): AsyncIterable<StoreEvent<K>>;
   /** Releases the store's own connections, if it has any. */

@@ -9,7 +9,7 @@ import type { Condition, ResourceKind } from "../../contracts/resources/resource
 import { HOLD_REASONS } from "../../contracts/rollouts/rollout_record.ts";
 import { TASK_RUN_REASONS } from "../../contracts/tasks/task_run.ts";
 
-/** Every condition type that the operator writes, with its reasons. The reference of resources is tested against this list. */
+/** Every condition type that the operator writes, with its reasons. A test checks the manual against this list. */
 export const CONDITION_REASONS = {
   Accepted: ["Accepted", "MatchExpressionsUnsupported", "InvalidSchedule", "InvalidSpec"],
   Ready: [
@@ -85,7 +85,7 @@ export const CONDITIONS_OF_KIND: Readonly<Record<ResourceKind, readonly Conditio
   TaskSchedule: ["Accepted", "Stalled"],
 };
 
-/** A condition before it is timestamped. Only a reason listed for its type compiles. */
+/** A condition without its timestamp. The compiler checks `reason` against {@link CONDITION_REASONS}. */
 export type ConditionInput = {
   [T in ConditionType]: {
     readonly type: T;
@@ -155,7 +155,10 @@ export function isRefusal(status: { readonly conditions?: readonly Condition[] }
   return status.conditions?.some(({ type, reason }) => type === "Accepted" && reason === "InvalidSpec") === true;
 }
 
-/** Whether the operator supports a resource's selector. `what` names the kind in the message. */
+/**
+ * Builds the `Accepted` condition, which is false if the selector uses the unsupported `matchExpressions`. `what` names
+ * the kind in the message, such as "deployment".
+ */
 export function acceptedCondition(
   { targetSelector }: Pick<PlacementRule, "targetSelector">,
   what: string,

@@ -41,13 +41,19 @@ function candidatesOf(targets: Targets): Member[] {
   return (fit.length > 0 ? fit : labeled).filter(([, { prior }]) => prior !== "ranWell");
 }
 
-/** Chooses a rollout's canaries. A canary that is offline or on hold is not chosen, so it blocks nothing. */
+/**
+ * Chooses which of the devices labeled as canaries will test a rollout. Skips those that are offline or on maintenance
+ * hold, so that the rollout does not wait for them.
+ */
 export function chooseCanaries(targets: Targets): Canary[] {
   const ids = candidatesOf(targets).filter(([, target]) => isPresent(target)).map(([id]) => id);
   return ids.sort().slice(0, ROLLOUT_CANARIES_MAX).map((id) => ({ id }));
 }
 
-/** Returns a `NoCanaryOnline` problem if every canary is offline or on hold. A rollback does not wait for them. */
+/**
+ * Returns a `NoCanaryOnline` problem if every canary is offline or on hold. Returns none for a rollback, which does not
+ * wait for absent canaries.
+ */
 export function absentCanaries(facts: RolloutFacts): Problem | undefined {
   const devices = [...candidatesOf(facts.targets).map(([id]) => id), ...facts.unreadable ?? []].sort();
   if (devices.length === 0 || chooseCanaries(facts.targets).length > 0 || isRollback(facts)) return undefined;
@@ -62,8 +68,8 @@ export interface JudgedCanary {
 }
 
 /**
- * Judges the attempt of each chosen canary. A canary that went offline or stopped being a target before it started is
- * left out, as if it had never been chosen.
+ * Decides for each chosen canary whether it has passed or is blocking the rollout. Omits a canary that went offline or
+ * stopped being a target before it began the change, as if it had never been chosen.
  */
 export function judgeCanaries(record: RolloutRecord, facts: RolloutFacts & SoakFacts): JudgedCanary[] {
   return record.members.flatMap(({ id, soak: stored }) => {

@@ -1,6 +1,6 @@
 /**
- * The state of a fleet in one look: what needs a person, what is under way, and what comes next. It is plain data,
- * which `fleetctl status -o json` prints as it is.
+ * Summarizes a fleet: which problems need a person, what is under way, and what comes next. The report is plain data,
+ * and `fleetctl status -o json` prints it unchanged.
  *
  * @module
  */
@@ -34,7 +34,10 @@ import { soakingAheadMs } from "./soaks_ahead.ts";
 import type { DevicesByState } from "./state_counts.ts";
 import { taskFindings } from "./task_findings.ts";
 
-/** The period over which the pace of devices is measured to estimate an end, in ms: about one system upgrade. */
+/**
+ * A finish time is estimated from how many devices finished within this recent period, in ms. It is about as long as
+ * one system upgrade takes.
+ */
 const PACE_WINDOW_MS = 30 * 60_000;
 
 /** The progress of a release, a deployment or a run. */
@@ -51,8 +54,8 @@ export interface Activity {
   /** What the rollout waits for, while no device is installing the change. */
   readonly waitingFor?: readonly Awaited[] | undefined;
   /**
-   * The estimated finish time, based on recent progress and the remaining trial periods. Undefined while the activity
-   * is stopped or waiting, or if too few devices have finished recently.
+   * The estimated finish time, based on recent progress and the remaining trial periods (soaks). Undefined if the
+   * activity is stopped, if it waits for devices or a change window, or if too few devices have finished recently.
    */
   readonly estimatedEnd: string | undefined;
   readonly progress: readonly ProgressPoint[];
@@ -139,7 +142,8 @@ function sortFindings(findings: readonly Finding[], view: FleetView): Finding[] 
   const rank = ({ code, urgent }: Finding) => FINDING_CODES.indexOf(code) - (urgent ? FINDING_CODES.length : 0);
   const sorted = findings.toSorted((a, b) => rank(a) - rank(b) || bySubject(a, b));
   const isDying = ({ code }: Finding) => code === "ReleaseDying" || code === "DeploymentDying";
-  // `isDying` matches two codes that sort next to each other, so this reordering leaves all other findings in order.
+  // Sort the `ReleaseDying` and `DeploymentDying` findings as one group, newest rollout first. The two codes are
+  // adjacent in `FINDING_CODES`, so this does not disturb the order of the other codes.
   const latestFirst = sorted.filter(isDying).sort((a, b) =>
     Number(b.urgent) - Number(a.urgent) || installedBeforeMs(view, a.subject) - installedBeforeMs(view, b.subject)
   );
@@ -187,7 +191,8 @@ export function runActivity(view: FleetView, { metadata, status }: TaskRun, nowM
   const { failed = 0, phase = "Planning", startedAt = metadata.creationTimestamp, succeeded = 0, targets = 0 } =
     status ?? {};
   const tally = view.runTallies.get(metadata.uid);
-  // Estimate an end only once all targets may start. They start together, so the canaries' pace predicts nothing.
+  // Estimate an end only once all targets are allowed to start. After the canaries, all other targets start at once, so
+  // the canaries' pace says nothing about theirs.
   const remaining = status?.reason === "AllReleased" ? targets - succeeded - failed : 0;
   return {
     subject: `task/${metadata.name}`,

@@ -1,5 +1,5 @@
 /**
- * Reads the agents of a release folder (docs/design/packaging.md), and checks that they are as built.
+ * Reads the agent binaries in a release folder (docs/design/packaging.md), and verifies their checksums.
  *
  * @module
  */
@@ -19,7 +19,7 @@ import { decodeWrittenText } from "../../lib/config/written_text.ts";
 import { inputError } from "../../lib/program.ts";
 import { planPush, type PushFile, type PushPlan, readPushFile } from "./push_plan.ts";
 
-/** Maximum number of artifacts in `release.json`: far more than every program in every build type. */
+/** Maximum number of artifacts in `release.json`. A release of all programs in all build types has far fewer. */
 const ARTIFACTS_MAX = 100;
 
 const releaseJson = object({

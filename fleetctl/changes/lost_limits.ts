@@ -1,6 +1,7 @@
 /**
- * Warns when a manifest lets a deployment reach more devices, or at more hours, than the stored one does. A manifest
- * replaces the whole spec, so one that was generated again silently lacks what somebody had added by hand.
+ * Warns when a manifest widens a deployment's targets or removes its change window. This can happen by accident,
+ * because a manifest replaces the whole spec. For example, a regenerated manifest lacks a window that somebody had
+ * added by hand.
  *
  * @module
  */

@@ -35,7 +35,7 @@ import {
   type TaskImpact,
 } from "./task_preview.ts";
 
-/** Maximum length of one changed field that a dry run shows, in characters: an artifact with its URL and digest. */
+/** A dry run cuts each changed field to this many characters. That fits an artifact with its URL and digest. */
 export const FIELD_CHANGE_MAX_CHARS = 400;
 
 /** Stands in for the metadata that the store would give a new resource. */
@@ -112,7 +112,8 @@ export function renderPreview(
     const order = indentLines(startLines(start ? [start] : [], paint, resource));
     return `${resource} ${action} (dry run)\n${diff}${effects.get(resource) ?? ""}${order}`;
   });
-  // Also print the rollouts of resources that are not being applied. Adding or editing a device can make it join them.
+  // Also print the rollouts of releases and deployments that are not in the manifests. A new or edited device can
+  // become a target of such a rollout.
   parts.push(...startLines([...starts.values()], paint).map((line) => `${line}\n`));
   const viable = tasks.filter((task) => earlyFailure(task) === undefined);
   const upgraded = new Set(viable.flatMap(({ devices, reboot }) => reboot ? [] : devices));
@@ -121,7 +122,7 @@ export function renderPreview(
   return `${parts.join("")}nothing was changed; applying this would ${total}${schedules.length > 0 ? " now" : ""}\n`;
 }
 
-/** The body of {@link renderPreview} for a single release. */
+/** Previews a single release like {@link renderPreview}, but without the heading and the closing summary. */
 export function releasePreviewLines({ changes, kind, name }: ApplyResult, impact: FleetImpact, paint: Paint): string[] {
   return [
     ...changes.map((change) => changeLine(change, paint)),
@@ -134,8 +135,8 @@ export function releasePreviewLines({ changes, kind, name }: ApplyResult, impact
 const NAMED_MAX = 5;
 
 /**
- * Returns the reason for each release or deployment that would start on no device, keyed by a name such as
- * `deployment/web`. Omits those whose devices are all up to date.
+ * Explains why a release or deployment would start on no device. The keys are names such as `deployment/web`. Covers
+ * only the resources that the impact lists individually, and omits those whose targets are all up to date.
  */
 export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpact): Map<string, string> {
   const starts = new Map(rollouts.map((start) => [qualifiedName(start.kind, start.name), start]));
@@ -295,7 +296,7 @@ function rebuiltVersion(
   for (const { metadata, status } of devices) {
     const { agentVersion, arch, binarySha256, form, upgrade } = status ?? {};
     if (agentVersion !== version) continue;
-    // An older agent does not report its own SHA-256, but its last upgrade does.
+    // An older agent does not report its own SHA-256, so take the SHA-256 from the status of its last upgrade.
     const upgradedTo = upgrade?.phase === "complete" && upgrade.targetVersion === version
       ? upgrade.artifactSha256
       : undefined;

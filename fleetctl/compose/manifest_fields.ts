@@ -21,7 +21,7 @@ export const DEPLOYMENT_FIELDS: Schemas = deploymentFields;
 // A container cannot be renamed, because the other services know it by the name of its service.
 const { name: _name, ...CONTAINER_FIELDS } = podmanV0?.properties?.containers?.items?.properties ?? {};
 
-/** The keys that Compose files use for three fields of the deployment, by the name of the field. */
+/** Maps three fields of a deployment to their shorter names under `x-harmony-fleet`. */
 export const SHORT_KEYS = { allowedGroups: "groups", targetSelector: "selector", soakSeconds: "soak" };
 const TOP_LEVEL_KEYS = [...Object.values(SHORT_KEYS), ...Object.keys(DEPLOYMENT_FIELDS)];
 
@@ -67,7 +67,7 @@ function refuseUnknownKey(field: Field, known: readonly string[]): void {
 /** Reads those members of a mapping that have a schema, in the order of the schemas. */
 export function readFields(parent: Field, schemas: Schemas): Record<string, unknown> {
   const entries = Object.entries(schemas).map(([key, schema]) => {
-    // An override file adds to the lists of a container. Otherwise one more volume would take the others away.
+    // An override file appends to a container's lists. If it replaced them, adding one volume would drop the others.
     const isAppended = parent.path[0] === "services" && !isCommandLine(key);
     const field = schema.type === "array" && !isAppended ? lastList(parent, key) : parent.get(key);
     return [key, readValue(field, schema)];
@@ -76,8 +76,8 @@ export function readFields(parent: Field, schemas: Schemas): Record<string, unkn
 }
 
 /**
- * Reads a value and fills in its variables. Compose's scalars are text, so the schema says which of them are numbers
- * and flags. Limits are left to the manifest's decoder.
+ * Reads a value and fills in its variables. Compose's scalars arrive as text, so the schema decides which become
+ * numbers or booleans. The manifest's decoder checks ranges and lengths later.
  */
 function readValue(field: Field, { additionalProperties = {}, items = {}, properties, type }: Schema): unknown {
   if (!field.isSet) return undefined;

@@ -8,7 +8,7 @@ import { shell } from "../../lib/shell_command.ts";
 import type { Field } from "./field.ts";
 import { parseBoolean } from "./units.ts";
 
-/** A service's name as a DNS label, which a container's name must be. */
+/** Converts a service's name to a container name, which must be a DNS label: `My_App` becomes `my-app`. */
 export function containerNameOf(service: string): string {
   return service.toLowerCase().split(/[^a-z0-9-]+/).join("-").replace(/^-+|(?<!-)-+$/g, "");
 }
@@ -95,12 +95,12 @@ function portsOf(field: Field) {
   const ports = field.items().flatMap((item) => item.attempt(() => convertPortRange(item)) ?? []);
   const lowest = ports.reduce((lowest, { hostPort }) => Math.min(lowest, hostPort), Infinity);
   if (lowest < 1_024) {
-    // The note says "unless" because `--lowest-port` overwrites the device's setting. Raising it from 80 to 443, for
-    // example, would break another deployment that uses port 80.
+    // `--lowest-port` overwrites the device's setting, so the note exempts devices that already allow a lower port. For
+    // example, raising the setting from 80 to 443 would break another deployment that uses port 80.
     const command = shell`install.sh --lowest-port ${lowest}`;
     field.note(`root must allow low ports on each device, unless it already allows a lower one: ${command}`);
   }
-  // An override file may repeat a port.
+  // Remove duplicates, because a Compose override file can repeat a port.
   return [
     ...new Map(ports.map((port) => [JSON.stringify({ ...port, hostIp: port.hostIp ?? "0.0.0.0" }), port])).values(),
   ];
@@ -135,7 +135,8 @@ function parseShortPort(item: Field): Record<string, string | undefined> {
 }
 
 function parseLongPort(item: Field): Record<string, string | undefined> {
-  // `mode` and `name` are accepted and ignored. On a single machine, the modes `host` and `ingress` behave alike.
+  // Read `mode` and `name` only to mark them as accepted. `mode` makes no difference, because its values `host` and
+  // `ingress` behave alike on a single machine.
   for (const key of ["mode", "name"]) item.get(key);
   const [hostIp, protocol, published, target] = ["host_ip", "protocol", "published", "target"]
     .map((key) => item.get(key).text());

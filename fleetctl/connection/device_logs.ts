@@ -34,7 +34,7 @@ export async function requireLogs(core: BusCore, device: string, isForHost: bool
 /**
  * Sends one log request to a device, and returns the answer.
  *
- * @param id Names the reply subject. A repeated request with the same id also takes the late answer to the first
+ * @param id Names the reply subject. Reuse it in a retry, so that a late answer to the first request is accepted too
  * @throws {FleetError} `E_DEVICE_OFFLINE`; `E_NOT_FOUND` or `E_LOGS` if the device refuses; `E_BUS_*`
  */
 export async function askForLogs(

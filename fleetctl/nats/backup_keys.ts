@@ -45,7 +45,7 @@ export async function readKeys(
   signal: AbortSignal,
 ): Promise<Keys | undefined> {
   const isDirGiven = named !== undefined;
-  // An administrator's password is the file admins/NAME/password.
+  // An administrator's password is in FOLDER/admins/NAME/password, so the control plane's folder is three levels up.
   const aroundLogin = resolve(login.secretFile ?? "/", "../../..");
   for (const dir of isDirGiven ? [named] : [aroundLogin, DEFAULT_FOLDER]) {
     try {
@@ -71,7 +71,10 @@ async function readFolder(folder: Folder, signal: AbortSignal): Promise<Keys> {
   }
 }
 
-/** Lists the files below a subfolder. It leaves out the server's data and earlier backups, which people may keep there. */
+/**
+ * Reads all files below `parent`. Skips the NATS server's data and earlier backups, which some people keep in the
+ * control plane's folder.
+ */
 function* filesIn(folder: Folder, parent: string, dataDir: string): Iterable<KeyFile> {
   for (const entry of folder.list(parent)) {
     const name = join(parent, entry);
@@ -105,7 +108,8 @@ export async function saveKeys({ files }: Keys, backup: Folder): Promise<void> {
       throw backup.unusableError(KEYS_FOLDER, error);
     }
   }
-  // The installer checks this list, because `nats init` would silently replace a key that a bad copy has lost.
+  // Write checksums, so that the installer notices a missing or damaged file before a restore. Otherwise `nats init`
+  // would silently generate a new key in place of a missing one.
   const sums = files.map(({ bytes, name }) => `${createHash("sha256").update(bytes).digest("hex")}  ${name}\n`);
   backup.write(`${KEYS_FOLDER}.sha256`, sums.join(""));
 }

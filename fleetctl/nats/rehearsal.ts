@@ -62,8 +62,9 @@ export async function rehearse(
       return null;
     }
     await removeLeftovers(core);
-    // This stream keeps the account from becoming empty. When an account's last stream is deleted, the server removes
-    // the account's folder in the background, even if a new stream is already using it.
+    // Create a placeholder, so that the fleet's NATS account always has a stream during the restore. When an account's
+    // last stream is deleted, the server removes the account's folder in the background, even if a new stream is
+    // already using it.
     await create(
       core,
       { storage: "file", num_replicas: replicas },
@@ -100,8 +101,8 @@ async function remove(core: BusCore, stream: string): Promise<void> {
 }
 
 /**
- * Deletes all trial streams. An interrupted rehearsal leaves streams behind, and a cluster may keep an empty one for
- * each archive that it refused.
+ * Deletes all temporary (trial) streams, including old ones. An interrupted rehearsal leaves streams behind. A NATS
+ * cluster can also keep an empty stream for each archive that it refused.
  */
 async function removeLeftovers(core: BusCore): Promise<void> {
   const { streams } = await core.apiCall(`${API_PREFIX}.STREAM.NAMES`, null, "list the streams");
@@ -112,8 +113,8 @@ async function removeLeftovers(core: BusCore): Promise<void> {
 }
 
 /**
- * Checks that the server has room for the backup. Deleting the current buckets will free some space, so only the
- * remainder is tested: first by reserving it, then by writing filler data.
+ * Checks that the server has room for the backup. The restore will reuse the space of the current buckets, so this
+ * tests only the additional space. It first reserves that space, and then writes filler data.
  *
  * @returns the name of the stream with the filler data, if any. Keep it until the archives have been tested
  */
@@ -134,8 +135,8 @@ async function tryRoom(
   for (const storage of ["file", "memory"]) {
     const reserved = (some: readonly StreamFacts[]) =>
       sum(some.filter(({ config }) => config.storage === storage).map(({ config }) => Number(config.max_bytes)));
-    // Allow extra room for the largest archive. While NATS unpacks an archive, it charges both the archive's data and
-    // the bucket's reservation against the storage limit.
+    // Allow extra room for the largest archive. Each bucket reserves its `max_bytes` of the server's storage limit.
+    // While NATS unpacks an archive, it counts the archive's data on top of that reservation.
     const more = reserved(streams) - reserved(freed) + (storage === "file" ? Math.max(0, ...filled) : 0);
     const what = `reserve ${mib(Math.max(1, more))} more of ${storage} storage${where(replicas)} for the backup`;
     await remove(core, await create(core, { storage, num_replicas: replicas, max_bytes: Math.max(1, more) }, what));
@@ -156,8 +157,8 @@ async function tryRoom(
 }
 
 /**
- * Tests one stream of the backup by restoring a temporary copy and then deleting it. The copy has its own name and
- * subject, does not republish messages, and has no size limit.
+ * Tests one stream of the backup by restoring a temporary copy and then deleting it. The copy must not disturb the live
+ * stream, so it has its own name and subject, and republishes nothing. It has no size limit, so it reserves no storage.
  */
 async function tryStream(core: BusCore, stream: RestoredStream): Promise<void> {
   const { archive, bucket, config: real, state } = stream;
@@ -218,8 +219,8 @@ async function mayUseTrials(core: BusCore): Promise<boolean> {
 async function tryPermissions(core: BusCore, subjects: readonly string[]): Promise<void> {
   for (const subject of subjects) {
     await core.request({ subject, what: `publish to ${subject}`, data: "?" }).catch((error) => {
-      // This error means that the subject is allowed but has no listener, as is normal for uploads before a restore
-      // starts.
+      // Accept `E_BUS_NO_BUCKET`: here it means that publishing was allowed but nobody listened. The server listens on
+      // an archive's upload subject only once the restore has started.
       if (!isFleetError(error, "E_BUS_NO_BUCKET")) throw error;
     });
   }

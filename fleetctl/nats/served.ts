@@ -44,7 +44,8 @@ export function readServedSettings(folder: Folder) {
 
 /** The names by which devices reach the servers. */
 function hostsOf({ folder, plan }: Sources) {
-  // The server's own configuration lacks the host names, but the dashboard connects by the same names as devices.
+  // Read the host names from the dashboard's settings, because the server's own configuration lacks them. The dashboard
+  // connects by the same names as devices.
   const urls = [folder.readJson("dashboard/fleetctl.json", Object)?.servers ?? []].flat();
   const hosts = urls.flatMap((url) => SERVER_URL.exec(url)?.[1] ?? []);
   return {
@@ -88,8 +89,8 @@ function loginsOf(sources: Sources) {
   const { config, folder, plan } = sources;
   const { admitsKeys, asksCallout } = calloutOf(sources);
   const tokens = issuerTokensOf(sources);
-  // fleet-callout checks logins by device key or by OpenID token. If it is in use but accepts no keys, devices must be
-  // using tokens, even if no issuer was found in the settings.
+  // fleet-callout supports two kinds of login: device keys and OpenID tokens. So a callout that accepts no keys must be
+  // there for tokens, even if its settings show no issuer.
   const usesTokens = asksCallout && (tokens.hasIssuer || !admitsKeys);
   return {
     /**
@@ -138,7 +139,7 @@ function certificatesOf(folder: Folder) {
     isChainGenerated: chain === ofFirstServer("node-cert.pem"),
     key: ofFirstServer("key.pem") ?? "",
     trusted,
-    /** The generated CA, as clients have it. */
+    /** The generated CA's certificate, taken from the list of CAs that clients trust. */
     authority: certificatesIn(trusted)[0] ?? "",
     hasAuthorityKey: folder.read(AUTHORITY.key) !== null,
   };

@@ -1,5 +1,5 @@
 /**
- * Breaks text between words. A terminal would break it wherever the line ends.
+ * Wraps text at word boundaries. Without this, a terminal would break lines in the middle of a word.
  *
  * @module
  */
@@ -9,8 +9,9 @@ const COLOR = /\u001b\[\d+m/g;
 /** The programs that advice tells people to run. */
 const PROGRAM = "(?:fleetctl|fleet-updater|install\\.sh|journalctl|systemctl|podman|kubectl|apt-get|du|export)";
 /**
- * Matches a suggested command, which counts as one word because a line break would spoil it for pasting. Unquoted text
- * with another colon after the program's name is that program's error message, and does not match.
+ * Matches a suggested command, as in `run: podman ps`. It counts as one word, because a line break would spoil it for
+ * pasting. Unquoted text with a later colon, such as `podman pull failed: timeout`, is an error message and does not
+ * match.
  */
 const COMMAND = String.raw`(?<=^|: )${PROGRAM} (?!.*: ).*|'${PROGRAM} [^']*'\S*`;
 /** Matches a word with the spaces before it. A list such as `a,b,c` may break after its commas. */

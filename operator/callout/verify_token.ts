@@ -52,7 +52,10 @@ export interface Admission {
 interface Refusal {
   readonly admitted: false;
   readonly reason: RefusalReason;
-  /** The token's `sub`, if its signature is valid, or the device's public key. */
+  /**
+   * Identifies the refused client in the log. It is the token's `sub` claim (only if the signature is valid), the
+   * device's public key, or the device's ID.
+   */
   readonly subject?: string | undefined;
 }
 
@@ -90,8 +93,8 @@ function grants(claim: unknown, value: string): boolean {
 }
 
 /**
- * Looks up a claim by name. A name that starts with a slash is a JSON Pointer (RFC 6901). Dots cannot separate keys,
- * because some contain dots.
+ * Looks up a claim by name. A name that starts with a slash is a JSON Pointer (RFC 6901) to a nested claim, such as
+ * `/realm_access/roles`. A dotted path would be ambiguous, because some claim names contain dots.
  */
 function claimOf(claims: JWTPayload, name: string): unknown {
   if (!name.startsWith("/") || Object.hasOwn(claims, name)) return claims[name];

@@ -1,6 +1,6 @@
 /**
- * Counts the resources that the operator cannot read, and tells their authors. No controller sees such a resource, so its
- * status would go on describing the last spec that worked. Devices keep what they run.
+ * Counts the resources that the operator cannot decode, and writes the error into their status. No controller sees such
+ * a resource, so its status would otherwise still describe the last valid spec. Devices keep what they run.
  *
  * @module
  */
@@ -75,8 +75,8 @@ export function refusedStatus(
   { kind, metadata: { generation }, problem, status }: UnreadableResource,
   nowMs: number,
 ): UnreadableResource["status"] {
-  // Do not overwrite a status that was written for this very spec. It may come from a newer operator version that can
-  // read the spec, and the two processes would then overwrite each other for ever.
+  // Keep a status that already describes this generation of the spec. A newer operator version that can read the spec
+  // could have written it. If this process replaced it, the two would overwrite each other for ever.
   if (status?.observedGeneration === generation && (problem.startsWith("spec") || isRefusal(status))) return undefined;
   if (kind === "TaskRun" && status !== undefined && isTerminalRun((status as TaskRunStatus).phase)) return undefined;
   const refused = { status: "False", reason: "NotAccepted", message: "the operator cannot read the spec" } as const;

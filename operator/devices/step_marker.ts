@@ -1,7 +1,7 @@
 /**
- * Records that the broker's clock has stepped (jumped) by writing a mark into the heartbeat bucket, and keeps the
- * newest mark in the cache. The mark tells other operators, later ones and `fleetctl` which heartbeats came before the
- * step.
+ * Records that the broker's clock has jumped (stepped). It writes a mark into the heartbeat bucket, and caches the
+ * newest mark. The mark shows which heartbeats came before the jump. `fleetctl` reads it, and so do other operator
+ * processes, including those that start later.
  *
  * @module
  */
@@ -51,8 +51,8 @@ export class StepMarker {
   }
 
   /**
-   * Detects that the broker's clock jumped back while the operator was not running, and records the jump. The sign is a
-   * timestamp far in the future, either on this heartbeat or on the record of the previous jump.
+   * Detects that the broker's clock jumped back while no operator process was running, and records the jump. The sign
+   * is a timestamp far in the future, either on this heartbeat or on the record of the previous jump.
    *
    * Does nothing once this process has recorded a jump. If the NATS servers' clocks disagree, every heartbeat could
    * otherwise look like a new jump.
@@ -84,7 +84,8 @@ export class StepMarker {
     const revision = await (await bucket(BUCKETS.deviceHeartbeat)).put(CLOCK_STEP_KEY, documentBytes({}));
     // An operator that only observes has written nothing, and gets revision 0.
     if (revision === 0) return null;
-    // Cache this revision even if it is lower than the cached one: after a NATS restart, revisions start from 1 again.
+    // Cache this revision even if it is lower than the cached one. A NATS restart can have replaced the heartbeat
+    // bucket, and a new bucket counts from 1 again.
     fleet.clockStep &&= { ...fleet.clockStep, revision };
     return null;
   }

@@ -9,9 +9,10 @@
 import { dirname, join } from "node:path";
 
 /**
- * The program that flushes a file system to disk. Deno has no `syncfs` call. Flushing each file would miss files that
- * belong to other users inside a container. Delegating the job to the updater would require upgrading the updater on
- * every device.
+ * The program that flushes a file system to disk. The agent runs it because there is no good alternative:
+ * - Deno has no `syncfs` call.
+ * - Flushing file by file would miss the files that belong to other users inside a container.
+ * - Asking the updater to flush would require a new updater on every device.
  */
 const SYNC = "/bin/sync";
 
@@ -42,8 +43,8 @@ export async function syncStorage(root: string | undefined, signal: AbortSignal,
 }
 
 /**
- * Whether a file of an image is shorter than it was in its layer's archive. Reads no file's content. Whatever cannot be
- * read, or is not reached before the signal aborts, counts as intact.
+ * Whether any of an image's files is shorter on disk than in its layer's archive. Compares only sizes. A file counts as
+ * intact if it cannot be checked, or if the signal aborts first.
  */
 export async function hasTruncatedFile(
   { driver, root }: StorageLocation,
@@ -51,7 +52,7 @@ export async function hasTruncatedFile(
   signal: AbortSignal,
 ): Promise<boolean> {
   const parents = await links(`${root}/${driver}-layers/layers.json`, "parent");
-  // The check starts at the top layer, which was written last.
+  // Start at the top layer. Podman wrote it last, so a power cut is most likely to have damaged it.
   let layer = (await links(`${root}/${driver}-images/images.json`, "layer")).get(imageId);
   for (; layer !== undefined && !signal.aborted; layer = parents.get(layer)) {
     if (await isDamaged({ driver, root }, layer, signal)) return true;
@@ -71,8 +72,8 @@ export async function imagesSharingDamage(
     for (let layer = top; layer !== undefined; layer = parents.get(layer)) layers.unshift(layer);
     return { id, layers };
   }).sort((a, b) => b.layers.length - a.layers.length);
-  // The search starts at the bottom, because an image that has a layer also has all layers below it. A layer that
-  // cannot be checked in time counts as damaged.
+  // Find the lowest damaged layer. That is enough, because any image that shares a higher layer also has this one. A
+  // layer that cannot be checked in time counts as damaged.
   for (const layer of images.find(({ id }) => id === imageId)?.layers ?? []) {
     if (!await isDamaged(storage, layer, signal) && !signal.aborted) continue;
     return images.filter(({ layers }) => layers.includes(layer)).map(({ id }) => id);
@@ -138,7 +139,10 @@ export async function layersBytes({ driver, root }: StorageLocation): Promise<nu
   return [...layers.values()].reduce((sum, layer) => sum + Math.max(0, storedLayer(layer).sizeBytes), 0);
 }
 
-/** The IDs of the images that have never had a name. A pull creates its image first, and names it last. */
+/**
+ * The IDs of the images that have never had a name. An interrupted pull can leave such an image, because Podman creates
+ * the image first and names it last.
+ */
 export async function unnamedImages({ driver, root }: StorageLocation): Promise<string[]> {
   const images = [...(await entries(`${root}/${driver}-images/images.json`)).values()];
   return images.filter((image) => !image.names?.length && !image["names-history"]?.length).map(({ id }) => id);
@@ -215,7 +219,10 @@ async function isTruncated(folder: string, index: string, signal: AbortSignal): 
   return false;
 }
 
-/** Streams the lines of a gzipped file, because the unpacked index of 50,000 files is larger than the agent's heap. */
+/**
+ * Streams the lines of a gzipped file. Unpacked whole, the file list of a layer with 50,000 files would not fit in the
+ * agent's heap.
+ */
 async function* gzippedLines(path: string): AsyncGenerator<string> {
   using file = await Deno.open(path);
   const unpacked = file.readable.pipeThrough(new DecompressionStream("gzip"));
@@ -238,8 +245,8 @@ function sizeOf(path: string): number | undefined {
 }
 
 /**
- * Whether `path` lies in `folder` with no symbolic link in between. An image's symbolic links lead to different files
- * on the device than in a container.
+ * Whether `path` lies in `folder` with no symbolic link in between. An image's links lead to different files on the
+ * device than in a container, so following one would check the size of the wrong file.
  */
 function isReallyIn(folder: string, path: string): boolean {
   const parent = dirname(path);

@@ -1,9 +1,9 @@
 /**
- * Lends the reserved disk space to Podman for one step at a time, while the disk is full.
+ * Lends the agent's reserved disk space to Podman for one operation (step) at a time, while the disk is full.
  *
- * An application that keeps writing would take whatever the reserve frees, and the first thing that an administrator
- * tries may not fix the problem. So a loan freezes the containers, frees only what one step needs, and takes back what
- * the step has left before the containers resume.
+ * A loan freezes the containers, because an application that keeps writing would use up the freed space. It frees only
+ * what one step needs, and takes back the unused space before the containers resume. That saves the reserve for later
+ * tries, in case the administrator's first fix does not work.
  *
  * @module
  */
@@ -16,13 +16,14 @@ import { isFull, type Room, STEP_ROOM } from "./disk_space.ts";
 import { isOtherRefusal } from "../engine_error.ts";
 
 /**
- * How long containers stay frozen at most during the first try of a Podman operation on a full disk, in ms. The limit
- * breaks a deadlock: a health check that begins in a frozen container holds a Podman lock that the operation may need.
+ * The longest time that containers stay frozen while a Podman operation uses reserved disk space, in ms. Retries get
+ * longer. The limit breaks a deadlock: a health check in a frozen container holds Podman's lock on that container, and
+ * the operation could be waiting for that lock.
  */
 export const FREEZE_MAX_MS = 5_000;
 /**
- * The maximum number of tries of an operation that fails because the containers resumed and used up the space freed for
- * it. Each try keeps them frozen for longer.
+ * The maximum number of tries of an operation on a full disk. A slow operation can fail because the containers resume
+ * and use up the freed space. Each retry keeps them frozen for longer.
  */
 const TRIES_MAX = 3;
 /**
@@ -37,7 +38,10 @@ export interface LoanTerms {
    * half of the reserved disk space, so that the rest remains for a deployment change that frees the disk.
    */
   readonly isRoutine?: boolean;
-  /** When to leave the freed disk space free after the operation. By default, the space is reserved again. */
+  /**
+   * By default, the reserve takes its disk space back after the operation. Set this to leave the space available
+   * instead, either always or only if the operation fails.
+   */
   readonly leavesRoom?: "always" | "on-failure";
 }
 
@@ -84,7 +88,7 @@ export class ReserveLoans implements AsyncDisposable {
     return this.isDiskFull && (await this.#options.reserve.measure()).bytes > kept.bytes;
   }
 
-  /** Creates or refills the reserve, if there is room. */
+  /** Sets disk space aside for a future full disk, or tops that reserve up, if there is room. */
   refill(storageRoot: string): Promise<void> {
     return this.#mutex.runExclusive(() => this.#options.reserve.refill(storageRoot));
   }
@@ -100,8 +104,8 @@ export class ReserveLoans implements AsyncDisposable {
   }
 
   /**
-   * Unfreezes the containers, and stops freeing reserved space from now on. The agent may exit while they are frozen,
-   * and after a rollback an older agent version would not unfreeze them.
+   * Unfreezes the containers, and stops freeing reserved space from now on. Otherwise an agent that exits during an
+   * operation would leave them frozen. After a rollback, the next agent could be too old to unfreeze them.
    */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isDisposed = true;

@@ -31,16 +31,16 @@ import { type ImageSource, isOwnRegistry } from "../registry/image_sources.ts";
 import type { RegistryLimits } from "../registry/registry_limits.ts";
 
 /**
- * How long a blob's download may receive nothing, in ms. This ends the retries on a dead link, whose timeouts keep
- * doubling.
+ * A blob's download fails after this long without data, in ms. Otherwise it would keep retrying on a dead link, with
+ * timeouts that double each time.
  */
 const BLOB_IDLE_MAX_MS = 5 * 60_000;
 /**
- * How long a blob's download keeps retrying a busy registry, as a multiple of the longest pause between two tries. By
- * default this comes to a minute.
+ * Limits how long a blob's download retries a busy registry. The limit is this number times the longest pause between
+ * two tries (`resumeMaxMs`), which by default makes a minute.
  */
 const BUSY_PAUSES_MAX = 4;
-/** How many bytes may be downloaded twice before the agent concludes that the download cannot be resumed. */
+/** Once more than this many bytes of a blob have arrived twice, the agent stops trying to resume the download. */
 const BLOB_REPEATED_MAX_BYTES = 256 * 1_024;
 
 /** A registry or mirror, with the login and the TLS settings for it. */
@@ -97,7 +97,7 @@ function openSession({ authorizations }: DownloadContext, run: FetchRun, route: 
 }
 
 /**
- * Starts a wait for the registry if the error is a rate limit.
+ * If the error is a rate limit, records it so that the agent stops asking that registry for a while.
  *
  * @returns the error to throw
  */
@@ -124,7 +124,7 @@ export function isInterruption(error: unknown): error is FleetError {
   return isFleetError(error) && error.code.startsWith("E_FETCH_") && isRetryable(error);
 }
 
-/** One search among an image's sources, which may ask each of them several times. */
+/** Searches an image's mirrors and registry (its sources) for the image. One search can ask a source several times. */
 export class ImageSearch {
   readonly #context: DownloadContext;
   readonly #stored: ImageManifest | undefined;
@@ -143,8 +143,8 @@ export class ImageSearch {
   }
 
   /**
-   * Finds the first source that has the image. Retries through a short outage, and leaves longer pauses to the workload
-   * loop.
+   * Finds the first source that has the image. Retries during a short outage. After a longer one it throws, and the
+   * agent tries the whole pull again later.
    *
    * @throws {FleetError} `E_FETCH_*`, or a {@link RegistryLimitError}
    */

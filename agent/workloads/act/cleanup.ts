@@ -1,7 +1,8 @@
 /**
- * Frees disk space once the containers are up to date: trims logs, and removes what no deployment needs. A failed
- * cleanup waits for the next check of the containers. Treating it as a Podman outage would cause a retry, a log line
- * and a heartbeat every few seconds.
+ * Frees disk space once the containers are up to date: trims logs, and removes what no deployment needs.
+ *
+ * A failed cleanup is logged, and is retried at the next check of the containers. If it threw instead, the agent would
+ * assume a Podman outage, and would retry, log and send a heartbeat every few seconds.
  *
  * @module
  */
@@ -33,7 +34,7 @@ interface CleanupOptions {
 
 export class Cleanup {
   readonly #options: CleanupOptions;
-  /** Whether an image or a network may have lost its last container. */
+  /** Whether an image or a network might have become unused since the last pruning. */
   #mustPrune = true;
 
   constructor(options: CleanupOptions) {
@@ -49,7 +50,8 @@ export class Cleanup {
     const { changes, secrets } = this.#options;
     await this.#limitLogs(plan);
     await secrets.prune(plan.desired, changes.records.values(), plan.containers);
-    // Do not prune while new containers are being tested. Such a test can begin after `mayPrune` was computed.
+    // Do not prune while new containers are in their trial period. `mayPrune` checks that too, but a trial can have
+    // begun since the plan was made.
     if (plan.mayPrune && changes.trials.size === 0) await this.#prune(plan);
   }
 

@@ -2,10 +2,11 @@
  * Detects which containers were stopped by a system shutdown, as opposed to exiting by themselves. The exit code does
  * not show this, because a program can exit with any code when asked to stop.
  *
- * A shutdown stops the agent before the containers, so the agent saves the time when it stops. After a reboot, any
- * container that exited later than that time is treated as if a power cut had interrupted it.
+ * A shutdown stops the agent before the containers, so the agent saves the time when it stops. If its next start is in
+ * another boot, it treats any container that has exited since that time as if a power cut had interrupted it.
  *
- * The drawback: if somebody stops the agent and a job then finishes, the job runs again after the next boot.
+ * The drawback: if a job finishes while the agent is stopped, and the agent stays stopped until the next boot, the job
+ * runs again.
  *
  * @module
  */
@@ -16,8 +17,8 @@ import { runOf } from "../plan/deployment_record.ts";
 import { wasInterrupted } from "../plan/plan_slots.ts";
 
 /**
- * How many seconds earlier than the agent a container can get its stop signal during a shutdown. This happens on
- * devices that lack `fleet-containers-stop.service`.
+ * During a shutdown, a container can get its stop signal up to this many seconds before the agent handles its own. This
+ * happens on devices that lack `fleet-containers-stop.service`.
  */
 const SIGNAL_LEAD_S = 5;
 
@@ -68,7 +69,8 @@ export class InterruptedRuns {
   }
 
   /**
-   * Marks the containers that a shutdown interrupted, by clearing their exit time. The caller must pass all containers.
+   * Marks the containers that a shutdown interrupted. It clears their exit time, because Podman also records none after
+   * a power cut. The caller must pass all containers.
    */
   markInterrupted(containers: readonly EngineContainer[]): EngineContainer[] {
     const stop = this.#earlierStop?.bootId === this.#bootId ? undefined : this.#earlierStop;

@@ -1,5 +1,6 @@
 /**
- * Counts the restarts of containers from one listing to the next, and tells which of them must back off.
+ * Counts container restarts by comparing each poll of Podman (a listing) with the previous one. Decides which
+ * containers must wait (back off) before their next start.
  *
  * @module
  */
@@ -31,7 +32,7 @@ export interface ContainerBackoff {
   readonly backoffMs: number;
 }
 
-/** A container as one listing shows it. */
+/** A container's state at one poll of Podman. */
 interface Observation {
   readonly container: EngineContainer;
   /** Whether the container is waiting to be started. */
@@ -60,8 +61,8 @@ interface Watched {
 }
 
 /**
- * Counts a container's starts between two observations: all of them, and Podman's automatic restarts among them. A
- * start by anyone else resets Podman's restart count.
+ * Counts a container's starts between two observations. `all` counts every start, and `byPodman` only Podman's
+ * automatic restarts. Podman's `restarts` counter can go down, because a start by anyone else resets it.
  */
 function startsBetween(
   before: Pick<EngineContainer, "restarts" | "startedAtS">,
@@ -75,7 +76,7 @@ function startsBetween(
 
 export class RestartCounts {
   readonly #clock: Clock;
-  /** The restart history of each container in service, keyed by container ID. */
+  /** The restart history of each container that exists and is still wanted, keyed by container ID. */
   #watched = new Map<string, Watched>();
   /** The totals that the previous agent process saved, keyed by container ID, until they are merged into `#watched`. */
   readonly #earlier = new Map<string, KeptRestarts>();
@@ -131,8 +132,9 @@ export class RestartCounts {
   #count(watched: Watched, observation: Observation): void {
     const nowMs = this.#clock.monotonicMs();
     const starts = startsBetween(watched.observation.container, observation.container);
-    // Count a restart for each exit, so that the first start after a boot does not count. Exits equal starts, minus one
-    // if the container was down last time, plus one if it is down now.
+    // Count a restart for each exit, so that the first start after a boot does not count. Normally each start follows
+    // one new exit. If the container was down last time, its first start follows no new exit, so subtract one. If it is
+    // down now, its last exit has no start yet, so add one.
     const restarts = Math.max(0, starts.all - Number(watched.observation.isDown) + Number(observation.isDown));
     const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
     const { exitCode, startedAtS } = observation.container;
@@ -140,8 +142,8 @@ export class RestartCounts {
     watched.observation = observation;
     watched.total += restarts;
     watched.recent += restarts;
-    // `burst` counts rapid restarts. If the last known restart was long ago, the new ones may have been spread over all
-    // that time, so count at most one.
+    // `burst` counts rapid restarts. If the last known restart was long ago, the new ones could be far apart too. They
+    // do not prove a crash loop, so count at most one of them.
     watched.burst = isClose ? watched.burst + restarts : Math.min(1, restarts);
     // Declare a crash loop only if two polls of Podman both saw restarts. After just one, the container may have
     // recovered already, and should be left running.
@@ -208,8 +210,8 @@ export class RestartCounts {
   }
 
   /**
-   * Identifies the container's last failed run by its start time. A run has failed if it crashed or became unhealthy.
-   * Crashes that Podman handled with its own restart are not included.
+   * The start time of the container's last failed run. A run counts if it crashed and Podman did not restart it, or if
+   * the agent decided to restart it for being unhealthy.
    */
   failedRunOf(slot: SlotPlan): number | undefined {
     return this.#watchedOf(slot)?.failedRunS;
@@ -223,7 +225,7 @@ export class RestartCounts {
     return this.#watchedOf(slot)?.total ?? 0;
   }
 
-  /** When to look again, to catch a crash loop or to end a backoff; infinity if there is no need. */
+  /** When to poll Podman again, to catch a crash loop or to end a backoff. Infinity if there is no need. */
   nextDueMs(): number {
     const nowMs = this.#clock.monotonicMs();
     const due = [...this.#watched.values()].flatMap(({ notBeforeMs, restartedMs }) => [

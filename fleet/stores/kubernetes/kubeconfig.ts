@@ -23,9 +23,12 @@ import { decodeWrittenText } from "../../../lib/config/written_text.ts";
 import type { Environment } from "../../../lib/http/proxy.ts";
 import { AliasExpander } from "./yaml_aliases.ts";
 
-/** Maximum size of a kubeconfig or a file that it names, in bytes: hundreds of clusters with their certificates. */
+/**
+ * Maximum size of a kubeconfig or a file that it names, in bytes. That is enough for hundreds of clusters with their
+ * certificates.
+ */
 const KUBECONFIG_MAX_BYTES = 8 * 1_024 * 1_024;
-/** Maximum length of any list in a kubeconfig: more than fits {@link KUBECONFIG_MAX_BYTES} in practice. */
+/** Maximum length of any list in a kubeconfig. In practice, a file reaches {@link KUBECONFIG_MAX_BYTES} first. */
 const KUBECONFIG_ITEMS_MAX = 10_000;
 
 /** Where Kubernetes mounts a pod's token. */
@@ -34,7 +37,7 @@ export const SERVICE_ACCOUNT_DIRECTORY = "/var/run/secrets/kubernetes.io/service
 /** The workaround for any cluster that kubectl can connect to and this client cannot. */
 export const OR_KUBECTL_PROXY = "or connect through 'kubectl proxy'";
 
-/** Text from the kubeconfig itself, or from a file that may be replaced while the program runs. */
+/** A token, key or certificate. It is either inline text, or a file that can be replaced while the program runs. */
 export type Material = { readonly value: string } | { readonly file: string };
 
 export interface ClusterAccess {
@@ -51,7 +54,7 @@ export interface ClusterAccess {
   readonly execConfig?: unknown;
 }
 
-/** What overrides the current context and its namespace. */
+/** Overrides the kubeconfig's current context and namespace, like kubectl's `--context` and `--namespace`. */
 export interface ContextChoice {
   readonly context?: string | undefined;
   readonly namespace?: string | undefined;
@@ -118,8 +121,8 @@ const SECTIONS = {
 };
 
 /**
- * A list of named contexts, clusters or users. Only the chosen entries are decoded, so that another cluster's settings
- * are never in the way.
+ * A list of named contexts, clusters or users. Only the chosen ones are fully decoded, so that an unsupported setting
+ * of another cluster causes no error.
  */
 const entries = maybeList(
   object({ name: anyText, context: optional(anything), cluster: optional(anything), user: optional(anything) }),
@@ -127,7 +130,7 @@ const entries = maybeList(
 const kubeconfig = object({ "current-context": maybeText, contexts: entries, clusters: entries, users: entries });
 type Kubeconfig = Decoded<typeof kubeconfig> & { readonly file: string };
 
-/** The files that kubectl reads by default. Like kubectl, this skips those of a list that do not exist. */
+/** The files that kubectl reads by default. Like kubectl, this skips the files in `$KUBECONFIG` that do not exist. */
 export async function defaultKubeconfigs(environment: Environment): Promise<string[]> {
   const listed = environment("KUBECONFIG")?.split(":").filter(Boolean) ?? [];
   if (listed.length === 0) return [join(environment("HOME") ?? "", ".kube", "config")];
@@ -136,8 +139,8 @@ export async function defaultKubeconfigs(environment: Environment): Promise<stri
 }
 
 /**
- * Reads a context's cluster, namespace and login from kubeconfig files. Of several files, the first that defines
- * something wins.
+ * Reads a context's cluster, namespace and login from kubeconfig files. If several files define the same name, or set
+ * `current-context`, the first file wins.
  *
  * @throws {FleetError} `E_CONFIG`
  */
@@ -210,7 +213,7 @@ async function readText(file: string): Promise<string> {
 
 /** Reads a kubeconfig's text. The file is read only once, so it may also be a pipe or `/dev/null`. */
 async function readKubeconfigText(path: string): Promise<string> {
-  // zsh passes `<(…)` under /proc, which the runtime does not open.
+  // zsh passes `<(…)` as a path under /proc, which Deno refuses to open. Use the equivalent path under /dev/fd.
   const file = path.replace(/^\/proc\/self\/fd\//, "/dev/fd/");
   const isStdin = file === "/dev/stdin";
   const isStream = isStdin ||
@@ -233,7 +236,7 @@ async function parseKubeconfig(file: string): Promise<Kubeconfig> {
   return { file, ...kubeconfig(document?.toJS({ reviver: (_, value) => value ?? undefined }) ?? {}, "") };
 }
 
-/** A named entry, and the folder that its paths are relative to. */
+/** Finds a context, cluster or user by name. Also returns its kubeconfig's folder, for resolving relative paths. */
 function findEntry<S extends keyof typeof SECTIONS>(configs: readonly Kubeconfig[], kind: S, name: string) {
   for (const config of configs) {
     const entry = config[`${kind}s` as const]?.find((entry) => entry.name === name);
@@ -248,8 +251,8 @@ function materialOf(value: string | undefined, folder: string, file: string | un
 }
 
 /**
- * Runs `find`, and reports any failure as `E_CONFIG`. The files that the result names are read too, because a missing
- * file would later look like a refused login.
+ * Runs `find`, and reports any failure as `E_CONFIG`. Also checks that the CA, token, certificate and key files are
+ * readable, because a missing file would later look like a refused login.
  */
 async function asConfigError(what: string, find: () => Promise<ClusterAccess>): Promise<ClusterAccess> {
   try {

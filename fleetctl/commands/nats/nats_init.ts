@@ -199,7 +199,8 @@ async function initialize(folder: Folder, options: InitOptions, site: TlsFiles, 
     isOtherAuthority = true;
     return askServers(folder, before, runner);
   });
-  // An interrupt must not be mistaken for an unreachable server, which --allow-lockout would override.
+  // Stop here after Ctrl-C. An aborted check looks like an unreachable server, and with --allow-lockout the change
+  // would then go ahead.
   runner.world.signal.throwIfAborted();
   if (problems.length > 0 && !options.allowLockout) {
     throw inputError(`Cannot change ${folder.path} without --allow-lockout: ${problems.join("; ")}`);
@@ -256,8 +257,8 @@ async function askServers(folder: Folder, { hosts, port }: ServedSettings, runne
 }
 
 /**
- * Whether a change calls for a new backup of the folder. Files that `init` can derive again, such as the permissions of
- * a new release, need no backup.
+ * Whether a change calls for a new backup of the folder. Files that `init` can generate again need no backup. For
+ * example, none is due if a newer fleetctl only updates the NATS permissions.
  */
 function isBackupDue(folder: Folder, before: ServedSettings, after: ServedSettings): boolean {
   const isSource = (name: string) => [PLAN_FILE, RECEIPT_KEY].includes(name) || /^(?:ca|tls)\/|\.seed$/.test(name);

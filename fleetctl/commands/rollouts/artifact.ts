@@ -98,7 +98,7 @@ function addPush(artifact: Command, runner: CommandRunner): void {
   });
 }
 
-/** The options of {@link RegistryOptions}, except for the CA file. */
+/** Adds the command-line flags for {@link RegistryOptions}, except for `--registry-ca-file`. */
 export function addPushOptions(command: Command): Command {
   return command.option("--force", "move the tag if it points to another artifact")
     .option("--registry-user <name>", "log in as this user")
