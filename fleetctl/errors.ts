@@ -30,7 +30,7 @@ export const EXIT = {
   unfinished: 10,
   urgent: 11,
   defect: EXIT_CODES.internal,
-  // What a shell reports for SIGINT and SIGPIPE.
+  // These two match the codes that a shell reports for a process killed by SIGINT or SIGPIPE.
   interrupted: 130,
   outputClosed: 141,
 } as const;

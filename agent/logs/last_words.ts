@@ -1,11 +1,11 @@
 /**
- * Keeps the last lines of removed containers on the disk, since Podman removes a log with its container.
+ * Keeps the last log lines of removed containers on disk, because Podman removes a log with its container.
  *
- * Each container name has one file, `SEQUENCE-DIGEST.json`. The sequence says which is the oldest without a clock, and
- * the name itself could be too long for a file.
+ * Each container name has one file, `SEQUENCE-DIGEST.json`. SEQUENCE counts up, so the oldest file can be found without
+ * a clock. DIGEST is a hash of the deployment's and container's names, which could be too long for a file name.
  *
- * The lines are saved before every removal, and not only in a rollback, so the code that changes containers knows
- * nothing of logs.
+ * The lines are saved before every removal, not only in a rollback. That way, the code that changes containers does not
+ * need to know about logs.
  *
  * @module
  */

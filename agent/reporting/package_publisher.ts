@@ -21,13 +21,14 @@ import { OwnDocument } from "./own_document.ts";
 import type { Rereads } from "./rereads.ts";
 
 /**
- * The pause after the first failure, in ms. It doubles up to the interval of rereads, because each try costs traffic.
+ * The pause after the first failure to publish, in ms. Each try costs traffic, so the pause doubles with each further
+ * failure, up to the interval at which the agent rechecks its documents in NATS.
  */
 const RETRY_FIRST_MS = 15_000;
 
 interface PackagePublisherOptions {
   readonly deviceId: string;
-  /** The prefix of the device's paths. */
+  /** A prefix for system paths such as `/var/lib/dpkg/status`, so that tests can supply their own files. */
   readonly root: string;
   readonly kernel: RunningKernel;
   readonly bus: Pick<Bus, "bucket">;
@@ -37,7 +38,7 @@ interface PackagePublisherOptions {
 }
 
 interface EncodedList {
-  /** Identifies the state of dpkg's file from which the list was made. */
+  /** The inode, modification time and size that dpkg's status file had when this list was made. */
   readonly stamp: string;
   readonly bytes: Uint8Array;
   readonly sha256: string;
@@ -74,7 +75,7 @@ export class PackagePublisher {
     } catch (error) {
       const pauseMs = doubledMs(this.#failures++, { minMs: RETRY_FIRST_MS, maxMs: rereads.intervalMs });
       this.#retryAtMs = clock.monotonicMs() + pauseMs;
-      // The control plane of an earlier release has no such bucket.
+      // A missing bucket needs no warning, because older control planes have no bucket for package lists.
       const level = isFleetError(error, "E_BUS_NO_BUCKET") ? "debug" : "warn";
       log.state("packages", "cannot publish the package list", { error: errorText(error) }, level);
     } finally {
@@ -82,7 +83,10 @@ export class PackagePublisher {
     }
   }
 
-  /** The present list. Undefined on a system without dpkg, and while dpkg keeps changing its file, as in an upgrade. */
+  /**
+   * Reads the list of installed packages. Returns undefined on a system without dpkg, and while dpkg's status file
+   * keeps changing, as during an upgrade.
+   */
   #readList(): EncodedList | undefined {
     const { kernel, root } = this.#options;
     const path = `${root}/var/lib/dpkg/status`;
@@ -119,8 +123,8 @@ export class PackagePublisher {
 }
 
 /**
- * Returns a text that changes whenever the file does, or undefined if the file is missing. The function is synchronous,
- * because an asynchronous call would wake another thread.
+ * Returns a text that changes whenever the file does, or undefined if the file is missing. This runs at every
+ * heartbeat, so it is synchronous to stay cheap: an asynchronous call would wake another thread.
  */
 function stampOf(path: string): string | undefined {
   try {

@@ -14,7 +14,7 @@ import type { Logger } from "../../lib/log.ts";
 import type { ContainerEngine, EngineContainer } from "../podman/port.ts";
 import { LABELS, ownershipOf } from "./container_labels.ts";
 
-/** How many IDs are remembered. Few devices ever have a third. */
+/** The maximum number of IDs that are remembered. Few devices ever have more than two. */
 const IDS_MAX = 16;
 const FILE_MAX_BYTES = 4_096;
 

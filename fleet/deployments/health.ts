@@ -14,7 +14,10 @@ type Entry = Pick<EntryContent, "ranWell" | "wasUnhealthy">;
 /** The health of all of a device's deployments together. `Installing` means that none of them has run yet. */
 export type WorkloadHealth = "Healthy" | "Installing" | "Unhealthy";
 
-/** Faults that take down every deployment on a device. Maps `status.applications.reason` to a message. */
+/**
+ * Faults that take down every deployment on a device, whatever the deployments' own reports say. Maps
+ * `status.applications.reason` to a message.
+ */
 const DEVICE_FAULTS: Readonly<Record<string, string>> = {
   PodmanUnreachable: "the agent cannot reach Podman",
   InstallOverdue: "the device has been installing its first deployment for over an hour",
@@ -36,11 +39,12 @@ export function isUnhealthy(
   // device has rejected an update, and with older agents.
   if (entry?.wasUnhealthy) return true;
   if (report.phase !== "failed" || serving === "restored") return false;
-  // A failed download or a refusal leaves the previous containers running, if there were any.
+  // After a failed download or a rejected update, the previous containers keep running. Such a failure therefore counts
+  // as unhealthy only if the device has never run the deployment successfully.
   return isBroken(report) || !entry?.ranWell.length;
 }
 
-/** What keeps every deployment of a device from running, if anything does. */
+/** Returns the fault, if any, that takes down all of a device's deployments, such as an unreachable Podman. */
 export function deviceFault(
   status: DeviceStatus | undefined,
 ): { reason: string; error: string; atMs: number } | undefined {

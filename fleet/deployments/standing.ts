@@ -2,18 +2,18 @@
  * Works out a device's progress and health for one deployment. Rollout decisions, status counts, device lists and
  * previews all use the result.
  *
- * The operator writes an *entry* for each device, and the device answers with a *report*. An entry has two *parts*, each
- * with a rollout of its own: the version of the workload, and the device's values, which are its secrets and labels.
+ * The operator writes an *entry* for each device, and the device answers with a *report*. An entry has two *parts*,
+ * each with its own rollout: the version of the workload, and the device's values, which are its secrets and labels.
  *
  * | An entry is | if |
  * |---|---|
  * | answered | the device's report is about its workload and its values |
- * | untaken | it is not answered, and the device has been offline since before it was written |
+ * | undelivered | it is not answered, and the device has been offline since before it was written |
  * | ready, failed | it is answered, and the report says so |
  * | pending | it is neither ready nor failed |
  *
- * `blame.ts` says whose fault a failure is. After a restore, `recovery.ts` may mark a part as `unknown`: the device runs
- * something, but no record says what.
+ * `blame.ts` says whose fault a failure is. After a restore, `recovery.ts` may mark a part as `unknown`: the device
+ * runs something, but no record says what.
  *
  * @module
  */
@@ -94,8 +94,8 @@ interface Progress {
 }
 
 /**
- * A placeholder install time that is earlier than any rollout. Failure analysis compares updated devices with those not
- * yet updated, and leaves a device with this time out of both groups.
+ * A placeholder install time that is earlier than any rollout. It keeps a device's trouble from being blamed on an old
+ * change: failure analysis counts a device with this time neither as updated nor as waiting for the update.
  */
 const LONG_AGO_MS = 1;
 const OTHER_PART = { version: "values", values: "version" } as const;
@@ -120,8 +120,8 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
   const values = needsTurn || isSent
     ? targetOf(deployment, view, valuesProgress(deployment, view, entry, { isSent, digest, edit }))
     : undefined;
-  // A device that lacks the latest secrets or labels counts as waiting. But if it has a failure that they cannot fix,
-  // it still counts as failed.
+  // A device that lacks the latest secrets or labels counts as waiting. A failed device counts as waiting only if the
+  // new secrets or labels could fix its failure.
   const waitsForValues = !hasLatest && (standing.outcome?.kind !== "failed" || valuesMayFix(report));
   return { ...standing, values, edit, ...waitsForValues && { isWaiting: true, outcome: undefined } };
 }
@@ -160,9 +160,9 @@ function valuesProgress(
   const isChangingWorkload = status?.liveness === "Online" && entryState(entry, report) === "pending" &&
     suspectOf(deployment, entry) === "version";
   const isPaused = deployment.resource.spec.paused === true;
-  // A secret or label can be edited again during its rollout. Devices that got the first edit prove nothing about the
-  // second, so they form a separate group named `earlier`. They still count towards the first wave's limit of ten
-  // devices.
+  // Editing a secret or label again during its rollout starts a new round. Success with the first edit proves nothing
+  // about the second, so devices that got the first are judged separately, in the cohort `earlier`. They still count
+  // towards the first wave's limit of ten devices.
   const isOfEarlierRound = isSent && entry.round !== deployment.records.values?.round?.id;
   return {
     part: "values",
@@ -200,8 +200,8 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   // If containers crash although no new change is to blame, the cause may be a wider outage. Such crashes set
   // `failingSinceMs` below, which `rollout/analysis.ts` uses to detect outages.
   const crashesOnStable = hasCrashed(report) && !isSuspectUnstable(deployment, view);
-  // A new report counts as progress, because a device may have to start the same containers again much later, as after
-  // a reboot. Reports from a failed device do not count, because they only repeat the failure.
+  // `toldAtMs` below is when the device last made progress. A new report counts, because a device can be starting the
+  // same containers again much later, as after a reboot. A failed device's reports only repeat the failure.
   const workedAtMs = stage === "failed" ? 0 : report?.receivedAtMs ?? 0;
   return {
     stage,
@@ -233,8 +233,8 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
 /** Identifies the current run of the device's containers, so that the rollout can notice if they restart. */
 function processOf({ device: { status }, entry, info, report }: WorkloadView): Process | undefined {
   return report && {
-    // `spell` is the time at which the device entered its current phase. A container restart is reported as a failure
-    // and so changes that time, which therefore identifies one uninterrupted run of the containers.
+    // `spell` is when the device entered its current phase, here `ready`. The agent reports a container restart as a
+    // failure, which ends that phase. So a restart leads to a different `spell`.
     id: report.spell ?? 0,
     // Track reboots separately. A reboot restarts the containers, but does not always change the device's report.
     boot: info?.boot,
@@ -251,8 +251,9 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
   const state = entryState(entry, report);
   if (state !== "pending") return state === "ready" ? "done" : "failed";
   if (progress.isAnswered) return "underWay";
-  // The device has not reported on the change yet. If it is online, that means it has not started. If it is offline, it
-  // may have started unnoticed, unless it never received the change and the change can still be withdrawn.
+  // The device has not reported on the change yet. An online device reports when it starts, so it has not started. An
+  // offline device might have started unnoticed. It counts as `due` only if it never received the change, and the
+  // change can still be withdrawn.
   if (device.status?.liveness === "Online") return "due";
   return isEntryUndelivered(view) && canWithdraw(deployment, view) ? "due" : "underWay";
 }
@@ -260,8 +261,9 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
 /**
  * Returns when the device installed `part`, which is either the workload or its secrets and labels.
  *
- * Changing either part restarts the containers, and normally resets the time for both. The exception is a part whose
- * rollout has already succeeded. Otherwise a bad secret would be blamed on a workload that has run for months.
+ * Changing either part restarts the containers, and normally resets the time for both. But once a part's rollout has
+ * succeeded, a change of the other part no longer resets its time. This keeps a bad secret from being blamed on a
+ * workload that has run for months.
  */
 function installTimeOf(
   deployment: StagedDeployment,
@@ -284,8 +286,8 @@ function priorStateOf(
   { content, isSent, part }: Progress,
 ): PriorState {
   const { device: { status }, entry, unknown } = view;
-  // Find out whether this rollout has updated the device. If so, the device's earlier condition must be read from
-  // `entry`. `isSent` alone does not tell: after a spec is reverted, a device can still have it from an older rollout.
+  // Find out whether this rollout has updated the device. If so, only `entry` records the device's earlier condition.
+  // `isSent` alone does not tell: if the spec went from A to B and back, the device can have A from the first rollout.
   const isReached = isSent && (part === "values" || (entry?.generation ?? 0) >= deployment.workloadGeneration);
   const past = (isReached ? entry?.ranWell : ranWell(deployment, view)) ?? [];
   // Check whether the device has run this workload successfully before. Ignore secrets and labels that are still on
@@ -294,8 +296,8 @@ function priorStateOf(
   const { content: version } = deploymentChange(deployment.resource);
   if (past.some((name) => takesAnyValues ? name.startsWith(version) : name === content)) return "ranWell";
   if (part === "version" && whyUnfit(status?.workloads, deployment.resource.spec.podmanV0)) return "unfit";
-  // After a restore from backup, it can be unknown what the device runs. It might have this change already, so updating
-  // it adds no risk. Return `broken`, because waves pick such devices first.
+  // After a restore from backup, the operator might not know what the device runs. It could be running this very
+  // change, so it should be updated first. Report it as `broken`, because waves pick broken devices first.
   if (entry === undefined) return unknown && !reportsKnownVersion(deployment, view) ? "broken" : "healthy";
   const suspect = suspectOf(deployment, entry);
   if (isReached) return suspect === "device" ? "failing" : "healthy";

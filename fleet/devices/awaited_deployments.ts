@@ -52,7 +52,8 @@ function whyNotSent(deployment: FleetDeployment, { deployments: { found }, devic
   if (spec.paused) return "Paused";
   if (rollout?.identity !== identity) return undefined;
   if (rollout.hold !== undefined) return "DeploymentHeld";
-  // The rollout may be waiting for the window of another time zone.
+  // Blame the change window only if this device's own window is closed. The rollout's status is not enough to tell,
+  // because the rollout could be waiting for devices in another time zone.
   const isWindowClosed = (windowOf(spec, device, nowMs)?.opensMs ?? Infinity) > nowMs;
   if (isWindowClosed && isAwaited(deployment, "Window", "CanariesOffInWindow")) return "WaitingForWindow";
   if (isWithCanaries(rollout)) return "WaitingForCanaries";

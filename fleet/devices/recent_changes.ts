@@ -1,7 +1,7 @@
 /**
- * What a device installed shortly before it fell silent or began to crash: a system upgrade, its agent, its workloads,
- * and their secrets and labels. It goes by the device's last reports, so it also finds a change that has been replaced or
- * undone since.
+ * Finds what a device installed shortly before it fell silent or began to crash. That can be a system upgrade, an
+ * agent, a workload, a secret or a label. The search uses the device's last reports, so it also finds a change that a
+ * user has since replaced or undone.
  *
  * @module
  */
@@ -69,11 +69,12 @@ export class DeploymentHistories {
 }
 
 /**
- * Lists what a device installed shortly before it fell silent or crashed, latest first. Empty for a device that is off
- * at its usual hours. If such a device has not come back, a change of any age may have broken its boot, so its last
- * change is always included.
+ * Lists what a device installed shortly before it fell silent or crashed, latest first.
  *
- * @param crashedAtMs When its containers crashed, if it is online
+ * Some devices are switched off at regular hours, such as overnight. During those hours the list is empty. Once such a
+ * device is overdue, its last change is listed whatever its age, because that change might have broken the boot.
+ *
+ * @param crashedAtMs When the device's containers crashed. Used if the device is online
  */
 export async function readRecentChanges(
   device: Device,
@@ -90,7 +91,8 @@ export async function readRecentChanges(
   const switches = deployments.map((onDevice) => ({ onDevice, atMs: switchedAtMs(onDevice, status) ?? -Infinity }));
   const timesMs = [...ofHost, ...switches].map(({ atMs }) => Math.max(0, atMs));
   const lastMs = Math.max(0, ...timesMs);
-  // A change is recent if the trouble began within an hour of it, counting only the time that the device was online.
+  // A change is recent if the trouble began within about an hour of it. Time that the device spent offline normally
+  // does not count towards that hour: see `isSoonAfter`.
   const recentMs = timesMs.filter((atMs) => isSoonAfter(atMs, troubleAtMs, device));
   const soonMs = Math.min(troubleAtMs - SOON_AFTER_MS - extraSilenceMs(status), ...recentMs);
   const fromMs = backByMs === undefined ? soonMs : Math.min(soonMs, lastMs - SOON_AFTER_MS);
@@ -128,9 +130,9 @@ function switchedAtMs({ entry, status }: DeploymentOnDevice, { absences = [] }: 
   if (status.value.reason === "Pulling") return sentAtMs;
   // If the device was offline when the change was sent, it cannot have installed the change until it came back.
   const absence = absences.find(({ from, until }) => Date.parse(from) <= sentAtMs && sentAtMs < Date.parse(until));
-  // Estimate when the change happened from the report's `since`, which every change resets. The times at which
-  // documents were stored can be too late, because documents get rewritten. `updatedAt - since` is a duration, so it is
-  // right even if the device's clock is wrong.
+  // `sentAtMs` can be too late, because the desired state or the report might have been rewritten since the change. So
+  // also work out when the reported phase began, because every change starts a new phase. The phase's age is a
+  // difference of two device timestamps, so it is right even if the device's clock is wrong.
   const phaseAgeMs = Math.max(0, Date.parse(status.value.updatedAt) - Date.parse(status.value.since));
   return Math.min(absence ? Date.parse(absence.until) : sentAtMs, status.receivedAtMs - phaseAgeMs);
 }
@@ -176,8 +178,8 @@ function deploymentChanges(
     changes.push({ subject, title: `${title} of ${subject}`, version, atMs: startedMs });
   }
 
-  // Only for the latest change is it known when the device installed it. Earlier changes keep the time at which their
-  // rollout started, or at which the secret or label was edited.
+  // The install time is known only for the latest change. Earlier changes keep the time at which their rollout started,
+  // or at which the secret or label was edited.
   const [latest, ...earlier] = latestOfEach(changes);
   return latest === undefined ? [] : [{ ...latest, atMs: period.atMs }, ...earlier];
 }

@@ -48,8 +48,8 @@ function wordMatcher(word: string): Matcher {
 
 /**
  * Builds the pattern for one search word. A short number at the end of the word must match a whole number. Otherwise
- * "till-1" would find till-12, and "till 7" every till, because most ids contain a 7. This rule does not apply to a mix
- * of letters and digits, such as the start of an id.
+ * "till-1" would find till-12, and "7" would find every device whose ID contains a 7. Words in which letters and digits
+ * alternate, such as the ID fragment "7k2m9", are exempt.
  */
 function wordPattern(word: string): RegExp {
   const escapeRegExp = (text: string) => text.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&");
@@ -64,7 +64,8 @@ function addressMatcher(word: string): Matcher {
   const isWhole = /^\d+(?:\.\d+){3}$/.test(word);
   const isPart = !isWhole && /[.:]/.test(word);
   const isIp = (address: string) => isPart ? address.includes(lowerCase) : address === word;
-  // Stickers and switches write a MAC address with hyphens, with dots or with nothing between the digits.
+  // Ignore separators in a MAC address. Users copy it from a sticker or a network switch, where it can have hyphens,
+  // dots or no separator.
   const digits = lowerCase.replaceAll(/[:.-]/g, "");
   const mac = /^[0-9a-f]{4,12}$/.test(digits) && !/^\d+(?:\.\d{0,3})+$/.test(word)
     ? new RegExp([...digits].join(":?"))
@@ -75,8 +76,10 @@ function addressMatcher(word: string): Matcher {
 }
 
 /**
- * Whether a container has the wanted image. That is a reference such as `registry.example/shop/till:1.4`, which may lack
- * its leading folders and its tag, or the start of a digest.
+ * Whether a container uses the image `wanted`.
+ *
+ * @param wanted A reference such as `registry.example/shop/till:1.4`, a short form such as `till:1.4` or `shop/till`,
+ * or the start of a digest
  */
 function hasImage({ digest, image = "" }: ContainerImage, wanted: string): boolean {
   if (wanted.startsWith("sha256:")) return digest?.startsWith(wanted) === true || image.includes(`@${wanted}`);
@@ -88,8 +91,8 @@ function hasImage({ digest, image = "" }: ContainerImage, wanted: string): boole
 }
 
 /**
- * Finds the devices that use an image. `found` has their ids. `unknown` has the devices that cannot be checked, because
- * their older agents do not report images.
+ * Finds the devices that use an image. `found` has their IDs. `unknown` has the other devices that leave a container's
+ * image unreported, as older agents do.
  */
 export function imageUsers(groups: readonly ImageGroup[], wanted: string) {
   const devicesWith = (matches: (container: ContainerImage) => boolean) =>
@@ -99,8 +102,8 @@ export function imageUsers(groups: readonly ImageGroup[], wanted: string) {
 }
 
 /**
- * Finds the devices with a host name. A retired device does not count, because its successor usually has the same host
- * name.
+ * Finds the devices whose host name is `hostName`. Skips retired devices, because a replacement usually has the same
+ * host name.
  */
 export function withHostName(devices: readonly Device[], hostName: string): Device[] {
   const wanted = hostName.toLowerCase();

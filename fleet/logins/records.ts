@@ -1,6 +1,6 @@
 /**
  * The records in the NATS bucket `device-logins`: join tokens, refused attempts to join, devices' public keys and
- * revoked device IDs. Three programs write them, so updates use compare-and-set.
+ * revoked device IDs. `fleet-callout`, `fleet-operator` and `fleetctl` all write them, so writes use compare-and-set.
  *
  * Once a device has been admitted to the fleet, its key's record is never deleted. Otherwise a revoked key could
  * rejoin.
@@ -31,7 +31,7 @@ import type { BusEntry, KvBucket } from "../../lib/bus/port.ts";
 /** Length of the random part of a device id: 60 bits. */
 export const ID_SUFFIX_CHARS = 12;
 
-/** What the ids of a token's devices start with. */
+/** Validates a join token's ID prefix. A device that joins with the token gets the ID `<prefix>-<random part>`. */
 export const idPrefix = refined(deviceId, (prefix, path) => {
   const maxChars = DEVICE_ID_MAX_CHARS - ID_SUFFIX_CHARS - 1;
   if (prefix.length > maxChars) throw decodeError(path, `has ${prefix.length} characters, at most ${maxChars}`);
@@ -52,7 +52,10 @@ const tokenRecord = object({
    */
   lastKey: optional(publicKey),
   requiresApproval: flag,
-  /** Set by a restore, which may have undone the token's revocation or some of its uses. */
+  /**
+   * Set by a restore from backup, until a user confirms the token. The token might have been revoked or used after the
+   * backup was made.
+   */
   unconfirmed: optional(flag),
   createdAt: instant,
   expiresAt: optional(instant),
@@ -69,7 +72,8 @@ const keyRecord = object({
    * - `waiting`: it is new and needs approval.
    * - `returning`: it joined earlier, but the server lost its key, so it needs approval.
    * - `joined`: it is allowed to log in.
-   * - `admitted`: its Device resource was created. If deleted later, that resource does not get its groups back.
+   * - `admitted`: its Device resource has been created. This state ensures that a Device that a user deletes later is
+   *   not created again with its groups.
    */
   state: oneOf(["waiting", "returning", "joined", "admitted", "revoked"]),
   since: instant,
@@ -84,11 +88,11 @@ const keyRecord = object({
    */
   inventory: optional(inventory),
   /**
-   * The device's ID before it took over the ID of another device. It is kept because the device can still present a
-   * proof of joining that names the old ID.
+   * The device's ID before it took over the ID of another device. It is kept because the device can still present the
+   * receipt that it got when it joined, which names the old ID.
    */
   formerId: optional(deviceId),
-  /** When another key took over this key's device ID. This key is revoked for good, but the ID remains usable. */
+  /** The time at which another key took over this key's device ID. This key is revoked for good, but the ID is not. */
   replacedAt: optional(instant),
 });
 export type KeyRecord = Decoded<typeof keyRecord>;
@@ -113,7 +117,7 @@ export type Eviction = NonNullable<RevocationRecord["eviction"]>;
  * could fill the bucket by generating keys.
  */
 export const REFUSED_KEYS_MAX = 100;
-/** A device that was refused is recorded under this many characters from the end of its public key. */
+/** The length of the key suffix that identifies a refused device. The rest of its public key is not stored. */
 export const REFUSED_KEY_CHARS = 10;
 
 /**
@@ -153,7 +157,9 @@ export class Records<T> {
     return key.slice(this.#prefix.length);
   }
 
-  /** Decodes an entry. Null for a malformed record, which admits nobody. */
+  /**
+   * Decodes a record from the bucket. Returns null if it is malformed, so that a damaged key or token lets nobody in.
+   */
   decode({ key, revision, value }: BusEntry): Stored<T> | null {
     try {
       const record = decodeBytes(this.#decoder, value, documentMaxBytes(BUCKETS.logins));

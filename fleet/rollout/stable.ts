@@ -10,12 +10,14 @@ import { STABLE_VERSIONS_MAX, type StableVersion } from "../../contracts/history
 import { isBlamed } from "./transitions.ts";
 
 /**
- * The maximum size of a resource's list of stable versions, because all lists share one bucket. The two newest versions
- * are kept even if they exceed it.
+ * The maximum size of a resource's list of stable versions. All lists share one bucket, which a few large lists could
+ * otherwise fill. The two newest versions are kept even if they exceed this size.
  */
 export const LIST_MAX_BYTES = 128 * 1_024;
 
-/** Whether a rollout has shown its version to be good or bad. Undefined leaves the last verdict as it is. */
+/**
+ * Whether a rollout has shown its version to be good or bad. Undefined means neither, so any earlier verdict stands.
+ */
 export type Verdict = "good" | "bad" | undefined;
 
 export function verdictOn(record: RolloutRecord): Verdict {

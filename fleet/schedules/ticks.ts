@@ -13,8 +13,8 @@ import { SHORT_WEEKDAYS } from "../../contracts/core/weekdays.ts";
 /** The maximum delay with which a scheduled run is still started, in percent of the time until the next one is due. */
 const TICK_LATE_MAX_PERCENT = 25;
 /**
- * The maximum delay with which a scheduled run is still started, in ms. The percentage above alone would let a weekly
- * upgrade slip from the night into the working day.
+ * The maximum delay with which a scheduled run is still started, in ms. `TICK_LATE_MAX_PERCENT` alone would let a
+ * weekly upgrade start 42 hours late, and so slip from the night into the working day.
  */
 export const TICK_LATE_MAX_MS = 3 * 60 * 60_000;
 

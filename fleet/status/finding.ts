@@ -12,7 +12,10 @@ import { counted } from "../display/format.ts";
 import type { Hint, SuggestedAction } from "../display/suggestions.ts";
 import type { Standing, Tally } from "../rollout/tally.ts";
 
-/** All finding codes, in the order of a report: harm that can still be stopped comes first. Scripts match on these. */
+/**
+ * All finding codes, in the order in which a report lists them. Problems whose harm can still be stopped come first.
+ * Users' scripts depend on the codes' spelling.
+ */
 export const FINDING_CODES = [
   "WrongStore",
   "StoreLost",
@@ -147,12 +150,12 @@ export function instantOf(atMs: number | undefined): string | undefined {
 /** The maximum number of failure reasons that a finding lists. The command that it suggests shows the rest. */
 export const REASONS_SHOWN_MAX = 3;
 
-/** What the failed devices have in common, and their most frequent reasons. */
+/** Describes what the failed devices have in common, and lists the most frequent reasons for their failures. */
 export function failureLines(tally: Tally | undefined, fallback: string | undefined): string[] {
   if (!tally?.failed.size) return fallback === undefined ? [] : [fallback];
   const lines = tally.reasons().slice(0, REASONS_SHOWN_MAX).map(({ deviceId, devices, error, reason }) => {
     const where = devices === 1 ? deviceId : `${devices} devices, such as ${deviceId}`;
-    // The errors of a run start with their reason.
+    // A task run's error message already starts with the reason. Strip that, so that the reason is not printed twice.
     const cause = error?.startsWith(`${reason}: `) ? error.slice(reason.length + 2) : error;
     return `${reason} on ${where}${cause && cause !== reason ? `: ${cause}` : ""}`;
   });
@@ -174,7 +177,7 @@ export function silenceLines(silence: Tally): string[] {
  */
 export function silenceStanding(device: Device): Standing {
   const { spec, status } = device;
-  // Also ignore a device that a user has put on hold (no updates), because it might be switched off on purpose.
+  // A device on maintenance hold counts as neither silent nor online, because it might be switched off on purpose.
   if (status === undefined || spec.retired !== undefined || hasDeviceHoldCondition(device)) return {};
   if (timedState(device).excuse !== undefined) return {};
   if (isSilent(status)) return { device, outcome: { kind: "failed", atMs: 0 } };

@@ -23,7 +23,10 @@ import type { FleetView } from "./fleet_view.ts";
 
 /** A release counts as stuck if online devices have waited this long for it, in ms, and none is upgrading. */
 export const RELEASE_STUCK_AFTER_MS = 3_600_000;
-/** How long a healthy device may take to get a deployment ready, in ms, not counting a pull that progresses. */
+/**
+ * A deployment counts as stuck on a healthy device if it is not ready after this long, in ms. Time spent on an image
+ * pull that makes progress does not count.
+ */
 export const DEPLOYMENT_STUCK_AFTER_MS = 3_600_000;
 
 /** Reports why devices are not getting an agent release, such as a pause. Failed upgrades are reported elsewhere. */
@@ -53,7 +56,8 @@ export function* releaseObstacles(release: AgentRelease, view: FleetView, nowMs:
       code: "DevicesIneligible",
       what: `${counted(ineligible, "device")} cannot install it`,
       why: ["There is no matching artifact, or no updater that can fetch it"],
-      // With the reason `DevicesFailed`, the timestamp says when upgrades began to fail, which is a different problem.
+      // Give no time if the release is degraded by failed upgrades. The condition's timestamp then says when those
+      // failures began, not when devices became ineligible.
       since: degraded?.reason === "DevicesFailed" ? undefined : degraded?.lastTransitionTime,
       next: "They keep their agent, and upgrade by themselves once that is fixed",
       ...suggest(devicesAction("release", name, "ineligible")),

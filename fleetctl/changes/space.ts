@@ -1,5 +1,5 @@
 /**
- * Checks that the deployments of an `apply` fit into the buckets, before anything is written.
+ * Checks that NATS's key-value buckets have room for the deployments of a `fleetctl apply`, before anything is written.
  *
  * @module
  */
@@ -83,8 +83,8 @@ async function readUsage({ fleet, terminal }: CommandContext): Promise<ReadonlyM
 }
 
 /**
- * Forecasts the space that each bucket needs. Recomputes every deployment's needs, because a bucket's current size does
- * not include rollouts that are under way.
+ * Forecasts how much space each bucket will need. This adds up all deployments, not only the edited ones, because a
+ * bucket's current size omits what unfinished rollouts have yet to write.
  */
 function forecastBuckets({ after, before }: Change, usage: ReadonlyMap<BucketName, BucketUsage>): Forecast[] {
   const targetsOf = targetCounter(after);
@@ -103,8 +103,8 @@ function forecastBuckets({ after, before }: Change, usage: ReadonlyMap<BucketNam
 }
 
 /**
- * Counts the devices that have a deployment while it awaits removal from former targets. Both current and former
- * targets count, since each takes space in the desired-state bucket. Returns 0 if no removal is pending.
+ * Counts a deployment's current targets plus the former targets from which it has yet to be removed. Both take space in
+ * the desired-state bucket. Returns 0 if no removal is pending.
  */
 function entriesWhileRetained({ status }: FleetDeployment): number {
   return status?.retained === undefined ? 0 : status.targets + status.retained.devices;

@@ -1,6 +1,6 @@
 /**
- * Finds the devices on which a change gives a container another named volume, as when a device moves to a second
- * deployment of the same Compose file. The container then starts without its data.
+ * Finds the devices on which a change replaces a container's named volume with a different one. The container then
+ * starts without its data. This happens, for example, when a device moves between two deployments of one Compose file.
  *
  * @module
  */
@@ -21,7 +21,10 @@ export interface VolumeExchange extends VolumePair {
 
 type Deployments = Iterable<Pick<FleetDeployment, "spec">>;
 
-/** Pairs each volume that goes out of use with a new one, which a container of the same name mounts at the same path. */
+/**
+ * Pairs each volume that goes out of use with its replacement. A new volume is the replacement if it has the same
+ * container name and mount path.
+ */
 export function exchangedVolumes(before: Deployments, after: Deployments): VolumePair[] {
   const [earlier, later] = [namedMounts(before), namedMounts(after)];
   const leaving = earlier.filter(({ source }) => !later.some((mount) => mount.source === source));

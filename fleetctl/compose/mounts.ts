@@ -56,7 +56,7 @@ const ENGINE_SOCKET_REGEXP = /\/(?:docker|balena(?:-engine)?)\.sock$/;
  */
 const PLAIN_OPTIONS = ["ro", "rw", "z", "Z", "cached", "delegated", "consistent", "rprivate"];
 
-/** Parses a service's `volumes`. Of two mounts with one target, the later wins. */
+/** Parses a service's `volumes`. If two mounts have the same path in the container, the later one wins. */
 export function mountsOf(service: Field): Mount[] {
   const mounts = service.get("volumes").items().flatMap((field) =>
     field.attempt(() => parseMount(field, service)) ?? []
@@ -99,7 +99,8 @@ function parseShortMount(field: Field) {
 }
 
 function parseLongMount(field: Field) {
-  // These keys are only marked as read. `convertMounts` reports what happens to a missing folder.
+  // Read these keys only so that they are not reported as unsupported. `create_host_path` needs no note of its own,
+  // because `convertMounts` reports what happens to a missing folder.
   for (const key of ["create_host_path", "selinux"]) field.get("bind").get(key);
   field.get("volume");
   const [type = "", source = "", target = ""] = ["type", "source", "target"].map((key) => field.get(key).text());
@@ -250,14 +251,17 @@ async function convertLocalMount(
         (mount.readOnly ? "this service can write there too" : "add :ro if there will be none"),
   );
   const owner = folderOwner(mount, mounts, shown);
-  // runc cannot create the mount points of files in a read-only volume.
+  // If files are mounted inside the volume, make it writable: runc cannot create their mount points otherwise.
   return {
     files,
     ...convertToVolume({ ...mount, readOnly: mount.readOnly && files.length === 0 }, "named", name, owner),
   };
 }
 
-/** The paths at which the service mounts something. Each mount hides what the mount of a parent folder has there. */
+/**
+ * Lists the container paths of a service's volumes and tmpfs mounts. They are needed to find hidden files: a mount at
+ * `/app/data` hides the `data` folder of a mount at `/app`.
+ */
 function targetsOf(service: Field, mounts: readonly Mount[]): string[] {
   const own = mounts.filter(({ field }) => field.path[1] === service.key);
   const tmpfs = service.get("tmpfs").texts().map((text) => posix.resolve("/", text.replace(/:.*/s, "")));
@@ -308,7 +312,10 @@ async function readConfigFiles(item: Field, root: Field): Promise<ContainerFile[
   return checkFiles(item, await readLocalFiles(path, target, file)).map((found) => ({ ...found, ...access }));
 }
 
-/** Notes that Podman copies the image's files into a tmpfs, except under `/tmp` and `/run`, where that is harmless. */
+/**
+ * Tells the user that Podman, unlike Docker, copies the image's files into a tmpfs. Stays quiet for paths under `/tmp`
+ * and `/run`, where the copy is harmless.
+ */
 function noteCopyUp(field: Field, target: string): void {
   if (/^(?:\/var)?\/(?:tmp|run)(?:\/|$)/.test(target)) return;
   field.note(`starts with a copy of what the image has in ${target}, and not empty as under Docker`);

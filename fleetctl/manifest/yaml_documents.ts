@@ -1,8 +1,8 @@
 /**
  * Parses the documents of a YAML or JSON file within limits, keeping the line of every field.
  *
- * JSON is parsed as YAML, so both get the same errors. The version is YAML 1.2, where `yes` and `on` are strings. Unknown
- * tags, duplicate keys and recursive anchors are rejected; other anchors and merge keys (`<<: *anchor`) work.
+ * JSON is parsed as YAML, so both get the same errors. The parser follows YAML 1.2, where `yes` and `on` are strings.
+ * Unknown tags, duplicate keys and recursive anchors are rejected; other anchors and merge keys (`<<: *anchor`) work.
  *
  * @module
  */
@@ -31,13 +31,13 @@ const EXPANSION_FACTOR = 4;
 export interface YamlDocument {
   /** Position in the file, from 1, counting empty documents. */
   readonly number: number;
-  /** First line of the content, from 1. */
+  /** The line of the file on which this document's content starts, counting from 1. */
   readonly line: number;
   /** The parsed value; meaningless when there is a problem. */
   readonly value: unknown;
   /** Why the document could not be parsed. */
   readonly problem?: { readonly line: number; readonly message: string };
-  /** The line of a dotted path, or of its nearest existing ancestor. */
+  /** Returns the line of a field such as `spec.paused`. If the field is missing, uses its nearest existing parent. */
   readonly lineOf: (path: string) => number;
   /** Searches for an invisible character that could explain a problem. */
   readonly invisible: () => InvisibleCharacter | undefined;
@@ -111,7 +111,10 @@ function keepNumbersAsText(document: Document): void {
   });
 }
 
-/** Wraps a tagged value in a mapping, so that aliases and merge keys keep the tag. Field paths skip this level. */
+/**
+ * Represents `!tag VALUE` as the mapping `{"!tag": VALUE}`, so that aliases and merge keys keep the tag. The extra
+ * `!tag` key does not appear in field paths.
+ */
 class TagWrapper extends YAMLMap {}
 
 function wrapTagged(document: Document, tags: readonly string[], source: string): void {
@@ -165,7 +168,7 @@ function readDocument(
       ? { ...partial, value }
       : { ...partial, value: undefined, problem: { line, message: depthProblem } };
   } catch (error) {
-    // An alias that cannot be expanded, or a merge of something that is no mapping.
+    // This happens if an alias cannot be expanded, or if the value of a merge key (`<<`) is not a mapping.
     return { ...partial, value: undefined, problem: { line, message: errorText(error) } };
   }
 }
@@ -182,7 +185,10 @@ function problemOf(document: Document, source: string, lineOfOffset: LineOf): Ya
   return { line: lineOfOffset(duplicate.offset), message: `${duplicate.key.slice(0, 64)}: is written twice` };
 }
 
-/** Names syntax from other formats, for which the parser's own message is misleading. */
+/**
+ * Returns an error message if `start` begins a Markdown code fence or a JavaScript comment. The YAML parser's own
+ * message for these mistakes is misleading.
+ */
 function foreignSyntax(start: string): string | undefined {
   if (start === "```") return CODE_FENCE_PROBLEM;
   return /^\/[/*]/.test(start) ? "comments must start with #" : undefined;

@@ -1,10 +1,10 @@
 /**
- * Finds out which CAs the devices trust. The control plane's folder cannot tell, because `fleetctl nats move` changes
- * that from any machine.
+ * Finds out which certificate authorities (CAs) the devices trust. The control plane's files do not say, because
+ * `fleetctl nats move` can change the trusted CAs from any machine.
  *
- * No trial on a device can prove an additional CA that the server does not use yet, so devices report which CAs they
- * trust. If `fleetctl nats init` cannot read these reports, it refuses to change to another private CA, because a wrong
- * guess means a visit to every device.
+ * A test connection cannot show that a device trusts a new CA, because the server does not use that CA yet. So devices
+ * report which CAs they trust. If `fleetctl nats init` cannot read these reports, it refuses to change to another
+ * private CA: a wrong guess would lock the devices out, and someone would have to visit each one.
  *
  * @module
  */
@@ -21,7 +21,10 @@ export interface FleetTrust {
   readonly offered: readonly string[];
 }
 
-/** Means that no device's trusted CAs were ever changed. Used if the server lacks the buckets needed to change them. */
+/**
+ * Describes a fleet in which `fleetctl nats move` has never changed the devices' trusted CAs. This is assumed if the
+ * server lacks the buckets that the command needs.
+ */
 export const NO_MOVES: FleetTrust = { devices: new Map(), offered: [] };
 
 /** What a device trusts until `fleetctl nats move` changes that: the CA file that it was installed with. */

@@ -22,9 +22,11 @@ import {
 } from "./accounts.ts";
 import { address, hasCallout, type Plan, serverName } from "./plan.ts";
 
-/** The lowest `max_connections`, which is the server's default. */
+/** `max_connections` is never set below this number, which is the NATS server's default. */
 const SERVER_CONNECTIONS_MIN = 65_536;
-/** Storage limits as a multiple of what the buckets reserve, so that a later release can add buckets. */
+/**
+ * The server's storage limits are this many times what the buckets reserve, so that a later version can add buckets.
+ */
 const SERVER_STORAGE_FACTOR = 2;
 /** Time between disk syncs in a cluster, in s. It bounds what is lost if all servers lose power together. */
 const CLUSTER_SYNC_INTERVAL_S = 10;
@@ -38,8 +40,8 @@ const WRITE_DEADLINE_S = 300;
 export interface ServerSecrets {
   readonly passwords: Readonly<Record<keyof typeof USERS, string>>;
   /**
-   * `registry` and `evictor` are the passwords of two extra NATS users that the login service (auth callout) needs.
-   * Both are undefined if the fleet does not use that service.
+   * The passwords of two NATS users of the login service (auth callout). The service accesses join tokens and device
+   * keys as `registry`, and disconnects revoked devices as `evictor`. Both are undefined if the fleet does not use it.
    */
   readonly registry: string | undefined;
   readonly evictor: string | undefined;
@@ -81,7 +83,7 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
     write_deadline: `${WRITE_DEADLINE_S}s`,
     tls,
     // The WebSocket listener uses TLS even behind a reverse proxy, so that no login crosses a network unencrypted. It
-    // admits every login, because `fleetctl` and a remote operator may need it too.
+    // is not restricted to devices, because `fleetctl` and a remote `fleet-operator` might need it too.
     ...(plan.websocketPort !== undefined &&
       { websocket: { listen: address(listen, plan.websocketPort), tls, handshake_timeout: `${timeout}s` } }),
     jetstream: {
@@ -91,8 +93,8 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
       sync_interval: clustered ? `${CLUSTER_SYNC_INTERVAL_S}s` : "always",
     },
     ...(clustered && {
-      // Without this, a server with several addresses announces them all. Once that server is cut off, clients would
-      // take its addresses for the whole cluster, and forget the other servers.
+      // Announce only one address. By default, a server announces all of its addresses. If it were then cut off from
+      // the cluster, clients would mistake that list for the list of all servers, and forget the others.
       client_advertise: address(host, plan.port),
       cluster: {
         name: "fleet",

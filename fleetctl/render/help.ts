@@ -6,7 +6,7 @@
 import { Help } from "commander";
 import { wrapAfterPrefix } from "./wrap.ts";
 
-/** The width of a help page in a pipe, which is also Commander's. */
+/** The width of a help page if the output is not a terminal. The Commander library uses the same default. */
 const DEFAULT_WIDTH_CHARS = 80;
 /** Matches consecutive lines that are all indented, or all not. */
 const BLOCK_REGEXP = /(?:^ .*\n)+|(?:^\S.*\n)+/gm;

@@ -20,9 +20,15 @@ import { type KeySet, readSavedKeys } from "./issuer_keys.ts";
 import type { CalloutKeys } from "./login_protocol.ts";
 import { Receipts } from "./receipts.ts";
 
-/** A login request is dropped after waiting this long, in ms, because NATS would time out before getting the answer. */
+/**
+ * The login service drops a request that has been in its queue this long, in ms. NATS would time out before it got the
+ * answer.
+ */
 const CALLOUT_REQUEST_AGE_MAX_MS = 7_500;
-/** Interval between fetches of the issuer's keys, in ms: how long a withdrawn key stays valid. */
+/**
+ * The interval between fetches of the OpenID issuer's signing keys, in ms. A key that the issuer has withdrawn is
+ * accepted until the next fetch.
+ */
 const ISSUER_KEYS_REFRESH_MS = 5 * 60_000;
 /**
  * The minimum pause between fetches of the token issuer's keys, in ms. Anyone can trigger a fetch by sending a token

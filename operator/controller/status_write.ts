@@ -10,7 +10,7 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
 import type { OperatorContext } from "./context.ts";
 import { wasObserved } from "../runtime/observe.ts";
 
-/** Writes the statuses of one kind. */
+/** Writes the statuses of one kind of resource, such as `AgentRelease`. */
 export class StatusWriter<K extends ResourceKind> {
   /** Limits the rate of writes for each resource, by UID. */
   readonly throttle: WriteThrottle;
@@ -49,8 +49,8 @@ export class StatusWriter<K extends ResourceKind> {
 }
 
 /**
- * Spaces out the writes of each object. It buffers nothing: a throttled caller comes back later and writes the state of
- * that moment, which coalesces several changes into one write.
+ * Enforces a minimum interval between writes of the same object. It buffers nothing: a throttled caller tries again
+ * later with the object's latest state, so several changes become one write.
  */
 export class WriteThrottle {
   readonly #intervalMs: number;

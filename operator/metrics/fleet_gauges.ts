@@ -24,7 +24,7 @@ import type { FleetCache } from "../cache/fleet_cache.ts";
 import { gauge, type Sample } from "./exposition.ts";
 
 export interface FleetState {
-  /** The broker's clock. */
+  /** The current time on the NATS server's clock. */
   readonly nowMs: number;
   readonly fleet: FleetCache;
   readonly deployments: Pick<DeploymentCache, "surveys" | "deployments">;
@@ -210,7 +210,10 @@ function seconds(at: string | number | undefined): number | undefined {
   return at === undefined ? undefined : new Date(at).getTime() / 1_000;
 }
 
-/** Builds the gauges of unhealthy devices and resources, labelled with problem codes such as `DevicesSilent`. */
+/**
+ * Builds the gauges of devices and resources that are unhealthy or in an unknown state. Problems are labelled with the
+ * codes that `fleetctl status` uses, such as `DevicesSilent`.
+ */
 function healthGauges({ deployments, fleet, nowMs, schedules, tasks, unreadable }: FleetState): string[] {
   const counts = fleet.fleetCounts;
   const runs = reportedRuns(tasks, nowMs);
@@ -223,7 +226,7 @@ function healthGauges({ deployments, fleet, nowMs, schedules, tasks, unreadable 
   const unhealthy = resources.flatMap((resource): TwoLabels[] => {
     const finding = resourceProblem(resource)?.code;
     // A run that skipped only devices on maintenance hold is not unhealthy. Its status does not name the skipped
-    // devices, so their number is compared with the number of devices on hold.
+    // devices, so assume that they are all on hold if the fleet has at least that many devices on hold.
     const isExcused = finding === "RunLeftOut" && resource.kind === "TaskRun" &&
       (resource.status?.incapable ?? 0) <= counts.devicesOnHold;
     return finding === undefined || isExcused ? [] : [[[subjectOf(resource), finding], 1]];

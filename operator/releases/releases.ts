@@ -1,6 +1,6 @@
 /**
  * The release controller: watches releases, enqueues the devices that a change affects, advances each rollout and
- * writes the status. Attempts are written per device, by the device controller.
+ * writes the status. It does not tell individual devices to upgrade: the device controller does that.
  *
  * @module
  */
@@ -79,7 +79,7 @@ export class Releases {
     this.#standings = new Standings(context);
     const rolloutContext: RolloutContext = {
       ...context,
-      // The device controller is built after this one.
+      // This is a getter because the device controller does not exist yet when this constructor runs.
       get heartbeatIntervalMs() {
         return devices().heartbeatIntervalMs;
       },
@@ -115,9 +115,9 @@ export class Releases {
   }
 
   /**
-   * Called when a device changes. Queues every release that tracks the device for reconciliation.
+   * Called when a device changes. Schedules a reconcile of each release that tracks the device.
    *
-   * @param selected One more release to queue, because the device might now be its target
+   * @param selected One more release to reconcile, because the device might now be its target
    */
   onDevice(id: string, selected?: string): void {
     for (const name of [...this.#standings.namesOf(id), ...selected === undefined ? [] : [selected]]) {
@@ -171,8 +171,8 @@ export class Releases {
   #targets(release: AgentRelease, polled: Iterable<string>): Promise<Targets> {
     const { generation, name, uid } = release.metadata;
     const digests = this.rollouts.stableOf(release)?.map(({ digest }) => digest) ?? [];
-    // `earlier` is part of the cache key `basis` below, and a new key recomputes every device's state. The current
-    // version is left out, so that it does not cause a needless recomputation when it becomes stable.
+    // List the stable versions for the cache key `basis` below. Changing that key recomputes every device's state.
+    // Leave out the current version, because no device's state changes when it becomes stable.
     const earlier = digests.filter((digest) => digest !== releaseVersion(release.spec, generation).digest);
     return this.#standings.refresh(name, {
       basis: [uid, generation, earlier].join(),
@@ -215,7 +215,8 @@ export class Releases {
     });
     const retryMs = await this.#status.write(release, status);
     if (!isPlacing) return retryMs;
-    // Start the throttle even if nothing was written, because each call of `#isPlacing` may scan all targets.
+    // Start the throttle even if nothing was written. It also delays the next call of `#isPlacing`, which is costly
+    // because it can scan all targets.
     this.#status.throttle.mark(release.metadata.uid);
     return statusWriteIntervalMs;
   }
@@ -233,8 +234,9 @@ export class Releases {
     const hadEnded = status?.conditions?.some(({ type, status }) =>
       type === "Stalled" || (status === "False" && (type === "Progressing" || type === "Reconciling"))
     );
-    // The scan below visits every target, so skip it if the stored status already shows that this spec's upgrades are
-    // over and no targets were added. Otherwise each status write would scan while devices move to another release.
+    // Skip the costly scan of all targets below if this spec's upgrades had already ended or begun their trial period
+    // (`Soaking`), and the number of targets has not grown. Losing targets needs no scan. When another release takes
+    // them over, the count falls bit by bit, and each of the resulting status writes would otherwise scan again.
     const isRecounted = status?.observedGeneration === generation && status.targets >= targets;
     if (isRecounted && (hadEnded || conditionOf(release, "Progressing")?.reason === "Soaking")) return false;
     // Just after the operator starts, it does not know all of the release's targets yet.

@@ -1,11 +1,12 @@
 /**
- * Which devices a run may touch: its targets at planning, and their authorization when they are sent the task.
+ * Decides which devices a task run is allowed to use. Targets are chosen when the run is planned, and each target's
+ * authorization is checked again when it is sent the task.
  *
- * Neither trusts the caches alone. A watch can lag, and missing a canary that was labelled just before the run would
- * upgrade every device at once.
+ * Both steps also read fresh data, because the caches can lag. For example, a user might label a canary just before
+ * starting the run. If the run missed that label, it would have no canary, and would upgrade every device at once.
  *
- * A malformed Device blocks planning, unless the run selects another device by `device-id`. The malformed device may be
- * a canary, and operators of different versions could disagree about it.
+ * A malformed Device blocks planning, unless the run selects another device by `device-id`. The malformed device might
+ * be a canary, and different versions of `fleet-operator` could disagree on whether it is malformed.
  *
  * @module
  */
@@ -84,7 +85,8 @@ export async function gatherTargets(context: PlacementContext, run: TaskRun): Pr
     } catch (error) {
       throw groupsUnknownError(id, error);
     }
-    // The cache can wrongly say that a device cannot run this task. Such devices go into `unsure`, to be read again.
+    // The cached capabilities can be stale. If they say that a target cannot run this task, put the target into
+    // `unsure`, so that they are read again before it is left out.
     if (isCapable(workload, capabilities) || !place(spec, found).placed) collector.add(found);
     else unsure.push(found);
   }
@@ -114,7 +116,7 @@ async function selectedDevices(
   { metadata: { resourceVersion }, spec: { targetSelector } }: TaskRun,
 ): Promise<ReadonlyMap<string, Device>> {
   const selected = new Map<string, Device>();
-  // Unsupported selectors fail closed.
+  // `matchExpressions` is not supported. Select no device, because ignoring it could select too many.
   if (targetSelector.matchExpressions !== undefined) return selected;
   const since = fleet.watchedVersion;
   const changed = new Map<string, Pick<DeviceRecord, "device" | "deviceProblem">>();

@@ -82,7 +82,9 @@ export function lacksMemoryController({ host }: Decoded<typeof cgroupInfo>): boo
 export const pullSettings = object({
   host: object({ arch: anyString }),
   store: object({ graphRoot: anyString }),
-  /** The tables of `registries.conf` by prefix, and the list `search`. */
+  /**
+   * The settings from `registries.conf`. Each key is a registry prefix, except `search`, which holds the search list.
+   */
   registries: optional(nullable(map(anyString, (value) => value, 4_096))),
 });
 
@@ -99,7 +101,8 @@ const HEALTH: readonly ContainerHealth[] = ["starting", "healthy", "unhealthy"];
 
 export function containerOf(value: Decoded<typeof listed>): EngineContainer {
   const given = value.State.toLowerCase();
-  // Podman 4.3 may call a container that was stopped between two runs `created` again, with exit code 0.
+  // If a container is stopped between two runs, Podman 4.3 sometimes reports it as `created`, with exit code 0. Its
+  // timestamps show that it has run, so treat it as killed.
   const wasCutShort = given === "created" && value.StartedAt > 0 && value.ExitedAt >= value.StartedAt;
   const state = wasCutShort ? "exited" : given;
   return {
@@ -117,8 +120,10 @@ export function containerOf(value: Decoded<typeof listed>): EngineContainer {
 }
 
 /**
- * When the last run ended, or 0 if a power failure cut it off. Podman's times alone do not show this. Podman records a
- * start late, when a quick job may already have ended, and it keeps the exit time of the previous run.
+ * Returns when the container's last run ended, or 0 if a power failure cut the run off.
+ *
+ * An exit time before the start time has two possible causes, which the `Exited` flag tells apart. Either the run was
+ * cut off, and the exit time belongs to the previous run. Or a quick job ended before Podman recorded its start.
  */
 function endOfRun({ Exited, ExitedAt, StartedAt }: Decoded<typeof listed>): number {
   if (Exited === undefined) return ExitedAt;
@@ -162,7 +167,7 @@ export function pullLine(line: string): PullLine {
   try {
     const { error, id, message, progressDetail, status, stream } = JSON.parse(line);
     return {
-      // An error response instead of a stream has only a message.
+      // If Podman rejects the pull before streaming anything, its response has `message` instead of `error`.
       error: nonEmptyText(error) ?? nonEmptyText(message),
       id: nonEmptyText(id),
       stream: nonEmptyText(stream),

@@ -35,7 +35,11 @@ export function isProcessGone(pid: number): boolean {
   }
 }
 
-/** Why Podman has not recorded an exit. `stuck`: Podman 4 leaves a container `stopping` for ever if conmon is gone. */
+/**
+ * The state of a dead container that Podman does not list as exited:
+ * - `unrecorded`: Podman still lists it as running.
+ * - `stuck`: Podman lists it as stopping. Podman 4 does so for ever if the container's monitor, conmon, is gone.
+ */
 export type Death = "unrecorded" | "stuck";
 
 /** Shows a dead container as killed, since its real exit code is unknown. */

@@ -26,7 +26,7 @@ import { hasRoomForDownload, measureSpace, shortfallBytes } from "./pull_space.t
 /** Maximum size of an image's configuration, in bytes. Podman has the same limit. */
 const IMAGE_CONFIG_MAX_BYTES = 4 * 1_024 * 1_024;
 
-/** What a pull needs of the engine. */
+/** The access to Podman's image storage that a pull needs. */
 export interface LayerStorage extends LeftoverStorage {
   /** A prefix for the host paths that Podman reports. It is empty except in tests. */
   readonly machineRoot: string;
@@ -36,9 +36,9 @@ export interface LayerStorage extends LeftoverStorage {
 }
 
 export interface Pull extends DownloadContext, PullOptions {
-  /** Podman's folder for images. */
+  /** The folder in which Podman stores images. */
   readonly graphRoot: string;
-  /** Time since the last byte of a layer, or the last read of the tag, in ms. */
+  /** The time since the pull last made progress, in ms: it received layer data, or looked up the image's tag. */
   idleMs(): number;
   onTagRead(): void;
 }
@@ -64,9 +64,9 @@ export class CarrierPull {
     const discard = (matches: (record: PullRecord) => boolean) => this.#leftovers.discard(matches, onPulled);
     const { found, stored } = await this.#find();
     this.isAnswered = true;
-    // Stop if an earlier attempt already delivered all layers to Podman, and failed only afterwards, for example on a
-    // rate limit. Delivering them again would only add to the history that Podman keeps for the temporary image they
-    // come in.
+    // Stop if an earlier try already gave Podman all layers. That try failed later, in Podman's own pull of the real
+    // image, for example on a rate limit or a signature check. Offering the temporary image (the carrier) again would
+    // only lengthen the history that Podman keeps for it.
     if (stored.isUnpacked && await this.#storage.isIntact(stored.id, signal)) return;
     const diffIds = await this.#diffIdsOf(found);
     const carrier = carrierOf(image, found.manifest, diffIds, architecture);
@@ -74,7 +74,8 @@ export class CarrierPull {
     const { discardedAtMs, isUnpacked: wasUnpacked = false, openRequests = 0 } = earlier ?? {};
     const isUnpacked = wasUnpacked && discardedAtMs === undefined && await this.#storage.isIntact(carrier.id, signal);
     const record = { ...stored, id: carrier.id, isUnpacked, layers: diffIds, openRequests };
-    // The record is saved first, so that the blobs that this pull shares with a superseded pull are not discarded.
+    // Save the record before discarding obsolete pulls. It lists the downloads that this pull needs, which keeps them
+    // from being deleted with an obsolete pull that shares them.
     await folder.save(record);
     if (stored.id !== record.id) await folder.remove(stored.id);
     if (isUnpacked) return;
@@ -86,8 +87,8 @@ export class CarrierPull {
       await this.#fill(found, carrier, record, false);
     } catch (error) {
       // `missingBytes` is set only if the check before the download found too little space, and then we give up.
-      // Otherwise the disk filled up while Podman unpacked. Free some space and retry, this time deleting each
-      // downloaded file as Podman reads it.
+      // Otherwise the disk filled up while Podman unpacked, and the layers might still fit without the agent's copy. So
+      // free some space and retry, this time deleting each downloaded file as Podman reads it.
       if (!(error instanceof DiskFullError) || error.missingBytes > 0) throw error;
       await discard((other) => other.image !== image && isSuperseded(other));
       await this.#pull.makeRoom?.();
@@ -166,8 +167,9 @@ export class CarrierPull {
         await this.#storage.removeImage(carrier.id);
         continue;
       }
-      // If every layer that Podman lacks was downloaded before, another round would not help, so give up. Podman can
-      // also lack new layers, if they were removed meanwhile as damaged or along with another image.
+      // Give up if Podman asks only for layers that were already downloaded, because another round would not help. In
+      // rare cases it asks for additional layers, which it has lost through the repair above or the removal of an
+      // image.
       if (lacking.every(({ digest }) => needed.has(digest))) throw new LeftToPodman("a downloaded layer has gone");
       for (const layer of lacking) needed.set(layer.digest, layer);
       files = { paths: await this.#download(found, [...needed.values()]), areGivenAway };
@@ -177,7 +179,7 @@ export class CarrierPull {
   /**
    * Has Podman pull the temporary carrier image from a registry that the agent runs on the loopback interface.
    *
-   * @returns the layers that Podman needs besides `files`; none once Podman has the carrier
+   * @returns the layers that Podman asked for but that are not in `files`. Empty if the pull succeeded
    */
   async #offer(pull: PodmanPull, carrier: Carrier, files: LayerFiles): Promise<OciDescriptor[]> {
     const { image, signal } = pull;

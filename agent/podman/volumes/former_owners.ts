@@ -1,9 +1,9 @@
 /**
- * Remembers who owned a folder of a volume before the agent gave it to a container's user, and gives it back. Without
- * that, a rollback would leave the previous version locked out of its own data.
+ * Saves and restores the owners of folders in volumes. The agent can make a container's user the owner of such a
+ * folder. A rollback must undo that, or the previous container would be locked out of its own data.
  *
- * Each former owner is noted in a small file beside the volume's data. No container sees that file, and Podman deletes
- * it with the volume.
+ * Each former owner is noted in a small file beside the volume's data. The deployment's containers cannot see that
+ * file, and Podman deletes it with the volume.
  *
  * @module
  */
@@ -14,16 +14,16 @@ import type { FileEditor } from "../api/file_editor.ts";
 import type { VolumeEdit } from "./mount_points.ts";
 
 /**
- * The script that records a folder's current owner. It skips an empty folder that root owns, which is how Podman
- * creates a volume, so a new volume keeps the first owner that it is given.
+ * The script that records a folder's current owner. It skips an empty folder that root owns, because that is what a
+ * newly created volume looks like. A rollback therefore does not give a new volume back to root.
  */
 const NOTE_SCRIPT = `former=$(stat -c %u:%g "$folder") && [ "$former" != "$owner" ] || continue
   [ "$former" != 0:0 ] || [ -n "$(find "$folder" -maxdepth 0 ! -empty)" ] || continue
   echo "$former" >"$note" && sync "$note" . || exit`;
 
 /**
- * The script that gives a folder back to its recorded owner. It skips a folder whose owner a program or another
- * container has changed since.
+ * The script that gives a folder back to its recorded owner. It leaves the folder alone if a program or another
+ * container has changed the owner in the meantime.
  */
 const RESTORE_SCRIPT = `[ "$(stat -c %u:%g "$folder")" = "$owner" ] || continue
   chown -h "$(cat "$note")" "$folder" && sync "$folder"`;
@@ -56,9 +56,10 @@ export class FormerOwners {
   }
 
   /**
-   * Runs the shell code `step` once for each edit, in a helper container. That container bind-mounts the volume's
-   * folder instead of mounting it as a volume, because Podman 4 copies an image's files into a volume only for the
-   * first container that mounts it.
+   * Runs the shell code `step` once for each edit, in a helper container.
+   *
+   * The helper bind-mounts the volume's folder. Podman 4 copies an image's files into a volume only for the first
+   * container that mounts it. So if the helper mounted it as a volume, the real container would not get its files.
    */
   async #run(what: string, step: string, folder: string, edits: readonly VolumeEdit[]): Promise<void> {
     if (edits.length === 0) return;

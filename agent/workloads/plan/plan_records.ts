@@ -12,7 +12,7 @@ import { hasEnded, hasSucceeded, type SlotPlan } from "./plan_slots.ts";
 
 /** The restart history of containers. Each method takes a `slot`, which is the plan for one container. */
 export interface RestartFacts {
-  /** Restarts since the container was last stable. */
+  /** Counts the container's restarts since it last stayed up long enough to count as stable. */
   recentOf(slot: SlotPlan): number;
   /**
    * Whether the container might still be in a crash loop. It had already restarted when this agent first saw it, and
@@ -20,7 +20,8 @@ export interface RestartFacts {
    */
   isInDoubt(slot: SlotPlan): boolean;
   /**
-   * When the container's last failed run began. Counts only failures after which Podman did not restart the container.
+   * When the container's last failed run began. A run has failed if it became unhealthy, or if it crashed and Podman
+   * did not restart it.
    */
   failedRunOf(slot: SlotPlan): number | undefined;
 }
@@ -36,7 +37,7 @@ interface RecordFacts {
 export interface RecordsPlan {
   /** The complete new set of records, keyed by deployment ID. */
   readonly records: ReadonlyMap<string, DeploymentRecord>;
-  /** The records whose rollback has just been decided. */
+  /** The records of the deployments that this plan starts to roll back. */
   readonly rollbacks: readonly DeploymentRecord[];
   /** Whether the records must be saved, and the containers planned again, before anything is done. */
   readonly mustReplan: boolean;
@@ -53,8 +54,9 @@ export function planRecords(
   { hasFailed, nowMs, restarts }: RecordFacts,
 ): RecordsPlan {
   const records = new Map([...before].filter(([id]) => deployments.has(id) || trials.has(id)));
-  // A record is deleted from disk before its containers are removed, or a boot without NATS would recreate them. If the
-  // disk cannot be written, the containers are removed anyway, because that may free the disk.
+  // If a record was dropped, delete it from disk before removing its containers. Otherwise a boot without NATS would
+  // recreate them from the record. If the disk cannot be written, the containers are removed anyway, because that might
+  // free some space.
   let mustReplan = records.size < before.size;
   const rollbacks: DeploymentRecord[] = [];
   for (const [id, { change, record, revision }] of deployments) {

@@ -101,8 +101,8 @@ async function replaceCommand(
     }
     return EXIT.ok;
   }
-  // The new device gets the old device's own secrets before it joins the groups. Otherwise its containers would first
-  // start with the secret values that are set for the whole group.
+  // Copy the device-specific secrets before the new device joins the groups. Otherwise its containers would first start
+  // with the secret values that are set for the whole group.
   for (const secret of kept) await copySecretTo(secret, to, context);
   await retryOnConflict("configure", store, "Device", to, async (stored) => {
     const input = buildSuccessor(old, to, stored);
@@ -177,7 +177,7 @@ function buildSuccessor({ metadata, spec: { groups, metered, retired } }: Device
   };
 }
 
-/** The resources that select a device by its id, which a successor cannot inherit. */
+/** Lists the resources that select this device by its ID. They will not apply to a replacement with a different ID. */
 async function pinnedTo(id: string, store: ResourceStore): Promise<string[]> {
   const lists = await Promise.all([
     store.list("AgentRelease"),

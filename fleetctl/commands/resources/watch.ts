@@ -53,7 +53,7 @@ type Change<K extends ResourceKind = ResourceKind> =
   | { readonly event: "current" };
 
 interface WatchOptions extends NamedResources, TableOptions {
-  /** Prints as `get` does: tables without the time, and JSON resources instead of events. */
+  /** Prints like `fleetctl get`: tables have no `AT` (time) column, and JSON output has resources instead of events. */
   readonly asGet?: boolean;
   readonly isWanted?: (device: Device) => boolean;
 }
@@ -95,8 +95,8 @@ export async function watchCommand(
 }
 
 /**
- * Returns a context that serves deployment statuses from a running watch. Reading them again for each row would make
- * the NATS server create a consumer for each row.
+ * Returns a context that serves deployment statuses from one running watch. Reading them again for each table row would
+ * be costly, because the NATS server creates a consumer (a server-side cursor) for each read.
  */
 function withFollowedStatuses(context: CommandContext, { names }: NamedResources, signal: AbortSignal): CommandContext {
   const { fleet } = context;
