@@ -22,7 +22,7 @@ export type HostPorts = Pick<
 /**
  * Waits until the device has joined the fleet, and resolves with the device's id.
  *
- * @param starting Aborted when the agent's loops take over the watchdog, or the agent stops
+ * @param starting Aborted when the agent stops, or when its main loops take over feeding systemd's watchdog
  */
 export async function awaitJoining(
   joining: Pick<Joining, "join">,
@@ -60,8 +60,8 @@ export async function awaitJoining(
  */
 async function sayReadyEarly(ports: HostPorts, waiting: AbortSignal, starting: AbortSignal): Promise<boolean> {
   const { client, clock, log, notifier, watchdogMs } = ports;
-  // A new release may be waiting to join only because it cannot read the device's key. It must not report READY, so
-  // that the updater rolls it back.
+  // A new release must not report READY here. It might be stuck joining because it cannot read the device's existing
+  // key, and then the updater must roll it back.
   if (await isCandidate(client, waiting) || waiting.aborted) return false;
   // This rejects only if `starting` aborts. The agent has then finished starting or is stopping, so the error can be
   // ignored.

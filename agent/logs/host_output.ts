@@ -1,5 +1,5 @@
 /**
- * Fetches the host's logs from the updater, because the agent's account may not read the journal.
+ * Fetches the host's logs from the updater, because the agent's account has no permission to read the journal.
  *
  * @module
  */
@@ -40,7 +40,7 @@ export function hostOutput(updaterSocket: string): HostOutput {
     });
     if (!object({ ok: flag })(response, "").ok) {
       const { code, message } = object({ error: updaterRefusal })(response, "").error;
-      // This is how an updater refuses a request that it does not know.
+      // An updater that predates the `logs` request answers with `E_REQUEST_INVALID`.
       throw unavailable(code === "E_REQUEST_INVALID" ? TOO_OLD : `its updater cannot read them: ${message}`);
     }
     const { log } = hostLogResponse(response, "");

@@ -80,8 +80,8 @@ export class LogService {
 
   #handleRequest(request: IncomingRequest, bus: Pick<Bus, "flush">, signal: AbortSignal): void {
     const { deviceId, log } = this.#options;
-    // Ignore a message whose reply subject is not meant for this device's log answers. Another device can trick NATS
-    // into delivering a message here, but cannot choose that message's reply subject.
+    // Ignore forged requests. Another device can give this service's subject as the reply subject of its own request,
+    // and so make NATS deliver a message here. But it cannot give that message a reply subject with this prefix.
     if (!request.reply.startsWith(`${answerPrefix(deviceId)}.`)) return;
     // Ignore a duplicate: `fleetctl` has resent a request that is still being answered.
     if (this.#unanswered.has(request.reply)) return;
@@ -166,7 +166,10 @@ export class LogService {
   }
 }
 
-/** Selects the lines within the bounds from a log that is in memory. The lines' times serve as their positions. */
+/**
+ * Selects the lines within the bounds from a log that is in memory. Each line's timestamp becomes its `position`, which
+ * a client sends back as `before` to get the previous page.
+ */
 function linesWithin(all: readonly LogLine[], { after, before }: LogBounds): LogEnd {
   const lines = all.map((line) => ({ ...line, position: `${line.atUs}` }));
   const end = before === undefined ? lines.length : Math.max(0, lines.findIndex(({ position }) => position === before));

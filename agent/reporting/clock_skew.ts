@@ -1,7 +1,8 @@
 /**
- * Measures the device's clock against the server's clock, for heartbeats. The server's answer is large, because it
- * lists all the device's permissions, so the agent asks rarely. The agent can detect a jump of the device's clock
- * without the server, and drift takes days to matter.
+ * Measures how far the device's clock is from the NATS server's clock. Heartbeats report this skew.
+ *
+ * The agent rarely asks for the server's time, because the reply also lists all the device's permissions and so is
+ * large. Asking rarely is enough: the agent detects a jump of its own clock by itself, and drift takes days to matter.
  *
  * @module
  */
@@ -12,8 +13,8 @@ import type { Rereads } from "./rereads.ts";
 /** If the device's clock jumps by this many ms, the agent rereads the server's time. Normal drift is far smaller. */
 export const CLOCK_JUMP_MS = 1_000;
 /**
- * A clock that is off by at least this much, in ms, is compared with the server's more often, because someone may be
- * fixing the clock and waiting to see the result.
+ * If the skew is at least this many ms, the agent measures it more often. Someone may be fixing the clock and waiting
+ * to see the result.
  */
 const NOTABLE_SKEW_MS = 60_000;
 /**
@@ -37,8 +38,8 @@ export class ClockSkew {
   }
 
   /**
-   * Estimates the server's time without asking the server. Since the last answer, the device's wall clock may have
-   * stepped, or a suspend may have stopped its monotonic clock. The estimate uses whichever clock gives the later time.
+   * Estimates the server's time from the last measurement. Either of the device's clocks can have fallen behind since:
+   * the wall clock can be set back, and the monotonic clock stops during a suspend. So the later of the two is used.
    */
   serverNowMs(): number {
     const { clock } = this.#options;
@@ -58,7 +59,7 @@ export class ClockSkew {
       if (ageMs < validForMs && Math.abs(nowMs - this.#last.nowMs - ageMs) < CLOCK_JUMP_MS) return skewMs;
     }
     const skewMs = await bus.clockSkewMs();
-    // If the server does not answer, the last measurement is kept: it is still better than the device's clock alone.
+    // If the server does not answer, keep the last measurement, so that `serverNowMs` can still correct for the skew.
     if (skewMs !== null) this.#last = { skewMs, nowMs, monotonicMs };
     return skewMs;
   }

@@ -71,8 +71,8 @@ export function normalBootId(text: string): string {
 /**
  * Reads the facts that do not change while the agent runs.
  *
- * @param bootId Passed by whoever started the agent. Without it `/proc` is read, which Deno allows only with all
- * permissions
+ * @param bootId The boot ID, if the agent was given it at startup. Otherwise it is read from `/proc`, which works only
+ * if Deno runs with all permissions
  * @throws {FleetError} `E_DECODE` on an unsupported architecture
  */
 export async function readDeviceFacts(bootId?: string): Promise<DeviceFacts> {
@@ -112,7 +112,7 @@ interface DeviceInfoOptions {
   readonly metering?: Metering;
   readonly clock: Clock;
   readonly rereads: Rereads;
-  /** Called when the server turns out to have lost the device info, or to have an older version of it. */
+  /** Called when a reread shows that NATS has lost the device info, or has gone back to an older copy. */
   readonly onLost?: () => void;
 }
 

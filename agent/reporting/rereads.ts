@@ -1,6 +1,6 @@
 /**
- * When an agent reads again what it already knows: its own documents, the server addresses and the server's time
- * (docs/design/connections.md#a-device-at-rest-holds-no-consumer).
+ * Schedules the agent's rereads from NATS. The agent caches its own documents, the server addresses and the server's
+ * time, and refreshes them now and then. See docs/design/connections.md#a-device-at-rest-holds-no-consumer.
  *
  * @module
  */
@@ -10,22 +10,22 @@ import type { Clock } from "../../lib/deadline.ts";
 /** The factor by which a metered link lengthens the interval between rereads from NATS: from 30 minutes to 6 hours. */
 const METERED_FACTOR = 12;
 /**
- * How far back a server that loses power may lose writes, in ms. The server syncs every 2 minutes, and the agent may
- * take 3 more to notice the outage.
+ * A write may be lost if it was made less than this many ms before the agent noticed an outage. The server could have
+ * lost power, and it syncs to disk only every 2 minutes. The agent can take 3 more minutes to notice the outage.
  */
 const UNSYNCED_MS = 5 * 60_000;
 /**
- * The agent rereads its status documents from NATS only at every fourth interval, normally every two hours. That is
- * enough, because it rereads the device info document at every interval, and so notices if the server has lost data.
+ * How many intervals pass between rereads of a status document. That is normally two hours. In between, the device info
+ * stands in for the statuses: the agent rereads it at every interval, and so notices if the server has lost data.
  */
 const STOOD_IN_FOR_INTERVALS = 4;
 /**
- * The range of the random delay before a device rereads its documents after an outage, as fractions of the basic
- * 30-minute interval. It runs from 1 minute, when all devices have reconnected, to 10 minutes.
+ * The range of the random delay before a device rereads its documents after an outage, as fractions of the current
+ * reread interval. On an unmetered link, that is 1 to 10 minutes. The first minute lets all devices reconnect.
  */
 const SPREAD = { from: 1 / 30, to: 1 / 3 };
 
-/** The history of a document's cached copy, by the monotonic clock. */
+/** When a cached document was last checked and last changed, by the monotonic clock. */
 export interface CopyTimes {
   /** When the document was last read or written. */
   readonly checkedAtMs: number;
@@ -85,9 +85,11 @@ export class Rereads {
   }
 
   /**
-   * Cuts short the random wait after an outage, so that the agent checks its status documents in NATS now. Called when
-   * the device's deployments or upgrade requests change. The operator then needs those documents, and the change may
-   * also mean that the server was restored from a backup.
+   * Ends the random delay after an outage, so that the postponed rereads are due now.
+   *
+   * Called when the device's deployments or upgrade requests change, because the operator then needs the device's
+   * statuses. Such a change can also come from a restored backup. The statuses in NATS may then be outdated, even if
+   * the device info looks the same.
    */
   onChange(): void {
     this.#recheckAtMs = -Infinity;
@@ -97,7 +99,8 @@ export class Rereads {
    * Whether it is time to reread a cached document from NATS. After an outage, recently written documents are reread at
    * once, because the server may have lost those writes. The rest are reread after a random delay.
    *
-   * @param standsIn True for the document that the agent checks most often, to detect that the server has lost data
+   * @param standsIn True for the device info, which is reread more often on behalf of the other documents. If the
+   * server has lost it, the agent rereads the others too
    */
   isDue({ changedAtMs, checkedAtMs }: CopyTimes, standsIn: boolean): boolean {
     const nowMs = this.#options.clock.monotonicMs();

@@ -15,8 +15,8 @@ export function versionedDeployment({ metadata, spec: { podmanV0, revision = 1 }
 }
 
 /**
- * The key and the history record for one rollout of edited secrets or labels. These records are stored apart from the
- * deployment's other history, where older client versions would mistake them for deletions.
+ * Returns the key and the history record for a *round*: one rollout of edited secrets or labels. Rounds have their own
+ * key prefix. If they were among the deployment's other records, older clients would mistake them for deletions.
  */
 export function roundRecord(
   { metadata: { generation, name, uid } }: FleetDeployment,

@@ -1,7 +1,10 @@
 /**
- * Decides whether a device is healthy. Tables here map every known state to a problem or to none, so a new state does
- * not compile until it is added, and an unknown state from a newer program counts as a problem. The result does not
- * depend on the time, so counts of unhealthy devices need updating only when a device changes.
+ * Decides whether a device is healthy.
+ *
+ * The tables below map each known state to a problem or to none. Their types force whoever adds a state to classify it.
+ * An unknown state, written by a newer program, counts as a problem.
+ *
+ * The result does not depend on the time, so counts of unhealthy devices need updating only when a device changes.
  *
  * @module
  */
@@ -75,7 +78,7 @@ const REASON_VERDICTS: Verdicts<DesiredReason> = {
   NoRelease: null,
   OnHold: null,
   Retired: null,
-  // Waiting for a release is not a problem of the device. If it takes too long, the release is reported instead.
+  // In these states, the device waits for an agent release. A long wait is reported as a problem of the release.
   Pending: null,
   Upgrading: null,
   Queued: null,
@@ -111,12 +114,12 @@ const DEFERRAL_VERDICTS: Verdicts<DeferReason> = {
 };
 
 /**
- * The problem that each condition indicates. A device has a condition only while it applies. Any other type is reported
- * as `UnknownState`.
+ * Maps the types in a device's `status.conditions` to problems. A condition is present only while it applies, so its
+ * type alone decides. An unknown type is reported as `UnknownState`.
  */
 const CONDITION_VERDICTS: Partial<Verdicts<ConditionType>> = {
   OnHold: null,
-  // This condition means that an agent is starting. Problems with that are detected from the status's `step` instead.
+  // This only means that an agent is starting. If the start gets stuck, `status.step` reveals the problem.
   AgentReplaced: null,
   AgentDamaged: "AgentsDamaged",
   Accepted: "Unreadable",
@@ -129,8 +132,8 @@ const CONDITION_VERDICTS: Partial<Verdicts<ConditionType>> = {
 };
 
 /**
- * Whether a device has stopped reporting. Includes `Unknown` devices that have reported before: a restart of NATS
- * erases the heartbeats of silent devices.
+ * Whether a device has stopped reporting. A restart of NATS erases the stored heartbeats, so a silent device's liveness
+ * can become `Unknown`. Such a device has an `agentVersion`, unlike one that has never reported.
  */
 export function isSilent({ agentVersion, liveness }: DeviceStatus): boolean {
   return liveness === "Unknown" ? agentVersion !== undefined : liveness !== "Online";
@@ -158,7 +161,10 @@ export function isSymptom(code: DeviceProblemCode): boolean {
   return SYMPTOMS.some((symptom) => symptom === code);
 }
 
-/** Lists every sign of a problem in a status. Of two signs with the same code, the more informative comes first. */
+/**
+ * Lists every sign of a problem in a status. The caller keeps only the first sign with each code, so the more
+ * informative signs come first.
+ */
 function listProblemSigns(status: DeviceStatus): (DeviceProblem | undefined)[] {
   const { blocked, desiredReason, fullDisks, liveness, packageProblem, restartingSince, sharedIdSince, step } = status;
   const isReady = step === undefined || step === "ready";

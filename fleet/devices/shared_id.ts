@@ -1,7 +1,9 @@
 /**
- * Detects machines that share one device id, such as an SD card and its clones. Their heartbeats alternate: one
- * sequence continues after heartbeats of other sequences have come in between. A machine that merely restarts begins a
- * new sequence, and never continues the old sequence.
+ * Detects machines that share one device id, such as an SD card and its clones.
+ *
+ * Each agent process numbers its heartbeats in sequence. Two machines interleave their sequences, as in 7, 31, 8, 32:
+ * heartbeat 31 *interrupts* the first sequence, and 8 *resumes* it. A machine that merely restarts begins a new
+ * sequence, and never resumes the old one.
  *
  * Only one interrupted sequence is watched at a time, so a thousand clones take no more memory than two.
  *
@@ -21,7 +23,7 @@ export interface Beat {
 /** What is remembered of a device's heartbeats. */
 export interface BeatHistory {
   readonly last: Beat;
-  /** A sequence of heartbeats that broke off and might resume. Null if the two newest heartbeats are consecutive. */
+  /** Tracks a jump in the heartbeats' numbers, as in 7, 31. Null if the two newest heartbeats are consecutive. */
   readonly watch: InterruptedSequence | null;
 }
 
@@ -31,11 +33,11 @@ interface InterruptedSequence {
   /** How many heartbeats have arrived while waiting for the interrupted sequence to resume. */
   readonly waited: number;
   /**
-   * The maximum number of heartbeats to wait for the interrupted sequence to resume. It doubles each time it is
-   * reached, so that the wait becomes long enough however many machines share the id.
+   * How many heartbeats to wait for the successor of `interrupted`, before its machine counts as gone. The limit then
+   * doubles, because the more machines share the id, the more heartbeats arrive between two from the same machine.
    */
   readonly patience: number;
-  /** How many times in a row an interrupted sequence of heartbeats has resumed, which suggests a second machine. */
+  /** How many times in a row an earlier numbering has resumed, as 8 does in 7, 31, 8. That suggests two machines. */
   readonly alternations: number;
 }
 
@@ -49,8 +51,8 @@ function nextInterruptedSequence({ last, watch }: BeatHistory, beat: Beat): Inte
   const anew = { interrupted: last, waited: 1 };
   if (watch === null) return { ...anew, patience: 2, alternations: 0 };
   const { alternations, interrupted, patience, waited } = watch;
-  // A single machine never returns to an earlier boot, so this proves a second machine even if heartbeats were lost in
-  // between.
+  // One machine never reuses an earlier boot id. So boot ids A, B, A prove a second machine, even if lost heartbeats
+  // have left a gap in the sequence numbers.
   const isBootBack = beat.boot === interrupted.boot && beat.boot !== last.boot;
   if (isBootBack || continues(interrupted, beat)) return { ...anew, patience, alternations: alternations + 1 };
   if (waited < patience) return { ...watch, waited: waited + 1 };

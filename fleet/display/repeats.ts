@@ -1,5 +1,5 @@
 /**
- * Removes repeated error messages from the output of `fleetctl describe`.
+ * Keeps a resource's description, as in `fleetctl describe`, from showing the same error several times.
  *
  * @module
  */
@@ -12,11 +12,15 @@ import type { Advice, Block, CellValue } from "./blocks.ts";
 const REPEAT_MIN_CHARS = 24;
 const POINTER = 'see "What to do next"';
 
-/** Removes texts from the output that the "What to do next" advice repeats. Tables keep them when output is piped. */
+/**
+ * Hides the messages that the "What to do next" advice already quotes. An error field with such a message is dropped. A
+ * table cell points to the advice instead, but keeps its message if the output is piped.
+ */
 export function withoutQuoted(blocks: readonly Block[], advice: readonly Advice[]): Block[] {
   const quotedTextOf = (value: CellValue) => {
     const text = typeof value === "string" ? value : value?.text ?? "";
-    // Strip the prefix: `lastError` starts with a device's name, and the message of `Stalled` with a reason.
+    // Compare without a leading `WORD: `. A status's `lastError` has a device's name there, and the message of a
+    // `Stalled` condition has a reason.
     const core = text.replace(/^\S+: /, "");
     const isSentence = core.length >= REPEAT_MIN_CHARS && core.includes(" ");
     return isSentence && advice.some(({ problem }) => problem.includes(core)) ? text : undefined;

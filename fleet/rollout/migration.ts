@@ -12,8 +12,8 @@ import type { Change, RolloutFacts } from "./change.ts";
 import { wentWell } from "./rollout_history.ts";
 
 /**
- * Returns the rollout summary from a resource's status. Old operator versions deployed to all devices at once and wrote
- * no summary. If such a version handled the current spec, returns `"unguarded"`.
+ * Returns the rollout summary from a resource's status. An old `fleet-operator` wrote no summary, and sent each change
+ * to all devices at once. If it did so with the current spec, the result is `"unguarded"`: no canaries and no waves.
  */
 export function summaryIn(
   { metadata, status }: { readonly metadata: StagedResource["metadata"]; readonly status: StagedResource["status"] },
@@ -23,8 +23,8 @@ export function summaryIn(
 }
 
 /**
- * The record for a change that was begun by an operator version that predates staged rollouts. All devices may install
- * such a change at once.
+ * Returns a rollout record that lets all devices install the change at once. It is used if an old `fleet-operator`,
+ * which had no staged rollouts, has already begun the change.
  */
 export function openToAllDevices(fresh: RolloutRecord): RolloutRecord {
   return defined({ ...fresh, phase: "Waves", rule: "Unguarded", openedAt: fresh.startedAt, cohorts: undefined });
@@ -50,7 +50,8 @@ export function withPhase(
  * Reconstructs the versions that are safe to roll back to, because older operators did not store that list. Returns the
  * latest successful rollout of each version, newest first.
  *
- * A version that the user backed out of is excluded, even if its rollout succeeded. After A, B, A, only A remains.
+ * Going back to an earlier version excludes the versions in between, even if their rollouts succeeded. For example,
+ * after rollouts of A, B and A again, only A is returned.
  *
  * @param records The history of one resource, in any order
  * @param present The version in the resource's spec, which may have no record yet
@@ -69,9 +70,10 @@ export function stableFromHistory(records: readonly RolloutHistoryRecord[], pres
 }
 
 /**
- * Whether the rollout is still stopped by a decision of an old operator version, from before rollouts had phases. Newer
- * versions replace a wave's inconclusive devices with other devices. They must not do that here, or upgrading the
- * operator would spread a stopped change without anybody's approval.
+ * Whether the `hold` that stops this rollout was set by an old `fleet-operator`, from before rollouts had phases.
+ *
+ * If a device fails for a reason unrelated to the change, today's operator gives its place in the wave to another
+ * device. The old one did not. Doing so under the old hold would spread a stopped change without anybody's approval.
  */
 export function isHoldInherited({ hold, inheritedHold }: RolloutRecord): boolean {
   return hold !== undefined && hold.id === inheritedHold;

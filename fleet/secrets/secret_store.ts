@@ -1,5 +1,6 @@
 /**
- * Reads and writes `fleet-secrets` for an administrator, and decides what a record contains after a change.
+ * Reads and writes secrets in the NATS bucket `fleet-secrets`, with an administrator's login. Also computes a secret's
+ * new record when the secret is set, deleted or rolled back.
  *
  * @module
  */
@@ -33,8 +34,8 @@ export class SecretStore {
   readonly #room: BucketRoom;
 
   /**
-   * If `space` is given, the store uses it to make room in a full bucket, so that secrets can still be changed or
-   * deleted.
+   * @param space Lets the store make room in a full bucket, so that secrets can still be changed, rolled back and
+   * deleted
    */
   constructor(bus: Bus, space?: BucketSpace) {
     this.#bus = bus;
@@ -42,8 +43,8 @@ export class SecretStore {
   }
 
   /**
-   * Lists all secrets without their values, including deleted secrets. Skips a record that cannot be read, which the
-   * operator logs.
+   * Lists all secrets without their values, including deleted secrets. Unreadable records are skipped silently here;
+   * `fleet-operator` logs them.
    */
   async list(): Promise<KnownSecret[]> {
     const found = new Map<string, KnownSecret>();
@@ -114,10 +115,10 @@ function tryDecode<T>(decoder: Decoder<T>, bytes: Uint8Array, bucket: BucketName
 type Version = StoredSecret["versions"][number];
 
 /**
- * Returns the secret with `fresh` as its current value, or the same object if nothing changes. A value that was used
- * before gets its old version id back, so devices that still have it do not restart their containers.
+ * Returns the secret with `fresh` as its current value, or the same object if nothing changes. A value that is still in
+ * the history gets its old version id back, so devices that still have it do not restart their containers.
  *
- * @param good The versions known to work. When the history is full, other versions are dropped first
+ * @param good The versions known to work. A full history drops them last, so that mistyped values cannot push them out
  */
 export function withValue(secret: StoredSecret, fresh: Version, good: ReadonlySet<string>): StoredSecret {
   const same = secret.versions.find(({ value }) => canonicalJson(value) === canonicalJson(fresh.value));
@@ -139,7 +140,10 @@ export function markDeleted({ versionKey: _key, ...secret }: StoredSecret, stamp
   return { ...secret, versions: [], removal: { ...stamp, versions: secret.versions.map(({ version }) => version) } };
 }
 
-/** Rolls a secret back to its last value known to work, or else to its previous value. Discards all newer values. */
+/**
+ * Rolls a secret back to the newest earlier value that is known to work, or else to its previous value. Discards all
+ * newer values. A secret without an earlier value is deleted.
+ */
 export function rollBackSecret(
   secret: StoredSecret,
   good: ReadonlySet<string>,

@@ -33,8 +33,9 @@ export function targetsOfRun(run: TaskRun, plan: TaskPlan, found: TaskOnDevices[
   const target = (deviceId: string, isCanary: boolean): TaskDevice => {
     const documents = found.get(deviceId) ?? NO_DOCUMENTS;
     const { hadIntent, hasIntent, status } = documents;
-    // A device's intent (its order to start) expires from NATS without a trace before the task does. The task's
-    // `released` count then still shows whether the device's whole wave was told to start.
+    // An intent is a device's order to start. Intents and their deletion markers expire from NATS while the task still
+    // exists. So also check `released`, the number of devices told to start. If it covers this device's whole wave (the
+    // canaries, or all targets), this device was told too.
     const waveEnd = isCanary ? plan.canaries.length : plan.manifest.targets;
     const wasReleased = hasIntent || hadIntent || released >= waveEnd;
     const reported = status.kind === "value" ? status : null;
@@ -106,8 +107,8 @@ export function taskDeviceColumns<T extends TaskDevice>(liveness: Column<T>[], n
 }
 
 /**
- * A device's error, or else its boot risk while the upgrade is unfinished. The risk may explain why a device never
- * comes back.
+ * Returns a device's error. If an unfinished upgrade has no error, returns the updater's warning that the device might
+ * not boot (`bootRisk`), if any. That warning may explain why a device never comes back.
  */
 function errorOrRisk({ error, completedAt, summary }: Partial<SystemUpgradeStatus> = {}): string | undefined {
   return error ?? (completedAt === undefined && summary?.bootRisk ? `boot risk: ${summary.bootRisk}` : undefined);

@@ -1,5 +1,5 @@
 /**
- * The reboot workload.
+ * Defines the kind of task that reboots devices. It reuses most of the system upgrade task.
  *
  * @module
  */
@@ -11,8 +11,8 @@ import { systemUpgrade } from "./system_upgrade.ts";
 import type { TaskWorkload } from "./workload.ts";
 
 /**
- * The default deadline of a reboot, in s: long enough for a slow boot, and short enough that nobody is surprised by the
- * reboot later.
+ * The default deadline of a reboot task, in seconds. It allows for a slow boot. With a much longer deadline, a device
+ * that gets the order late could reboot when nobody expects it any more.
  */
 export const REBOOT_DEADLINE_S = 15 * 60;
 
@@ -37,7 +37,7 @@ export const reboot: TaskWorkload<SystemUpgradeStatus> = {
 
   judge(status, key, isLate) {
     const result = systemUpgrade.judge(status, key, isLate);
-    // A reboot's result omits its duration, which would otherwise be counted as the duration of a system upgrade.
+    // Copy the result without its duration. The operator would count that as the duration of a system upgrade.
     if (result.kind === "failed") return { kind: "failed", isLate, reason: result.reason, error: result.error };
     // There is no need to wait for a heartbeat after the reboot: the agent delivers one before it reports success.
     return result.kind !== "ignored" && status.phase === "succeeded" ? { kind: "succeeded", isLate } : result;

@@ -12,7 +12,7 @@ import { isCanary } from "../rollout/target.ts";
 import { workloadOf } from "./registry.ts";
 import type { TaskWorkload } from "./workload.ts";
 
-/** The reasons why the control plane might not know which tasks a device's updater supports. */
+/** Why it is unknown which tasks a device's updater supports. This does not mean that it lacks support for one. */
 type UnknownUpdater = Extract<LeftOutReason, "UpdaterUnavailable" | "NoDeviceInfo">;
 
 export interface TargetCandidate {
@@ -35,8 +35,8 @@ type TargetRole =
   | "unplaced";
 
 /**
- * The devices that match a run. Each list is sorted by id, so that every planner produces the same plan for the same
- * fleet.
+ * The devices that match a run. Each list is sorted by id, so that the plan does not depend on which process makes it,
+ * or on the order in which that process saw the devices.
  */
 export interface RunTargets {
   readonly canaries: readonly string[];
@@ -73,12 +73,15 @@ export function targetRole(spec: TaskRunSpec, device: TargetCandidate): TargetRo
   return isCanary(device) ? "canary" : "other";
 }
 
-/** The unavailable canaries that block a run. A canary under maintenance blocks it only if no other can go first. */
+/**
+ * Returns the canaries whose absence keeps a run from starting. Every canary that was left out counts, with one
+ * exception: a canary under maintenance (`OnHold`) is skipped if the run has another canary that can take part.
+ */
 export function missingCanaries({ canaries, leftOut }: RunTargets): LeftOutDevice[] {
   return leftOut.filter(({ isCanary, reason }) => isCanary && (reason !== "OnHold" || canaries.length === 0));
 }
 
-/** Collects targets one device at a time, to avoid a second copy of the fleet. */
+/** Collects a run's targets one device at a time, so that the caller need not copy all devices into a list. */
 export class TargetCollector {
   readonly #spec: TaskRunSpec;
   readonly #canaries: string[] = [];

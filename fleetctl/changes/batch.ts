@@ -10,7 +10,7 @@ import { getOrSalvage, type MaybeReadable } from "../../fleet/stores/unreadable.
 import { note, withProgress } from "../render/terminal.ts";
 import type { CommandContext } from "../runner.ts";
 
-/** Requests in flight to NATS: enough that a link of 50 ms is not what limits a batch. */
+/** Maximum number of requests in flight to NATS. With this many, a latency of 50 ms does not slow a batch down. */
 const NATS_IN_FLIGHT_MAX = 128;
 /**
  * Maximum number of requests in flight to Kubernetes. An API server lets a person have about 50 requests in flight. It
@@ -90,7 +90,10 @@ export function noteUnfinished(progress: string, { signal, terminal }: CommandCo
   return note(terminal, `${progress} before the ${end}; run the same command again to ${goal}`);
 }
 
-/** What is stored under each name, or null. A name is left out if nothing of its resource can be read. */
+/**
+ * Reads the named resources into a map. A resource that does not exist maps to null. A resource that exists but cannot
+ * be decoded, even in part, is left out of the map.
+ */
 export async function readNamed<K extends ResourceKind>(
   kind: K,
   names: readonly string[],
@@ -102,7 +105,7 @@ export async function readNamed<K extends ResourceKind>(
     try {
       return await withProgress(terminal, what, () => listNamed(store, kind, names));
     } catch (error) {
-      // A role may allow reading by name, but not listing.
+      // If listing is forbidden, fall back to reading each resource by name. The user's role might still allow that.
       if (!isFleetError(error, "E_STORE_AUTH")) throw error;
     }
   }

@@ -1,5 +1,6 @@
 /**
- * Predicts which devices retain a deployment that no longer targets them, by the operator's rule in `fleet/deployments/removal.ts`.
+ * Predicts which devices keep running (*retain*) a deployment that no longer targets them. It uses the same rule as the
+ * operator, from `fleet/deployments/removal.ts`.
  *
  * @module
  */
@@ -31,8 +32,9 @@ export function predictRemoval(
 }
 
 /**
- * Works out whether a stored deployment is still running on devices that it no longer targets. Checks the deployment's
- * status first, and calls {@link predictRemoval} only if the status is outdated or reports such devices.
+ * Works out whether a stored deployment still runs on devices that it no longer targets. If its status is up to date
+ * and reports no such devices, there are none. If the status is outdated or reports some, {@link predictRemoval}
+ * decides.
  */
 export function currentRemoval(deployment: FleetDeployment, devices: readonly Device[], nowMs: number): RemovalVerdict {
   const { metadata, status } = deployment;
@@ -50,16 +52,18 @@ export function hasEarlierOperator({ status }: FleetDeployment): boolean {
 }
 
 /**
- * Whether the deployment's containers were edited after the spec version recorded in `status.placement`. If so, former
- * targets that still run the deployment have outdated containers.
+ * Whether devices that are no longer targeted, but still run the deployment, have outdated containers.
+ * `status.placement` records the last generation of the spec whose targets took effect. The containers are outdated if
+ * they were edited in a later generation.
  */
 export function hasNewerWorkload(deployment: FleetDeployment): boolean {
   return workloadGenerationOf(deployment) > (deployment.status?.placement?.generation ?? 0);
 }
 
 /**
- * Builds a placeholder for an unreadable deployment, for use in predictions. Its spec is one that the operator would
- * reject, so devices keep their containers. Returns no placeholder if the status records no earlier targets.
+ * Builds a placeholder for an unreadable deployment, for use in predictions. Devices keep their containers both when a
+ * spec is unreadable and when it is rejected. So the placeholder has a spec that is rejected, because it uses the
+ * unsupported `matchExpressions`. Returns an empty list if the deployment has no `status.placement`.
  */
 export function placeholderForUnreadable(
   { apiVersion, kind, metadata, status }: UnreadableResource<"FleetDeployment">,
@@ -80,11 +84,11 @@ export function placeholderForUnreadable(
 type Retained = (device: Device) => string[];
 
 /**
- * Returns two functions, for before and after a change. Each lists the deployments that a device keeps running although
- * they no longer target it.
+ * Returns two functions, for before and after a change. Given a device, each names the deployments that the device
+ * would keep running even if they no longer targeted it.
  *
- * If the change schedules a removal for later, that deployment is already missing from the second list. A removal that
- * was scheduled earlier makes no difference between the lists.
+ * If this change starts a delayed removal, the second function treats the removal as done. If the delay was already
+ * running, both functions name the deployment, because this change is not what removes it.
  */
 export function retainedBeforeAndAfter(before: FleetState, after: FleetState, nowMs: number): [Retained, Retained] {
   const [formerDevices, devices] = [ofKind(before, "Device"), ofKind(after, "Device")];
@@ -98,8 +102,8 @@ export function retainedBeforeAndAfter(before: FleetState, after: FleetState, no
     const goesOn = earlier.reason === verdict.reason && isSamePlacement(stored.spec, deployment.spec);
     if (goesOn || verdict.reason === "notAccepted") will.set(name, verdict);
   }
-  // Use the reason `unconfirmed` throughout, because it makes `retainedBy` check a device's labels as well as its
-  // groups. A device without the right labels never ran the deployment, so it has no containers to keep.
+  // Before the change, only devices with the right groups and labels ran a deployment, so only they can retain it.
+  // `retains` ignores labels if the reason is `notAccepted`, so replace each reason with `unconfirmed`.
   const had = new Map<string, RemovalVerdict>();
   for (const [name, { placement, reason }] of was) if (reason) had.set(name, { placement, reason: "unconfirmed" });
   return [retainedBy(had), retainedBy(will)];

@@ -34,7 +34,7 @@ export async function readDocuments(
     project.budget.spendOnFile(bytes);
     for (const document of parse(name, bytes)) {
       check(name, document, findings);
-      // Aliases may have made the document much larger than the file.
+      // Count the parsed document towards the size limit too. YAML aliases can make it much larger than the file.
       project.budget.spendOnText(JSON.stringify(document.value));
       const { resets, value } = extractResets(document.value);
       documents.push({ layer: { value, path: [], file: { ...project, name, lineOf: document.lineOf } }, resets });
@@ -57,8 +57,8 @@ function check(name: string, { invisible, problem, value }: YamlDocument, findin
     const [place, message] = [`${name}:${pasted.line}`, `has a ${pasted.name}, which is not whitespace in YAML`];
     const isRecognized = ["services", "include"].some((key) => Object.hasOwn(value ?? {}, key));
     if (!isRecognized) throw conversionError(`${place}: ${message}`);
-    // The file still looks like a Compose file, so an invisible character gets only a note. It may be harmless, for
-    // example in a comment.
+    // The parser has found `services` or `include` despite the invisible character, so only add a note. The character
+    // may be harmless, for example in a comment.
     findings.push({ kind: "note", place, path: [], message });
   }
   if (problem !== undefined) throw conversionError(`${name}:${problem.line}: ${problem.message}`);

@@ -1,5 +1,5 @@
 /**
- * Reads more of a log than fits in one answer, by asking again for what lies before each answer.
+ * Reads a log that is too long for one answer from the device. Each further request asks for the next older page.
  *
  * @module
  */
@@ -31,7 +31,8 @@ export interface LogPages {
   /** The first answer, which has the cursors for following the log. */
   readonly newest: LogAnswer;
   /**
-   * The device's reply with the oldest lines. Its `cut` and `late` flags show that some requested lines are missing.
+   * The last answer, which has the oldest lines. If its `cut` flag (a size limit) or its `late` flag (a time limit) is
+   * set, some requested lines are missing.
    */
   readonly oldest: LogAnswer;
   /** The lines of all answers, oldest first. */

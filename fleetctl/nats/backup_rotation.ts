@@ -24,12 +24,15 @@ const DATED_NAME = /^\d{4}-\d\d-\d\dT\d{6}\.\d{3}Z$/;
 const MIB = 1_024 ** 2;
 
 /**
- * Takes a backup in a new subfolder, and then deletes all but the newest `keep` backups. If the backup fails, only its
- * own subfolder is deleted. Backups that contain a different CA key are always kept, in addition to `keep`, because
- * they might hold the last copy of that key.
+ * Takes a backup in a new subfolder, and then deletes all but the newest `keep` backups. If the backup fails, its
+ * subfolder is deleted, and all complete backups stay.
+ *
+ * An earlier backup may contain a CA key that the new backup lacks. That could be the last copy of the key, so such a
+ * backup is not deleted, and does not count towards `keep`.
  *
  * @returns the new subfolder
- * @throws {FleetError} `E_STATE` if the server has lost its data since the previous backup. The new backup is discarded
+ * @throws {FleetError} `E_STATE` if the server has lost its data since the previous backup. The new backup is
+ * discarded, so that the last good backup stays the newest
  */
 export async function rotateBackups(
   parent: Folder,
@@ -43,7 +46,8 @@ export async function rotateBackups(
     remove(parent, listDatedFolders().filter((name) => !existsSync(join(parent.path, name, MANIFEST_FILE))));
   try {
     await removeUnfinished();
-    // The earlier backups are listed first, so that the new backup stays even if the clock has been set back.
+    // List the candidates for deletion before taking the new backup. If the clock was set back, the new backup could
+    // otherwise sort as the oldest and be deleted.
     const earlier = listDatedFolders().reverse();
     const folder = new Folder(join(parent.path, new Date().toISOString().replaceAll(":", "")));
     await takeBackup(folder).finally(removeUnfinished);
@@ -77,7 +81,7 @@ async function remove({ path }: Folder, names: readonly string[]): Promise<void>
  */
 export async function bytesReservedOn(folder: Folder, dataDir: string | undefined, core: BusCore): Promise<number> {
   if (dataDir === undefined || !existsSync(dataDir)) return 0;
-  // The data of one server may be on a disk of its own, below the data folder.
+  // Also check the first server's subfolder, because a separate disk may be mounted there.
   const stores = [dataDir, join(dataDir, serverName(0))].filter((path) => existsSync(path));
   if (!stores.some((path) => isSameDisk(path, folder.path))) return 0;
   let bytes = 0;

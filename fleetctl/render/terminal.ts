@@ -153,7 +153,7 @@ const CLEAR_LINE = "\r\u001b[K";
 /** Reports progress, such as `120 of 400 documents`. */
 export type ProgressReporter = (detail: string) => void;
 
-/** Lets `print` write whole lines without running into the progress line of a terminal. */
+/** Erases the terminal's progress line, calls `print`, and redraws the line. `print` must write whole lines. */
 type Aside = (print: () => unknown) => Promise<void>;
 
 /** If the work takes long, shows `what` (such as `reading devices`) and the elapsed time on standard error. */

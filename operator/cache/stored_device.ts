@@ -24,10 +24,10 @@ export async function readDevice({ fleet, store }: DeviceStores, id: string): Pr
 }
 
 /**
- * Re-reads a device and its groups and compares them with the cached ones. A lagging or dead watch still shows revoked
- * groups, so the cache alone never authorizes a write.
+ * Whether the cached `device` and `groups` still match what is stored. If the cache lags or no longer gets updates, it
+ * can show a group that the device has lost. So the cache alone must never authorize a write.
  *
- * @throws {FleetError} if either cannot be read
+ * @throws {FleetError} if the device or its groups cannot be read
  */
 export async function deviceMatchesStore(
   stores: DeviceStores,

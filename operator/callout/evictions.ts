@@ -108,8 +108,9 @@ export class Evictions {
   /**
    * Disconnects a device once, after its id has been reassigned to a new login key.
    *
-   * The id is revoked only briefly during the reassignment. A lagging instance of the login service can miss that, and
-   * let the old key in. If the new key's connection is closed too, the device simply logs in again.
+   * A reassignment revokes the id only until one instance of the login service has acted on it. A lagging instance
+   * never sees that revocation, and may have let the old key in meanwhile. This call can also close the new key's
+   * connection. That is harmless, because the device logs in again.
    */
   closeOnce(deviceId: string): void {
     this.#handedOver.add(deviceId);
@@ -131,9 +132,10 @@ export class Evictions {
   }
 
   /**
-   * Checks a revoked device for connections, and either closes them or records the result. The checks go on for as long
-   * as the device is revoked, because a login may have been under way, or another callout may not know of the
-   * revocation yet.
+   * Looks for a revoked device's connections, and either closes them or records the result.
+   *
+   * The checks repeat for as long as the device is revoked, because a connection can still appear. A login may have
+   * been under way, or another instance of the login service may not know of the revocation yet.
    *
    * @returns the pause before the next check in ms, or null if the device is no longer revoked
    */
@@ -150,8 +152,8 @@ export class Evictions {
     }
     const seen: Eviction = found.length > 0 ? "password" : isComplete ? "done" : "partial";
     const record = await REVOCATIONS.change(this.#registry.bucket, deviceId, (stored) => {
-      // Never overwrite `done` (no server had a connection) with `partial` (some servers did not answer). The device
-      // cannot have reconnected to the silent servers, because the login service now rejects it.
+      // Never overwrite `done` (no server had a connection) with `partial` (some servers did not answer). Those servers
+      // had no connection at the earlier check, and they must ask the login service about each new login.
       const isNews = seen !== stored.eviction && !(seen === "partial" && stored.eviction === "done");
       return isNews ? { ...stored, eviction: seen } : stored;
     });

@@ -103,7 +103,8 @@ export class IssuerKeys {
       await save(current);
       this.#saved = current;
     } catch (error) {
-      // Log the error's code, because its message names a new temporary file each time.
+      // Log the error's code, so that `log.state` can recognize and suppress repeats. The error's message names a new
+      // temporary file each time.
       const fields = { code: isFleetError(error) ? error.code : errorText(error), keyIds: current.ids };
       log.state("save", "cannot write tokens.jwksFile", fields, "warn");
     }

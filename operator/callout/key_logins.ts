@@ -53,7 +53,10 @@ import type { LoginVerdict, RefusalReason } from "./verify_token.ts";
  * device that could not be disconnected.
  */
 const KEY_LOGIN_S = 12 * 3_600;
-/** How many devices may wait for approval with one token. A leaked token cannot block the devices of other tokens. */
+/**
+ * How many devices may wait for approval with one join token. The limit is per token, so that someone with a leaked
+ * token cannot fill the waiting list for the devices of other tokens.
+ */
 export const WAITING_PER_TOKEN_MAX = 1_000;
 
 type KeyRequest = Pick<LoginRequest, "client" | "key" | "nonce" | "signature" | "token">;
@@ -128,7 +131,8 @@ export class KeyLogins {
   }
 
   /**
-   * Carries out the action chosen for a login. Returns the record of the device's key, or the reason for refusing it.
+   * Carries out the action chosen for a login. Returns the record of the device's key, or a refusal that the device is
+   * told about. Returns null if the join token has been deleted meanwhile.
    */
   async #applyStep(
     action: Exclude<LoginStep["action"], "refuse">,
@@ -235,10 +239,11 @@ export class KeyLogins {
     const { bucket } = this.#registry;
     while (true) {
       const stored = await TOKENS.get(bucket, tokenId);
-      // These two reads must come after the token is read, to avoid two races:
-      // - Another instance of this service has just admitted the key. The token's record or the key's then shows that.
-      // - A running restore has brought back the token, but has not yet marked it as needing an administrator's
-      //   confirmation. `isRestoring` then blocks the join.
+      // Read the key's record and the restore state only after the token. This order avoids two races:
+      // - Another instance of this service may just have spent a use on this key. In this order, either the token's
+      //   `lastKey` or the key's record shows that, so the key does not spend a second use.
+      // - A running restore may have brought back the token, but not yet marked it as `unconfirmed`. `isRestoring` then
+      //   keeps a device from joining with the unmarked token.
       const [known, isRestoring] = await Promise.all([KEYS.get(bucket, key), this.#registry.isRestoring()]);
       if (isRestoring) throw new FleetError("a restore has not finished", { code: "E_STATE", retry: "transient" });
       if (known !== null && !mayStartOver(known.record, tokenId, this.#registry.isRevoked(known.record.deviceId))) {

@@ -2,8 +2,8 @@
  * Decides whether this operator process manages the fleet. It stands by if its resource store or its settings differ
  * from those recorded for the fleet.
  *
- * Between `fleetctl nats restore` and `fleetctl nats resume`, it only observes. The restored backup could otherwise
- * roll out a release that has since been withdrawn.
+ * `fleetctl nats restore` sets a *restore hold*, which lasts until `fleetctl nats resume`. During the hold, the
+ * operator does not act on resources, because the restored ones may ask for a release that has since been withdrawn.
  *
  * @module
  */
@@ -20,15 +20,18 @@ import type { Bus, BusAdmin, RestoreHold } from "../../lib/bus/port.ts";
 import { systemClock } from "../../lib/deadline.ts";
 import { readSettings, type SettingsClaim } from "./shared_settings.ts";
 
-/** How often an operator under a restore hold checks whether it may resume, in ms. Someone is waiting for it. */
+/**
+ * How often the operator checks whether a restore hold has ended, in ms. The interval is short, because the person who
+ * ran `fleetctl nats resume` is waiting.
+ */
 const RESTORE_HOLD_POLL_MS = 2_000;
 
 export interface Role {
   /** Why the operator stands by, and what to do about that. Undefined for an active operator. */
   readonly standby?: { readonly reason: string; readonly remedy: string };
   /**
-   * Whether the role must be decided again. Call it every few seconds, because it also exchanges signs of life with the
-   * other operators.
+   * Whether the role must be decided again. Call it every few seconds, because it has a side effect: a standby operator
+   * asks whether any operator is active, and an active operator answers.
    */
   isOutdated(): Promise<boolean>;
 }
@@ -46,11 +49,12 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
   // there may be no active operator.
   const createIfMissing = (error: unknown) =>
     isFleetError(error, "E_BUS_NO_BUCKET") ? ensureBuckets() : Promise.reject(error);
-  // An operator on standby leaves the buckets alone, unless the heartbeat bucket is missing. It would size them by the
-  // settings recorded in NATS, and those may be outdated after a restore.
+  // A standby operator calls `ensureBuckets` only if the heartbeat bucket is missing. Its call resizes the buckets by
+  // the settings recorded in NATS, and those may be outdated after a restore.
   await (prevails ? ensureBuckets() : bus.bucket(BUCKETS.deviceHeartbeat).catch(createIfMissing));
   const active = await claimStore(bus, store);
-  // NATS records which Kubernetes namespace stores the fleet's resources. Losing that record counts as a move too.
+  // Whether the fleet's resources have moved to another store. NATS records which Kubernetes namespace holds them, so
+  // this is also true if NATS has lost that record.
   const hasMoved = async () => (await readActiveStore(bus))?.namespace !== active.namespace;
   if (active.namespace !== store.namespace) {
     const remedy = "Stop it, or move the fleet to its store with 'fleetctl export' and 'import'";
@@ -82,9 +86,11 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
 }
 
 /**
- * Wraps `admin` to keep the operator from writing to a NATS server that was just restored from a backup. On such a
- * server, `ensureBuckets` calls `onRestoreHold` and throws. The operator calls `ensureBuckets` after each reconnect,
- * before it writes. A restore from a disk image or VM snapshot sets no restore hold, so it is not detected here.
+ * Wraps `admin` to keep the operator from writing to a NATS server that was just restored from a backup.
+ *
+ * `fleetctl nats restore` marks the server with a restore hold. If the wrapped `ensureBuckets` finds that mark, it
+ * calls `onRestoreHold` and throws. The operator calls `ensureBuckets` after each reconnect, before it writes. A
+ * restore from a disk image or VM snapshot leaves no mark, so it is not detected here.
  */
 export function stopOnRestoreHold(admin: BusAdmin, onRestoreHold: () => void): BusAdmin {
   return {
@@ -100,11 +106,11 @@ export function stopOnRestoreHold(admin: BusAdmin, onRestoreHold: () => void): B
 }
 
 /**
- * Waits while a restore from a backup keeps the operator from writing. Returns when the state of the restore is no
- * longer `hold`, or when `signal` aborts.
+ * Waits until the state of the restore hold changes, or `signal` aborts.
  *
- * @param ensureBuckets Called while waiting. NATS loses the heartbeat bucket if it restarts, and agents cannot become
- * ready without it
+ * @param hold The current state: `restoring` during the restore, then `restored` until `fleetctl nats resume`
+ * @param ensureBuckets Called while the state is `restored`. NATS loses the heartbeat bucket if it restarts, and agents
+ * cannot become ready without it
  */
 export async function waitOutRestoreHold(
   admin: BusAdmin,

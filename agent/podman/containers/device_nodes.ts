@@ -1,5 +1,5 @@
 /**
- * Tells whether a device node that a container has mounted was removed from the device. The agent cannot look into
+ * Tells whether a device node that a container has mounted was removed from the host. The agent cannot look into
  * `/dev`, so it asks Podman what the container sees.
  *
  * @module
@@ -28,7 +28,7 @@ export function wasRemoved(stat: Decoded<typeof pathStat>, startedAtS: number, n
   return stat.size === EMPTY_FOLDER_BYTES && startedAtS * 1_000 <= changedMs && changedMs <= nowMs;
 }
 
-/** Whether the device node at `path` in a container was removed from the device. False if Podman cannot tell. */
+/** Whether the device node at `path` in a container was removed from the host. False if Podman cannot tell. */
 export async function isNodeRemoved(
   api: PodmanApi,
   { id, startedAtS }: EngineContainer,

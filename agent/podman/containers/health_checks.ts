@@ -1,5 +1,5 @@
 /**
- * Corrects the health that Podman lists, in the cases where Docker would report another health.
+ * Corrects the health status that Podman reports for a container, so that it matches what Docker would report.
  *
  * Before 5.6, Podman never ends a check that hangs, and starts no other check meanwhile, so a frozen program stays
  * healthy. The agent then runs the check itself. If the agent's check hangs too, the container counts as unhealthy once
@@ -18,13 +18,13 @@ const NS_PER_MS = 1_000_000;
 /** How much later than its interval a check may begin on a busy device, in ms. */
 const START_DELAY_MS = 2_000;
 /**
- * The first wait before the agent repeats its own hung check, in ms. It doubles, because each hung check leaves a
- * process.
+ * The minimum wait before the agent retries a health check of its own that has hung, in ms. Later waits double, because
+ * each hung check leaves a process behind in the container.
  */
 const RECHECK_MIN_MS = 5 * 60_000;
 
 const inspectedChecks = object({
-  /** The commands that run in the container besides its program, such as a check. */
+  /** The IDs of the container's exec sessions. A running health check is one such session. */
   ExecIDs: optional(nullable(list(anyString, Number.MAX_SAFE_INTEGER))),
   State: object({
     StartedAt: anyString,
@@ -56,7 +56,7 @@ interface Checks {
   readonly graceMs: number;
   /** When the last completed health check began; NaN if none has completed. */
   readonly checkedMs: number;
-  /** When the last health check ended. Before the first check, this is the container's start time. */
+  /** When the last health check ended or the container started, whichever is later. */
   readonly silentSinceMs: number;
   readonly mayBeChecking: boolean;
 }
@@ -86,7 +86,10 @@ function isInGrace({ graceMs, startedMs }: Checks, atMs: number): boolean {
  * monotonic, so that a jump of the wall clock cannot make a responsive container look unhealthy.
  */
 interface Probe {
-  /** Identifies the container's last result, so that the agent notices when a new result has come. */
+  /**
+   * Identifies the current period without results, by the start times of the container and of its last completed check.
+   * A restart or a new result changes this value, which ends the probe.
+   */
   readonly silence: string;
   readonly firstMs: number;
   nextMs: number;
@@ -110,8 +113,8 @@ export class HealthChecks {
     if (found === null) return health;
     const checks = checksOf(found);
     if (this.#hangs(id, checks)) return "unhealthy";
-    // A failed check during a container's first check interval must not count. Podman does count it for containers of
-    // older agent versions, which set no minimum start period, so report `starting` instead.
+    // Report `starting` if the check failed during the container's first check interval. Podman ignores such a failure
+    // only within a start period, and older agents created containers without a minimum start period.
     return health === "unhealthy" && isInGrace(checks, checks.checkedMs) ? "starting" : health;
   }
 
@@ -137,7 +140,8 @@ export class HealthChecks {
       probe.nextMs = nowMs + Math.max(RECHECK_MIN_MS, waitedMs);
       this.#check(id, timeoutMs);
     }
-    // Podman's hung check counts as one failure. The agent's own check counts as a second failure once it times out.
+    // Work out whether the retries would be used up if hung checks timed out. Podman's hung check is the first failure,
+    // and the agent's check is the second. Each further failure would take one interval plus one timeout.
     const secondFailureMs = START_DELAY_MS + timeoutMs;
     if (waitedMs <= secondFailureMs) return false;
     // Also count how long the check hung before this agent process started. An agent that cannot reach NATS restarts
@@ -147,7 +151,7 @@ export class HealthChecks {
     return hungMs > secondFailureMs + Math.max(0, retriesLeft - 2) * (intervalMs + timeoutMs);
   }
 
-  /** Starts a health check without waiting for the answer, since Podman records the result like any other. */
+  /** Starts a health check and ignores the answer. Podman stores the result, so a later `readHealth` sees it. */
   #check(id: string, timeoutMs: number): void {
     const what = `check ${id.slice(0, 12)}`;
     this.#api.ask({ what, method: "GET", path: `${containerPath(id)}/healthcheck`, timeoutMs }).catch(() => {});

@@ -1,6 +1,6 @@
 /**
- * The files of Podman's user that affect a pull, and that its API does not report: logins, certificates and the
- * signature policy. The agent is that user, and reads them for each pull.
+ * Reads the files that affect Podman's image pulls: logins, certificates and the signature policy. Podman's API does
+ * not report them. The agent runs as the same user as Podman, so it reads the files itself for each pull.
  *
  * @module
  */
@@ -55,7 +55,8 @@ function unusableFileError(path: string, problem: string): FleetError {
 }
 
 /**
- * The login that `podman login` has stored for a repository, or for a namespace or the registry above it.
+ * Returns the login that `podman login` has stored for a repository. For `registry.example/shop/app`, it searches each
+ * file for that name, then for `registry.example/shop`, and then for `registry.example`.
  *
  * @throws {FleetError} `E_USAGE` if a file is malformed, or names a credential helper
  */
@@ -68,8 +69,8 @@ export async function userLogin(
     if (text === undefined) continue;
     let login: RegistryLogin | undefined;
     for (const name of namespacesOf(source)) login ??= loginOf(text, name, path);
-    // Podman would get its login from the credential helper, which the agent does not run. Throw, so that Podman does
-    // the download: without that login, the agent could hit a rate limit that does not apply to Podman.
+    // Podman prefers a credential helper to a stored login, but the agent does not run helpers. Throwing leaves the
+    // download to Podman. Without the helper's login, the agent could hit a rate limit that does not apply to Podman.
     if (JSON.parse(text)?.credHelpers?.[source.registry] !== undefined) {
       throw unusableFileError(path, `its login for ${source.registry} is stored in a credential helper`);
     }

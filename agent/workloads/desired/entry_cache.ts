@@ -4,9 +4,9 @@
  * The cache is saved to disk to survive agent restarts. It does not use fsync: each file starts with a checksum, and a
  * damaged or missing file is simply downloaded again.
  *
- * One download bypasses the cache: listing the desired state always fetches the most recently written key. Normally
- * that is the small `generation` document, which the operator writes last. It is a whole deployment only if the
- * operator has not written that document yet, or is withholding it after data loss.
+ * There is one exception. Whenever the agent lists the desired state, it also downloads the most recently written key,
+ * cached or not. That is normally cheap, because the operator writes the small `generation` document last. A deployment
+ * is downloaded again only if the operator has not written `generation` yet, or withholds it after data loss.
  *
  * @module
  */
@@ -76,8 +76,10 @@ export class EntryCache {
   }
 
   /**
-   * Evicts the cached keys that are not in `listed`. Keys written after `lastRevision` are too new to be listed, and
-   * stay.
+   * Evicts the keys that no longer exist in NATS.
+   *
+   * @param listed The keys that a complete listing of the desired state has found
+   * @param lastRevision The last revision that the listing covers. Keys that were written later stay in the cache
    */
   keepOnly(listed: ReadonlySet<string>, lastRevision: number): Promise<void> {
     const { directory, fileSystem } = this.#options;

@@ -60,7 +60,7 @@ interface SlotView extends Pick<Problem, "serving"> {
   readonly error?: string;
 }
 
-/** One view per deployment, in the order of the desired state; those being removed come last. */
+/** Builds each deployment's status, in the order of the desired state. Deployments being removed come last. */
 export function deploymentViews(desiredState: DesiredState, plan: ContainerPlan, facts: SlotFacts): DeploymentView[] {
   const slots = Map.groupBy(plan.slots, ({ owner }) => owner.deploymentId);
   const views: DeploymentView[] = [];
@@ -98,8 +98,8 @@ export function withHealth(view: DeploymentView, serving: readonly SlotPlan[], f
 }
 
 /**
- * The status fields that say which desired state the status is about. Older operator versions write no `version`, and
- * compare only the generation.
+ * Returns the fields that a status copies from the desired state, so that the operator can tell which change the status
+ * is about. An older `fleet-operator` does not set the `version` field, and compares only `generation`.
  */
 export function identityOf({ deploymentId, generation, name, revision, values, version }: DesiredStateEntry) {
   const named = version === undefined ? {} : { version, revision };
@@ -169,8 +169,8 @@ function imageAndStart(slot: SlotPlan, facts: SlotFacts) {
   const nextImage = slot.wanted?.image;
   if (state.kind !== "present" || wanted === undefined) return { image: nextImage };
   const { container, container: { imageId, phase, startedAtS } } = state;
-  // Report `wanted.image` only if the container was really created from `wanted`. That spec is just a guess if an
-  // earlier agent created the container and saved no spec.
+  // Report the image from the spec (`wanted`) only if the container was really created from that spec. If an earlier
+  // agent created the container without saving its spec, `wanted` is just a guess.
   const image = matchesSpec(owner, specDigests(wanted), owner.generation) ? wanted.image : undefined;
   return {
     image: accepts(imageReference, image) ? image : undefined,

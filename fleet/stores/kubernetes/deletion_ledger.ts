@@ -34,7 +34,7 @@ export const LEDGER_PREFIX = "kubernetes.";
  */
 export const LEDGER_KINDS: readonly ResourceKind[] = ["Device", "AgentRelease", "FleetDeployment"];
 
-/** The NATS key that stores the last Kubernetes resource version seen while listing or watching this kind. */
+/** The NATS key that stores a kind's *position*: the {@link Sighting} from its latest list or watch bookmark. */
 export function positionKey(kind: ResourceKind): string {
   return LEDGER_PREFIX + kind.toLowerCase();
 }
@@ -111,8 +111,8 @@ export class DeletionLedger {
     this.#collectionUid = await this.#readCollectionUid();
     const position = await this.#bucket.get(positionKey(this.#kind));
     if (position !== null) this.#position = decode(position);
-    // Read from revision 1 to include deleted keys. That would fail on a bucket that was never written to, so do it
-    // only if the read of `position` found a value.
+    // Read from revision 1 to include deleted keys. Such a read fails on a bucket that was never written to. So do it
+    // only if the position key exists, which proves that the bucket has been written to.
     await this.#bucket.snapshot(`${this.#prefix}>`, (entry) => {
       const record = entry.deleted ? null : { ...decode(entry), revision: entry.revision };
       this.#unlisted.set(entry.key.slice(this.#prefix.length), record);
@@ -120,7 +120,8 @@ export class DeletionLedger {
   }
 
   /**
-   * Records that an object exists. Call it before using the object, so that nothing runs on a device without a record.
+   * Records in NATS that a resource exists. Call it before acting on the resource. Otherwise devices could run a
+   * resource that has no record, and its later deletion could be mistaken for a loss.
    */
   async recordPresent({ metadata: { name, resourceVersion, uid } }: KubeObject): Promise<void> {
     const known = this.#unlisted.get(name);
@@ -147,8 +148,8 @@ export class DeletionLedger {
         const key = this.#prefix + name;
         if (isTrusted && seen.version <= now.version && await this.#mayHaveExisted(name, seen)) {
           const result = await this.#writer?.delete(key, seen.revision);
-          // The write fails if another operator has changed the record first. The resource then counts as deleted only
-          // if that operator has deleted the record.
+          // The delete fails if another operator process has changed the record first. That process's verdict then
+          // stands: the resource counts as deleted only if the record is gone.
           if (result?.ok !== false || await this.#bucket.get(key) === null) deleted.push(name);
         } else await this.#writer?.update(key, encode(LOST), seen.revision);
       }
@@ -161,8 +162,8 @@ export class DeletionLedger {
   /**
    * Records in NATS that Kubernetes has reported a resource as deleted.
    *
-   * @throws if the whole CRD or namespace is being deleted. A watch then reports every resource as deleted, which must
-   * not count as deleting each one on purpose
+   * @throws if the CRD or the namespace is being deleted or was replaced. Kubernetes deletes all the resources along
+   * with it, and that must count as a loss
    */
   async recordDeleted(name: string): Promise<void> {
     await this.requireSameCollection();
@@ -184,8 +185,8 @@ export class DeletionLedger {
    * Handles a bookmark event of a Kubernetes watch. Saves its resource version, and saves the most recently written
    * Device under {@link WITNESS_KEY}.
    *
-   * That key must not be saved earlier, when the Devices are listed. Other kinds could still be loading, and they need
-   * its old value to detect a restore of etcd.
+   * The witness is saved here, and not right after the Devices are listed. At that point, the ledgers of other kinds
+   * may still need the old witness to detect a restore of etcd. A witness saved after the restore would hide it.
    */
   async recordBookmark(version: string): Promise<void> {
     await this.#recordPosition(version);
@@ -198,7 +199,8 @@ export class DeletionLedger {
 
   /**
    * Asks Kubernetes whether the resource existed at the recorded resource version. If not, etcd was restored from a
-   * backup. This detects a restore even after etcd's revision counter has caught up again.
+   * backup. This detects a restore even after etcd's revision counter has caught up again. If etcd no longer keeps
+   * history that old, `#checkWitness` decides instead.
    */
   async #mayHaveExisted(name: string, { uid, version }: Sighting): Promise<boolean> {
     try {

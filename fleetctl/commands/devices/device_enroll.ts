@@ -43,11 +43,14 @@ interface EnrollOptions {
   readonly zitadelTokenFile?: string;
   readonly newKey?: boolean;
   readonly withPassword?: boolean;
-  /** The file with the device's existing password. The name `passwordFile` is taken by the administrator's login. */
+  /**
+   * The file with the device's existing password. It is not called `passwordFile`, because `fleetctl` already has that
+   * option for the administrator's own password.
+   */
   readonly readmit?: string;
 }
 
-/** Options of `install.sh`, and what a person must do first. */
+/** How to set up a device's login: the `flags` for `install.sh`, and the manual `steps` to take before running it. */
 interface Login {
   readonly flags: readonly string[];
   readonly steps: readonly string[];
@@ -159,7 +162,7 @@ async function prepareKeyLogin(
     return { flags, steps };
   }
   const token = decodeWrittenSecret(await world.readInput(zitadelTokenFile)).trim();
-  // The runtime's error for an invalid header would quote the token.
+  // Validate the token before it goes into an HTTP header. Deno's error for an invalid header would reveal the token.
   if (!/^[\w.~+/=-]+$/.test(token)) throw inputError("--zitadel-token-file: must contain only a personal access token");
   out.write(KEY_FILE, await enrollInZitadel({ issuer, projectId, token, deviceId, newKey }, world.signal));
   return { flags, steps: [] };
@@ -209,13 +212,13 @@ function readSavedKey(out: Folder, file: string, deviceId: string): ServiceKey |
 /** Generates an RSA key, and returns it in the file format that the agent reads. */
 function generateKeyFile(deviceId: string): string {
   const { privateKey, publicKey } = generateKeyPairSync("rsa", { modulusLength: 2_048 });
-  // Keycloak derives this ID from an uploaded certificate, and knows the key by no other.
+  // Compute the key ID as Keycloak does for an uploaded certificate. With any other ID, Keycloak cannot find the key.
   const keyId = createHash("sha256").update(publicKey.export({ type: "spki", format: "der" })).digest("base64url");
   const key = privateKey.export({ type: "pkcs8", format: "pem" });
   return `${JSON.stringify({ userId: deviceId, keyId, key }, null, 2)}\n`;
 }
 
-/** The public key in both forms that issuers ask for. */
+/** Returns the public key as a self-signed certificate and as a JSON Web Key Set. Issuers ask for one or the other. */
 async function publicKeyFiles(
   { keyId, privateKey, userId }: ServiceKey,
 ): Promise<{ readonly certificate: string; readonly keySet: string }> {

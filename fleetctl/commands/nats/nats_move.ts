@@ -39,7 +39,10 @@ Examples:
 Within 30 minutes (6 hours on a metered link), each device tries the new settings on a second connection.
 The device adopts the new settings only if they work, and keeps the old settings as a fallback.`;
 
-/** Maximum number of reasons shown for devices that have not moved. Reasons vary by address and errno. */
+/**
+ * Maximum number of reasons shown for devices that have not moved. A reason can include an address and an errno, so a
+ * fleet can report many different ones.
+ */
 const REASONS_SHOWN_MAX = 10;
 
 interface MoveOptions extends ChangeOptions {
@@ -95,8 +98,8 @@ async function readAuthorities(file: string, { world }: CommandRunner): Promise<
   } catch (error) {
     throw refusal(`it has a damaged certificate (${errorText(error)})`);
   }
-  // Reject any certificate that is not a CA, because devices would not notice the mistake. Their test connection would
-  // succeed, since the server still presents its old certificate.
+  // Reject a certificate that is not a CA, because devices would adopt it without an error. They do test the new
+  // settings, but that test passes while the server still presents its old certificate, which they already trust.
   const other = certificates.find(({ ca }) => !ca);
   if (other !== undefined) {
     const [subject, issuer] = [nameText(other.subject), nameText(other.issuer)];
@@ -221,8 +224,8 @@ async function readProgress(bus: Bus, fleet: FleetAccess, move: ServerMove): Pro
 }
 
 /**
- * Says why a device has not adopted a server move. Null if the device has adopted the move. An agent that was rolled
- * back to an older one reports no move at all.
+ * Says why a device has not adopted a server move, or returns null if it has. An agent that predates moves reports no
+ * `serverMove`. So a device that is rolled back to such an agent counts as not moved.
  */
 export function whyBehind(
   { blocked = "", serverMove: adopted }: Pick<DeviceInfo, "blocked" | "serverMove">,

@@ -73,7 +73,8 @@ export function addGet(root: Command, runner: CommandRunner): void {
 }
 
 /**
- * Adds `list` to each kind's command, to match `secret list` and `token list`, and makes the kind's plural an alias.
+ * Adds commands such as `fleetctl device list`, for consistency with `secret list` and `token list`. The plural works
+ * too, as in `fleetctl devices list`.
  */
 export function addKindLists(root: Command, runner: CommandRunner): void {
   for (const kind of RESOURCE_KINDS) {
@@ -123,7 +124,7 @@ async function getAndWatch(options: GetQuery, context: CommandContext, signal: A
 interface Listing {
   /** The readable resources that match the selector and the filters. */
   readonly readable: ResourceOf[ResourceKind][];
-  /** The versions that `--package` has matched. */
+  /** The installed versions of the system package that the `--package` filter has matched, by device id. */
   readonly packageVersions: PackageVersions | undefined;
   /** The resources that match the selector but can be only partly decoded. */
   readonly unreadable: readonly UnreadableResource<ResourceKind>[];
