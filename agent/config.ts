@@ -62,8 +62,8 @@ export const DRAIN_MUTATION_TIMEOUT_MS = 40_000;
  */
 export const WORKLOAD_RESYNC_MS = 60_000;
 /**
- * How long new containers must run for a change to succeed, in ms. A graceful shutdown of the agent may have to wait
- * this long, in addition to the time that a container takes to stop.
+ * How long new containers must run for a change to succeed, in ms. A graceful shutdown of the agent waits for a change
+ * in progress. So the shutdown can take this long, plus the time that a container takes to stop.
  */
 export const CONTAINER_PROVEN_MS = 5_000;
 /** Initial delay before retrying a failed container, in ms. */
@@ -161,14 +161,15 @@ interface PodmanSettings {
 /** The configuration with its defaults filled in. */
 export interface AgentConfig {
   /**
-   * The device's id. With `join`, it is empty until the agent has read the id from disk or received it from the server.
+   * The device's id. If the device uses a join token, the id is empty until the agent has read it from disk or received
+   * it from the server.
    */
   readonly deviceId: string;
   /** Set if the device joins with a token, and logs in with its own key. */
   readonly join?: { readonly fleetId: string };
   readonly nats: NatsSettings;
   readonly identity?: IdentitySettings;
-  /** Prefix of all managed paths; empty for none. */
+  /** Prefix of the paths of all files and directories that Harmony Fleet manages on the device; empty for none. */
   readonly root: string;
   readonly paths: ManagedPaths;
   /** The Podman settings. Null when the agent manages no workloads. */

@@ -141,7 +141,7 @@ export function namedResources(
   return { kind, names: names.map((name) => parseResourceName(command, kind, name)) };
 }
 
-/** Like {@link namedResources}, but requires a name. */
+/** Parses `KIND NAME...` or `KIND/NAME...`. Unlike {@link namedResources}, it requires a name. */
 export function namedTargetOf(
   command: Command,
   first: string,

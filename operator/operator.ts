@@ -37,7 +37,8 @@ import { UpgradeTimes } from "./tasks/upgrade_times.ts";
 
 /**
  * How many items each work queue processes at once when resources are stored in NATS rather than Kubernetes. A high
- * number is efficient, because concurrent items share system calls and the checks that their data is up to date.
+ * number is efficient: concurrent items share system calls, and one check tells several items that their data is up to
+ * date.
  */
 const NATS_CONCURRENCY = 128;
 
@@ -51,8 +52,8 @@ export interface OperatorOptions
   readonly bounds: LivenessBounds;
   readonly joins?: Joins | undefined;
   /**
-   * How long to wait before treating a task run's missing data as lost rather than delayed, in ms. Default
-   * {@link ORPHAN_SETTLE_MS}.
+   * How long to wait before treating a task run's missing data, such as its plan, as lost rather than delayed, in ms.
+   * Default {@link ORPHAN_SETTLE_MS}.
    */
   readonly taskSettleMs?: number;
   /**
@@ -61,7 +62,9 @@ export interface OperatorOptions
    */
   readonly time?: BrokerTime;
   readonly clock?: Clock;
-  /** How long work may block the event loop, in real ms. A simulation sets `Infinity` to stay deterministic. */
+  /**
+   * How long work is allowed to block the event loop, in real ms. A simulation sets `Infinity` to stay deterministic.
+   */
   readonly sliceMs?: number;
 }
 
@@ -114,8 +117,9 @@ export class Operator {
       this.#tasks.onDevice(id);
     };
     const onPresence = (id: string) => this.#deployments.onPresence(id);
-    // Detects that Kubernetes has lost a Device resource: nobody deleted it, and NATS still has its desired state. This
-    // cannot happen if resources are stored in NATS, because both would be lost together.
+    // Detects that Kubernetes has lost a Device resource. A missing Device counts as lost if nobody deleted it and NATS
+    // still has the device's desired state. The check does not apply if resources are stored in NATS, which would lose
+    // the Device and its desired state together.
     const isLost = (id: string) =>
       shared.store.namespace !== undefined && deployments.desiredState(id).entries.size > 0 &&
       !context.fleet.isDeleted(id);
@@ -141,8 +145,9 @@ export class Operator {
       }),
       joins: options.joins,
     });
-    // A device on a metered link rarely sends heartbeats, but must respond promptly to new desired state (an entry).
-    // Recheck that device's liveness, so that a missing response is noticed before the next heartbeat is due.
+    // Rechecks a device's liveness when it gets new desired state (an entry), if it has its own heartbeat interval.
+    // Such a device is on a metered link and rarely sends heartbeats, but it must still respond promptly. The recheck
+    // lets the operator notice a missing response before the next heartbeat is due.
     const onEntry = (id: string) => {
       if (context.fleet.device(id)?.device?.status?.heartbeatIntervalMs !== undefined) this.#devices.enqueue(id);
     };
@@ -168,8 +173,8 @@ export class Operator {
     this.#compactor = admin && new HeartbeatCompactor(context, admin.space);
     time.onStep(({ byMs }) => {
       log.warn("the NATS server's clock has stepped, or this machine was suspended", { byMs });
-      // Reconcile everything, to set the timers again. The queues turn a date, such as a task's deadline, into a delay
-      // on the monotonic clock. Those delays are wrong once the server's clock has jumped (stepped).
+      // The server's clock has jumped (stepped), so the queues' timers are wrong. The queues have already turned dates,
+      // such as a task's deadline, into delays on the monotonic clock. Reconcile everything to set the timers again.
       this.#resync();
     });
     this.#keeper = new ConnectionKeeper({
@@ -224,7 +229,8 @@ export class Operator {
     try {
       const watching = [this.#keeper.run(signal), this.#time.run(signal), groups.run(signal)];
       await this.#compactor?.recover(signal);
-      // One at a time: listing all sources at once would overflow the broker's buffer for this connection.
+      // Fill the caches one at a time. Downloading their data all at once would overflow the broker's buffer for this
+      // connection.
       for (const informer of this.#informers) {
         watching.push(informer.run(signal));
         await informer.synced;

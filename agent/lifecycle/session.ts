@@ -53,7 +53,8 @@ import type { TokenKeeper } from "./token_keeper.ts";
 import { LoopProgress } from "./watchdog.ts";
 
 /**
- * How long a crashing agent waits for the updater to accept an upgrade, in ms. The updater normally accepts at once.
+ * An agent that seems to be crashing hands a pending upgrade to the updater before it starts its loops. This is how
+ * long it waits for the updater to accept, in ms. The updater normally accepts at once.
  */
 const HANDOVER_MS = 10_000;
 
@@ -87,7 +88,7 @@ export interface AgentPorts {
   readonly random: () => number;
   /** The watchdog's interval, in ms. Null if the service manager has no watchdog for this process. */
   readonly watchdogMs: number | null;
-  /** How often the agent has started since boot, if the service manager reports it. */
+  /** How many times the agent has started since boot, if the service manager reports it. */
   readonly restarts: number | undefined;
 }
 
@@ -296,8 +297,8 @@ export class Session {
     if (status.kind === "closed") this.#closed.reject(reconnectsEndedError());
     if (status.kind === "disconnected") this.#rereads.onDisconnected();
     if (status.kind !== "connected") return;
-    // The server may have lost this device's documents during the outage. The device info is read again at once, and
-    // shows whether the other documents must be restored too.
+    // The server might have lost data during the outage. Reread the device info at once, as a test: if the server has
+    // lost it, this device's other documents must be restored too.
     this.#deviceInfo.invalidate();
     this.#rereads.onReconnected(this.#options.ports.random());
     this.statuses.scheduleRelist();

@@ -46,16 +46,18 @@ function reject(
 }
 
 /**
- * The device's boot ID before the requested reboot. The ID in the published status is preferred, because after a
- * restore from backup the operator may write the request again with a later boot ID.
+ * The device's boot ID before the requested reboot. The ID in the published status is preferred to the one in the
+ * request. After a restore from backup, the operator can write the request again with a later boot ID. The device would
+ * then seem not to have rebooted yet.
  */
 function bootToEnd(attempt: RebootAttempt, published: SystemUpgradeStatus | null): string {
   return published?.summary?.bootIdBefore ?? attempt.bootId;
 }
 
 /**
- * Whether the device has booted since the reboot was requested. `bootedAtMs` is only an estimate. If the boot ID
- * differs from the one in the request, a boot that seems slightly too early also counts, to avoid rebooting twice.
+ * Whether the device has booted since the reboot was requested. `bootedAtMs` is only an estimate, so a boot just after
+ * the request can seem to precede it. If the boot ID differs from the one in the request, allow a margin for that
+ * error, to avoid rebooting twice.
  */
 function hasBootedSince(attempt: RebootAttempt, bootId: string, bootedAtMs: number): boolean {
   const doubtMs = attempt.bootId === bootId ? 0 : BOOT_TIME_ERROR_MS;
@@ -82,7 +84,7 @@ export function decideReboot(attempt: RebootAttempt, facts: RebootFacts): Reboot
   if (attempt.bootId === UNKNOWN_BOOT || bootId === UNKNOWN_BOOT) {
     return reject("InvalidAttempt", "bootId: the device's boot was unknown, so the reboot could have happened twice");
   }
-  // Prefer the uptime to tell whether the device has already rebooted, because the boot ID in the request can be wrong.
+  // Find out whether the device has already rebooted. The uptime is better evidence than the boot ID in the request.
   // That ID is too old if the device booted while it was offline. It is too new if the operator wrote the request after
   // the reboot, for example following a restore from backup.
   const goesByUptime = published === null && uptimeMs !== null;
@@ -120,7 +122,8 @@ export function decideWithoutIntent(
   { bootId, updater }: Pick<RebootFacts, "bootId" | "updater">,
 ): RebootProgress {
   if (bootId !== UNKNOWN_BOOT && published.summary?.bootIdBefore !== bootId) return { kind: "booted" };
-  // An unreachable updater is no sign that the reboot failed, because the shutdown may stop it before the agent.
+  // An unreachable updater is no sign that the reboot failed. The shutdown can stop the updater while the agent is
+  // still running.
   if (updater === null) return { kind: "rebooting" };
   return progressAtUpdater(published.attemptId, updater) ??
     reject("Withdrawn", "the intent was lost or withdrawn, and the device was not rebooted");

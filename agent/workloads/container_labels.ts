@@ -155,7 +155,8 @@ export function containerSpec(container: WorkloadContainer, owner: Ownership, na
 
 /**
  * The restart policy that Podman gets. A container with dependencies gets `unless-stopped` instead of `always`. The
- * only difference is that `fleet-containers-start.service` leaves such a container for the agent to start.
+ * only difference is that `fleet-containers-start.service` leaves such a container alone. The agent then starts it
+ * after its dependencies.
  */
 export function enginePolicyOf({ dependsOn = [], restartPolicy = "always" }: WorkloadContainer): RestartPolicy {
   return restartPolicy === "always" && dependsOn.length > 0 ? "unless-stopped" : restartPolicy;

@@ -21,7 +21,7 @@ export type DeploymentFigures = Readonly<Record<DeploymentTargetState, number>> 
   readonly targets: number;
   /** How many of the `pending` devices have not been sent the workload yet. */
   readonly waiting: number;
-  /** How many of the `pending` devices are online and not paused for maintenance. */
+  /** How many of the `pending` devices are online and not on hold. */
   readonly due: number;
 };
 
@@ -35,7 +35,7 @@ export interface DeploymentSurvey {
   readonly window?: WindowStatus | undefined;
   /** Whether any online target device is in the middle of installing a change. */
   readonly isUnderWay: boolean;
-  /** Which rollout the status shows: `version` (the default) for the containers, or `values` for secrets and labels. */
+  /** Whether the deployment is about to be removed from any device that it no longer targets. */
   readonly isRemoving: boolean;
   /** Which rollout the status shows: that of the workload (`version`, the default), or that of secrets and labels. */
   readonly shown?: Part;

@@ -18,9 +18,9 @@ import type { Report } from "./reports.ts";
 import { workloadTitle } from "../display/images.ts";
 
 /**
- * Multiplies the default trial period (soak) of agent releases to give that of deployments. An agent checks its
- * containers 5 seconds after a change, and then once a minute. A crash after 20 seconds thus shows only at the second
- * check, and the shorter soak could end before that.
+ * A deployment's default trial period (soak) is this many times as long as an agent release's. An agent checks its
+ * containers 5 seconds after a change, and then once a minute. So a crash after 20 seconds shows only at the second
+ * check. The shorter trial of an agent release could end before that check.
  */
 const DEFAULT_SOAK_FACTOR = 2;
 
@@ -60,8 +60,8 @@ export interface WorkloadView {
   readonly unknown?: Part | undefined;
   readonly report: (Report & { readonly revision?: number }) | undefined;
   /**
-   * Whether NATS lacks the document that counts this device's deployments. That happens when the device is new, or when
-   * its desired state was lost or restored from a backup.
+   * Whether NATS lacks this device's `generation` document, which counts its deployments. That happens when the device
+   * is new, or when its desired state was lost or restored from a backup.
    */
   readonly isUncounted: boolean;
   /**
@@ -70,7 +70,10 @@ export interface WorkloadView {
    */
   readonly source: ValueSource | undefined;
   readonly heartbeatAtMs: number | undefined;
-  /** The id of the device's current boot, and when NATS received the report with that id. The boot began earlier. */
+  /**
+   * The id of the device's current boot, and when NATS received the report with that id. The rollout uses them to
+   * notice reboots. The boot itself began before `receivedAtMs`.
+   */
   readonly info?: { readonly boot?: number | undefined; readonly receivedAtMs: number } | null | undefined;
 }
 
@@ -87,17 +90,17 @@ export function workloadGenerationOf(
   const identity = workloadIdentity(spec);
   if (before !== undefined && resourceIdentity(before.resource.metadata).uid === uid) {
     if (workloadIdentity(before.resource.spec) !== identity) return generation;
-    // Use the generation that this process remembers only until the status has caught up with the spec. Operator
-    // processes may have missed different edits and so remember different generations, whereas they all read the same
-    // one from the status.
+    // While the status lags behind the spec, use the generation that this process remembers. Afterwards, prefer the
+    // status, which is the same for all operator processes. Their memories can differ, because each process can miss
+    // different edits.
     if (status?.observedGeneration !== metadata.generation) return before.workloadGeneration;
   }
   return status?.rollout?.identity === identity ? status.workloadGeneration ?? generation : generation;
 }
 
 /**
- * Builds a name such as `values of <uid>`. The record of a change that a device has taken (`TakenChange`) uses it to
- * say which part of which deployment changed.
+ * Names one part of one deployment, as in `values of <uid>`. When a device takes a change, a `TakenChange` record uses
+ * this name to say what changed.
  */
 export function subjectOf(uid: string, part: Part): string {
   return `${part} of ${uid}`;
@@ -130,7 +133,7 @@ export function isStableVersion(
   return stable.some(({ digest }) => digest === version);
 }
 
-/** Converts a deployment's containers and revision into an item for the list of known-good versions. */
+/** Converts a deployment's containers and revision into an item for the list of stable versions. */
 export function stableVersionOf(workload: Omit<DesiredDeployment, "deploymentId" | "name" | "schema">): StableVersion {
   const { generation, podmanV0, revision, rollBack } = workload;
   return defined({ digest: workloadVersion(podmanV0), generation, revision, podmanV0, rollBack });

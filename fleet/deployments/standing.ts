@@ -82,20 +82,18 @@ interface Progress {
   readonly isSent: boolean;
   /** Whether the device has reported on the change since it was last sent. */
   readonly isAnswered: boolean;
-  /**
-   * Whether the device has reported on the change. Unlike for `isAnswered`, a report from before a retry counts too.
-   */
+  /** Whether the device has reported on the change. A retry resets `isAnswered` above, but not this flag. */
   readonly isRunning: boolean;
   /** Whether the change cannot be sent now, as during a pause. */
   readonly mustWait: boolean;
-  /** The workload and values that the device would run, as named by {@link contentName}. */
+  /** Identifies the workload, secrets and labels that the device would run. {@link contentName} builds this ID. */
   readonly content: string;
   readonly cohort: string;
 }
 
 /**
- * A placeholder install time that is earlier than any rollout. It keeps a device's trouble from being blamed on an old
- * change: failure analysis counts a device with this time neither as updated nor as waiting for the update.
+ * A placeholder install time that is earlier than any rollout. Failure analysis counts a device with this time neither
+ * as updated nor as waiting for the update. So if the device fails or goes offline, an old change is not blamed.
  */
 const LONG_AGO_MS = 1;
 const OTHER_PART = { version: "values", values: "version" } as const;
@@ -120,8 +118,8 @@ export function standingOf(deployment: StagedDeployment, view: WorkloadView): De
   const values = needsTurn || isSent
     ? targetOf(deployment, view, valuesProgress(deployment, view, entry, { isSent, digest, edit }))
     : undefined;
-  // A device that lacks the latest secrets or labels counts as waiting. A failed device counts as waiting only if the
-  // new secrets or labels could fix its failure.
+  // A device that lacks the latest secrets or labels counts as waiting for them. The exception is a failed device whose
+  // failure they could not fix: it still counts as failed.
   const waitsForValues = !hasLatest && (standing.outcome?.kind !== "failed" || valuesMayFix(report));
   return { ...standing, values, edit, ...waitsForValues && { isWaiting: true, outcome: undefined } };
 }
@@ -161,8 +159,8 @@ function valuesProgress(
     suspectOf(deployment, entry) === "version";
   const isPaused = deployment.resource.spec.paused === true;
   // Editing a secret or label again during its rollout starts a new round. Success with the first edit proves nothing
-  // about the second, so devices that got the first are judged separately, in the cohort `earlier`. They still count
-  // towards the first wave's limit of ten devices.
+  // about the second. So devices that got the first edit are judged as a separate set, the cohort `earlier`. Those
+  // devices still count towards the first wave's limit of ten.
   const isOfEarlierRound = isSent && entry.round !== deployment.records.values?.round?.id;
   return {
     part: "values",
@@ -197,11 +195,12 @@ function targetOf(deployment: StagedDeployment, view: WorkloadView, progress: Pr
   const silence = silenceOf(metadata, status);
   const tookAtMs = isRunning ? installTimeOf(deployment, view, part, silence.silentSinceMs) : undefined;
   const what = report?.reason === "RolledBack" ? "rolled back" : "failed";
-  // If containers crash although no new change is to blame, the cause may be a wider outage. Such crashes set
-  // `failingSinceMs` below, which `rollout/analysis.ts` uses to detect outages.
+  // A crash that no new change explains might be part of a wider outage. Record its time in `failingSinceMs` below,
+  // which `rollout/analysis.ts` uses to detect outages.
   const crashesOnStable = hasCrashed(report) && !isSuspectUnstable(deployment, view);
-  // `toldAtMs` below is when the device last made progress. A new report counts, because a device can be starting the
-  // same containers again much later, as after a reboot. A failed device's reports only repeat the failure.
+  // `toldAtMs` below is when the device last made progress. A new report counts as progress. Otherwise a device that
+  // starts the same containers again much later, as after a reboot, would look stalled. A failed device's reports do
+  // not count, because they only repeat the failure.
   const workedAtMs = stage === "failed" ? 0 : report?.receivedAtMs ?? 0;
   return {
     stage,
@@ -251,9 +250,9 @@ function stageOf(deployment: StagedDeployment, view: WorkloadView, progress: Pro
   const state = entryState(entry, report);
   if (state !== "pending") return state === "ready" ? "done" : "failed";
   if (progress.isAnswered) return "underWay";
-  // The device has not reported on the change yet. An online device reports when it starts, so it has not started. An
-  // offline device might have started unnoticed. It counts as `due` only if it never received the change, and the
-  // change can still be withdrawn.
+  // The change was sent, but the device has not reported on it. An online device reports as soon as it starts, so it
+  // has yet to start (`due`). An offline device might have started unnoticed (`underWay`). It counts as `due` only if
+  // it never received the change, and the change can still be withdrawn.
   if (device.status?.liveness === "Online") return "due";
   return isEntryUndelivered(view) && canWithdraw(deployment, view) ? "due" : "underWay";
 }
@@ -272,8 +271,8 @@ function installTimeOf(
   silentSinceMs = Infinity,
 ) {
   if (entry === undefined || report === undefined) return undefined;
-  // The device is listed as offline, but has since reported that it is downloading images. So it is back, and has not
-  // installed the change yet.
+  // The device reported an image download after it fell silent. So it is back, although its status still says offline.
+  // It is still downloading, so it has not installed the change yet.
   if (report.reason === "Pulling" && report.receivedAtMs > silentSinceMs) return undefined;
   const isLongAgo = hasSucceeded(deployment.records[part]) && suspectOf(deployment, entry) === OTHER_PART[part];
   return isLongAgo ? LONG_AGO_MS : changedAtMs(entry, report);
@@ -286,18 +285,20 @@ function priorStateOf(
   { content, isSent, part }: Progress,
 ): PriorState {
   const { device: { status }, entry, unknown } = view;
-  // Find out whether this rollout has updated the device. If so, only `entry` records the device's earlier condition.
-  // `isSent` alone does not tell: if the spec went from A to B and back, the device can have A from the first rollout.
+  // Find out whether this rollout has updated the device. `isSent` alone does not tell: if the spec went from A to B
+  // and back, the device can still have A from the first rollout.
+  // Once the device is updated, only its desired state (`entry`) records how it was doing before the update.
   const isReached = isSent && (part === "values" || (entry?.generation ?? 0) >= deployment.workloadGeneration);
   const past = (isReached ? entry?.ranWell : ranWell(deployment, view)) ?? [];
-  // Check whether the device has run this workload successfully before. Ignore secrets and labels that are still on
-  // trial: they have their own rollout, which must not delay a rollback of the workload.
+  // Check whether the device has run this workload successfully before. If its secrets and labels are still on trial, a
+  // past run with any secrets and labels counts. They have their own rollout, which must not delay a rollback of the
+  // workload.
   const takesAnyValues = part === "version" && isUnstable(deployment, view, "values");
   const { content: version } = deploymentChange(deployment.resource);
   if (past.some((name) => takesAnyValues ? name.startsWith(version) : name === content)) return "ranWell";
   if (part === "version" && whyUnfit(status?.workloads, deployment.resource.spec.podmanV0)) return "unfit";
-  // After a restore from backup, the operator might not know what the device runs. It could be running this very
-  // change, so it should be updated first. Report it as `broken`, because waves pick broken devices first.
+  // After a restore from backup, the operator might not know what the device runs. The device could already be running
+  // this change, so it should be updated first. Report it as `broken`, because waves pick broken devices first.
   if (entry === undefined) return unknown && !reportsKnownVersion(deployment, view) ? "broken" : "healthy";
   const suspect = suspectOf(deployment, entry);
   if (isReached) return suspect === "device" ? "failing" : "healthy";
@@ -307,7 +308,7 @@ function priorStateOf(
 }
 
 /**
- * Whether the device reports the current workload version or a known good one. Also requires a heartbeat, because the
+ * Whether the device reports the current workload version or a stable one. Also requires a heartbeat, because the
  * report alone could come from a restored backup.
  */
 function reportsKnownVersion(deployment: StagedDeployment, view: WorkloadView): boolean {
@@ -333,7 +334,8 @@ export function ranWell(deployment: StagedDeployment, view: WorkloadView): reado
   const state = entryState(entry, report);
   const others = entry.ranWell.filter((earlier) => earlier !== name);
   if (state === "failed") return others;
-  // Being ready is not enough, because a container is also ready in the seconds before it crashes.
+  // Add the current combination only once its workload, secrets and labels are stable. A `ready` report is not enough,
+  // because a container is also ready in the seconds before it crashes.
   const isProven = !isUnstable(deployment, view, "version") && !isUnstable(deployment, view, "values");
   return state === "ready" && isProven ? [name, ...others] : entry.ranWell;
 }
@@ -357,8 +359,8 @@ export function canWithdraw(deployment: StagedDeployment, view: WorkloadView): b
   const { entry, report } = view;
   if (report === undefined) return entry === undefined || (isEntryUndelivered(view) && entry.ranWell.length === 0);
   const running = reportedEntry(deployment, view, report);
-  // Cancelling a change needs a known good state to return to. There is none if `running.suspect` is set, which means
-  // that the device's secrets or labels are untested or no longer stored.
+  // Cancelling a change makes what the device runs now its desired state again. That is unsafe if `running.suspect` is
+  // set: the device's secrets or labels are then not known to work, or are no longer stored.
   const isKnown = running !== undefined && running.suspect === undefined;
   return isKnown && (isStableVersion(deployment, running.version) || running.generation === entry?.generation);
 }

@@ -1,5 +1,5 @@
 /**
- * A device's next status, from what it has reported and what was decided for it.
+ * Computes a device's next status from the device's reports and the operator's decisions.
  *
  * @module
  */
@@ -148,8 +148,8 @@ export function localHoldOf(info: InfoMembers | null, previous: DeviceStatus | u
 
 function reportedBy(info: InfoMembers, heartbeatBlocked: string | undefined, previous: DeviceStatus | undefined) {
   const { updater, step } = info;
-  // An agent that is starting may not have contacted its updater yet. Until it has tried, keep the updater's details
-  // from the previous status instead of showing the updater as missing.
+  // An agent that is starting might not have tried to contact its updater yet. Until the agent has tried, keep the
+  // updater's details from the previous status. Otherwise the updater would be shown as missing.
   const hasAsked = step === "ready" || (step === "updater" && info.blocked !== undefined);
   const fallback = hasAsked ? undefined : previous;
   return {

@@ -23,7 +23,10 @@ export interface Beat {
 /** What is remembered of a device's heartbeats. */
 export interface BeatHistory {
   readonly last: Beat;
-  /** Tracks a jump in the heartbeats' numbers, as in 7, 31. Null if the two newest heartbeats are consecutive. */
+  /**
+   * The interrupted sequence that is being watched. For example, heartbeat number 31 interrupts a sequence that had
+   * reached 7. Null if the two newest heartbeats are consecutive.
+   */
   readonly watch: InterruptedSequence | null;
 }
 
@@ -33,11 +36,15 @@ interface InterruptedSequence {
   /** How many heartbeats have arrived while waiting for the interrupted sequence to resume. */
   readonly waited: number;
   /**
-   * How many heartbeats to wait for the successor of `interrupted`, before its machine counts as gone. The limit then
-   * doubles, because the more machines share the id, the more heartbeats arrive between two from the same machine.
+   * How many heartbeats to wait for the interrupted sequence to resume. If it does not, its machine counts as gone, and
+   * the next wait is twice as long. The more machines share the id, the more heartbeats arrive between two from the
+   * same machine.
    */
   readonly patience: number;
-  /** How many times in a row an earlier numbering has resumed, as 8 does in 7, 31, 8. That suggests two machines. */
+  /**
+   * How many times in a row an interrupted sequence has resumed, which suggests two machines. For example, among
+   * heartbeats numbered 7, 31 and 8, heartbeat 8 resumes the first sequence.
+   */
   readonly alternations: number;
 }
 
@@ -51,8 +58,8 @@ function nextInterruptedSequence({ last, watch }: BeatHistory, beat: Beat): Inte
   const anew = { interrupted: last, waited: 1 };
   if (watch === null) return { ...anew, patience: 2, alternations: 0 };
   const { alternations, interrupted, patience, waited } = watch;
-  // One machine never reuses an earlier boot id. So boot ids A, B, A prove a second machine, even if lost heartbeats
-  // have left a gap in the sequence numbers.
+  // One machine never reuses an earlier boot id, so boot ids A, B, A prove a second machine. `continues` alone can miss
+  // that machine: it needs consecutive sequence numbers, and heartbeats can get lost.
   const isBootBack = beat.boot === interrupted.boot && beat.boot !== last.boot;
   if (isBootBack || continues(interrupted, beat)) return { ...anew, patience, alternations: alternations + 1 };
   if (waited < patience) return { ...watch, waited: waited + 1 };

@@ -36,8 +36,8 @@ interface StoredChange {
   readonly key: string;
   readonly record: ChangeRecord<Spec> | StoredDeploymentChange;
   /**
-   * The container specs that the record refers to by digest. Store them after the record. The history drops its oldest
-   * data first, so they then cannot expire before the record.
+   * The container specs that the record refers to by digest. Store the record first and the specs second. The history
+   * drops its oldest data first, so this order keeps the specs from expiring before the record.
    */
   readonly workloads: readonly PodmanV0[];
 }
@@ -153,8 +153,8 @@ export interface ExplainedChange extends AnyChange {
  * times come from several clocks.
  */
 export function explainChanges(records: readonly AnyChange[]): ExplainedChange[] {
-  // A resource can be deleted and recreated under the same name. Order those lifetimes by their spec changes only.
-  // Changes to secrets would mislead, because a secret can be older than its deployment.
+  // A resource can be deleted and recreated under the same name, with a new UID. Order the UIDs by the times of their
+  // spec changes. The time of a secret's change would mislead, because a secret can be older than its deployment.
   const isValue = (record: AnyChange) => Number(record.valueChange !== undefined);
   const byTime = records.toSorted((a, b) => isValue(a) - isValue(b) || Date.parse(a.at) - Date.parse(b.at));
   return [...Map.groupBy(byTime, ({ uid }) => uid).values()].map(sortChanges).flatMap((life) =>

@@ -67,8 +67,9 @@ export function specReference({ podmanV0, ...settings }: FleetDeploymentSpec): S
 }
 
 /**
- * Expands change records into full specs, by loading the container definitions that they refer to by digest. If a
- * definition is missing, the record keeps its `tooLarge` flag and is shown without details.
+ * Expands change records into full specs. The records refer to workloads by digest, and this function loads those
+ * workloads. If the new spec's workload is missing, the record keeps its `tooLarge` flag, which says that the spec was
+ * left out. The change is then shown without details.
  */
 export async function changesWithWorkloads(
   history: KvBucket,

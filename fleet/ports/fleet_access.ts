@@ -41,7 +41,7 @@ export type Reported<T> =
   | { readonly kind: "value"; readonly value: T; readonly receivedAtMs: number }
   /** The document exists but violates its contract. */
   | { readonly kind: "unreadable"; readonly problem: string; readonly receivedAtMs: number }
-  /** The bucket is missing, or the login may not read it. */
+  /** The bucket is missing, or the login has no permission to read it. */
   | { readonly kind: "unavailable"; readonly problem: string };
 
 export function decodeEntry<T>(entry: BusEntry | null | undefined, decoder: Decoder<T>, maxBytes: number): Reported<T> {
@@ -75,7 +75,7 @@ export interface DeploymentOnDevice {
   readonly status: Reported<DeploymentStatus>;
 }
 
-/** When the broker received the status, by the broker's clock. */
+/** A device's status for one deployment, with the time of its arrival. */
 export interface ReceivedStatus extends DeploymentStatus {
   /** When the broker received the status, by its own clock. */
   readonly receivedAtMs: number;
@@ -189,11 +189,14 @@ export interface FleetAccess {
    * recorded.
    */
   readonly activeStore?: Pick<ResourceStore, "namespace"> | undefined;
-  /** Whether the operators used a different store than {@link store} when this connection was opened. */
+  /** Whether this client's resource store differed from the control plane's when this connection was opened. */
   readonly isStoreUnused?: boolean;
-  /** Reads {@link isStoreUnused} again, because a fleet can move to another store while a program runs. */
+  /**
+   * Checks again whether this client's resource store differs from the control plane's. A fleet can move to another
+   * store while a program runs.
+   */
   readonly checkStoreUnused?: () => Promise<boolean>;
-  /** Hands the fleet over to the operators of {@link store}. */
+  /** Makes this client's resource store the active one. The operator processes that use it then manage the fleet. */
   activateStore(): Promise<void>;
   /** Whether this client sends its own login unencrypted. */
   readonly loginInClear: boolean;
@@ -256,13 +259,16 @@ export interface FleetAccess {
   stableVersions(kind: StagedKind, name: string, uid: string): Promise<Listing<readonly StableVersion[] | undefined>>;
   /** The rollouts of one deployment name, or of all, newest first. */
   deploymentRollouts(name?: string): Promise<History<RolloutHistoryRecord>>;
-  /** The recorded changes of a deployment, in no particular order. */
+  /**
+   * Reads a deployment's stable versions, newest first, from the list that older operator versions stored.
+   * {@link stableVersions} reads the current format.
+   */
   deploymentChanges(name: string): Promise<History<DeploymentChangeRecord>>;
   /** Reads a deployment's stable versions, newest first, in the format that preceded {@link stableVersions}. */
   goodWorkloads(name: string, uid: string): Promise<Listing<readonly DesiredDeployment[]>>;
   /**
    * Records a change in the history. Replaces the operator's record of the same change, which has no author. Unlike the
-   * reads, it throws.
+   * read methods of this interface, it throws on failure.
    */
   recordChange(kind: StagedKind, record: ChangeRecord<StagedResource["spec"]>): Promise<void>;
   /** The restarts that people have asked for, newest first. */

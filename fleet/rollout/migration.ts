@@ -73,7 +73,8 @@ export function stableFromHistory(records: readonly RolloutHistoryRecord[], pres
  * Whether the `hold` that stops this rollout was set by an old `fleet-operator`, from before rollouts had phases.
  *
  * If a device fails for a reason unrelated to the change, today's operator gives its place in the wave to another
- * device. The old one did not. Doing so under the old hold would spread a stopped change without anybody's approval.
+ * device. The old one did not. So failed devices are not replaced during an inherited hold: that would spread a stopped
+ * change without anybody's approval.
  */
 export function isHoldInherited({ hold, inheritedHold }: RolloutRecord): boolean {
   return hold !== undefined && hold.id === inheritedHold;

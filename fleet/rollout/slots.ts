@@ -20,8 +20,10 @@ const LISTED_MAX = 6_500;
 const IDS_PER_CANARY = 3;
 
 /**
- * Returns `uses` if a device counts toward `maxInFlight`, or `wants` if it is waiting for its turn. The `proceed`
- * command tells a rollout to stop waiting for stalled devices, so a device that had stalled by then needs no slot.
+ * Returns `uses` if a device counts toward `maxInFlight`, or `wants` if it is waiting for its turn.
+ *
+ * A device needs no slot if it had already stalled when a user ran `proceed`. That command tells the rollout to stop
+ * waiting for stalled devices.
  */
 function slotNeed({ proceededAt }: RolloutRecord, target: Target | undefined): Target["slot"] {
   if (target === undefined) return undefined;
@@ -37,7 +39,8 @@ export function assignSlots(record: RolloutRecord, { change: { settings }, targe
     const target = targets.get(id);
     return target !== undefined && slotOf(id) === "wants" ? gateOf(record, settings, id, target) : undefined;
   };
-  // A device keeps its `maxInFlight` slot while the rollout is held, because it may have just begun to download.
+  // A device keeps its `maxInFlight` slot while the rollout is held, because the device might have just begun to
+  // download.
   const keepsSlot = (id: string) =>
     slotOf(id) === "uses" || ["open", "ReleaseHeld", "undecided"].includes(gateIfWanting(id) ?? "");
   const slots = new Set(record.inFlight.filter(keepsSlot));

@@ -111,7 +111,7 @@ export class Tally<Count extends string = never> {
     let latest: (Outcome & { readonly device: string }) | undefined;
     for (const [device, outcome] of this.failedDevices()) {
       const { atMs, error } = outcome;
-      // The id breaks ties, so that every operator names the same device.
+      // The id breaks ties, so that every operator process names the same device.
       const isLater = latest === undefined || atMs > latest.atMs || (atMs === latest.atMs && device > latest.device);
       if (isLater && error !== undefined) latest = { ...outcome, device };
     }

@@ -19,9 +19,9 @@ import { fellSilent, hasFailedByChange, isImpaired, isOffAsUsual, isPresent, SOO
 export type Phase = NonNullable<RolloutRecord["phase"]>;
 
 /**
- * How long a newly stable version can still lose that status, in ms. It equals the period in which a change is blamed
- * for a device that goes offline. If `fleet-operator` is down for the whole period, the version stays stable, whatever
- * has happened to its devices.
+ * How long a version is observed after it becomes stable, in ms. During that time, it can become unstable again. The
+ * time equals the period in which a change is blamed for a device that goes offline. If `fleet-operator` is down for
+ * the whole period, the version stays stable, whatever has happened to its devices.
  */
 export const OBSERVATION_MS = SOON_AFTER_MS;
 /**
@@ -32,7 +32,7 @@ const STRAGGLERS_ONE_IN = 10;
 export interface Transition {
   readonly from: Phase;
   readonly to: Phase;
-  /** `guard` in words. */
+  /** Describes, for people, the condition that `guard` below checks. */
   readonly when: string;
   readonly guard: (record: RolloutRecord, facts: RolloutFacts) => boolean;
   readonly enter: (record: RolloutRecord, facts: RolloutFacts) => Partial<Unsettable<RolloutRecord>>;
@@ -123,8 +123,9 @@ function withCanaries(_: RolloutRecord, { targets }: RolloutFacts) {
 /**
  * Opens the rollout to the other devices once the canaries have passed.
  *
- * More than ten canaries are themselves split into waves. The other devices still begin with a small first wave,
- * because they could differ from the canaries and fail where the canaries passed.
+ * The other devices begin with a small first wave. That holds even if the canaries have already been through several
+ * waves, as happens with more than ten canaries. The other devices could differ from the canaries and fail where the
+ * canaries passed.
  */
 function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, targets }: RolloutFacts) {
   const soaked = new Set(members.map(({ id }) => targets.get(id)?.cohort));
@@ -136,8 +137,9 @@ function afterCanaries({ cohorts = [], members }: RolloutRecord, { nowMs, target
 }
 
 /**
- * Whether the rollout must wait because many devices have not yet run the change for an hour while online. An example
- * is shop devices that were switched off for the night soon after they got the change.
+ * Whether many devices have yet to run the change for an hour while online. If so, the rollout keeps observing them
+ * instead of finishing. For example, shop devices get the change and are soon switched off for the night. A fault could
+ * then show only the next morning.
  */
 function awaitsTimeOnline({ nowMs, targets }: RolloutFacts): boolean {
   const awaited = targets.values().filter((target) => {

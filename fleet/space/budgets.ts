@@ -1,7 +1,7 @@
 /**
  * How much of each bucket the deployments need once they have reached all their targets.
  *
- * A bucket's current use does not show that, because earlier rollouts may still be under way.
+ * A bucket's current use can be lower, because earlier rollouts might not have reached all their targets yet.
  *
  * @module
  */

@@ -37,8 +37,8 @@ export const RELEASE_FAILING_WINDOW_MS = 3_600_000;
 export const RELEASE_FAILING_PERCENT = 2;
 
 /**
- * Shown when unhealthy devices report only a failed download. A failed download leaves the previous containers running,
- * so it does not explain by itself why a device is unhealthy.
+ * Explains why devices are unhealthy although they report only a failed download. A failed download leaves the previous
+ * containers running, so those containers must be failing or missing too.
  */
 const NONE_SERVE = "Their previous containers are failing too, or they have none";
 const RETRIES = "Running containers stay up, and devices retry where that can help";
@@ -55,7 +55,7 @@ export function rolloutFindings(view: FleetView, nowMs: number): Finding[] {
   ];
 }
 
-/** The findings whose headline already names the change, as long as its rollout has not succeeded. */
+/** Until a rollout succeeds, these findings name its change in their headline. They need no extra line about it. */
 const TITLED_BY_CHANGE: readonly FindingCode[] = ["DeploymentDying", "DeploymentHeld", "DeploymentRolledBack"];
 
 /**
@@ -114,8 +114,8 @@ function* deploymentFailures(deployment: FleetDeployment, view: FleetView, nowMs
   const tally = view.deploymentTallies.get(resourceIdentity(deployment.metadata).uid);
   const failingSince = conditionOf(deployment, "Degraded")?.lastTransitionTime ?? creationTimestamp;
   const outage = unhealthyFinding(deployment, view, failingSince, nowMs);
-  // In these states, `status.failed` and the other progress counts are not about the current spec. So only unhealthy
-  // devices are reported, which matter whatever spec they run.
+  // In the three states below, progress counts such as `status.failed` do not describe the current spec. So report only
+  // unhealthy devices. An unhealthy device matters whatever spec it runs.
   if (["New", "NotAccepted", "NoTargets"].includes(deploymentState(deployment))) return yield* outage ? [outage] : [];
   const why = status.failed === 0 ? [] : failureLines(tally, status.lastError);
   const logs = status.failed === 0 ? undefined : exampleLogs(name, tally);
@@ -177,13 +177,14 @@ function unhealthyFinding(
   const unhealthy = status?.unhealthy ?? (tally?.unhealthy.size ?? 0) + unread;
   if (status === undefined || unhealthy === 0) return undefined;
   const since = status.outageSince ?? (status.failed > 0 ? failingSince : instantOf(tally?.unhealthy.failed.firstMs));
-  // Choose which devices' errors explain the outage. `tally` covers the devices on which the change failed, and also
-  // knows what they have in common. Prefer it, unless the counts show that the unhealthy devices are a different set.
+  // Choose whose errors explain the outage. `tally` covers the devices on which the change failed, and
+  // `tally.unhealthy` covers the unhealthy ones. Prefer `tally`, because it also knows what its devices have in common.
+  // Use `tally.unhealthy` if the counts show that the two sets differ.
   const causes = unhealthy > status.failed || unhealthy < (tally?.failed.size ?? 0) ? tally?.unhealthy : tally;
   const isOlderThanChange = Date.parse(status.outageSince ?? "") < Date.parse(status.rollout?.startedAt ?? "");
   const isOut = status.outageSince !== undefined || isDeploymentOut({ down: unhealthy, targets: status.targets });
-  // Do not let the hint blame the latest change outright. Some unhealthy devices may have been failing before the
-  // change, and others may not have received it.
+  // The suggested remedy must not blame the latest change outright. Some unhealthy devices may have been failing before
+  // the change, and others may not have received it.
   const remedy = remedyHint(deployment, view, isOlderThanChange ? "earlier" : "unknown");
   return withLogs({
     code: "DeploymentFailing",
@@ -223,8 +224,8 @@ function countRestoredDevices(tally: Tally | undefined, { devices }: FleetView):
 }
 
 /**
- * Selects the deployments that have failed, pending or unhealthy devices. Their findings and progress charts need each
- * device's report.
+ * Selects the deployments whose devices' reports must be read: those with failed, pending or unhealthy devices. Their
+ * findings and progress charts are built from those reports.
  */
 export function talliedDeployments({ deployments }: FleetView): FleetDeployment[] {
   return [...deployments.values()].filter(({ status }) => status?.failed || status?.pending || status?.unhealthy);

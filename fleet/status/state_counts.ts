@@ -30,8 +30,8 @@ export class StateCounts {
   /** When each offline device that is marked as intermittent (only sometimes connected) becomes overdue. */
   readonly intermittentReturns = new Timeline();
   /**
-   * For each device in `silences`, how many ms later than its neighbours it can show the same outage. For example, a
-   * device on a metered link sends fewer heartbeats, so its silence is noticed later.
+   * The delays, in ms, with which the devices in `silences` can show an outage, compared with their neighbours. For
+   * example, a device on a metered link sends fewer heartbeats, so its silence is noticed later.
    */
   readonly silenceLags = new Timeline();
   readonly #states = { up: 0, down: 0, silent: 0, excused: 0 };
@@ -49,8 +49,8 @@ export class StateCounts {
     if (excuse === "intermittent") return this.intermittentReturns.add(fromMs, by);
     this.silences.add(fromMs, by);
     if (excuse === "usualHours") this.usualReturns.add(fromMs, by);
-    // A site's devices are switched on one after another, so an overnight outage makes them overdue at different times.
-    // Allow some slack for that, so that the outage is still recognized as one event.
+    // A site's devices are normally switched on one after another. If the site fails overnight, they therefore become
+    // overdue at different times. Allow for that spread, so that their silence is still recognized as one outage.
     this.silenceLags.add(excuse === "usualHours" ? USUAL_HOURS_SLACK_MS : extraSilenceMs(status), by);
   }
 

@@ -1,7 +1,6 @@
 /**
- * Which devices a run targets (authorized, selected and capable), and the state of each target.
- *
- * @module
+ * Works out which devices a run targets, and the state of each target. A target is in an allowed group, matches the
+ * selector and is able to run the task.
  */
 import type { Device } from "../../contracts/membership/device_resource.ts";
 import { place } from "../../contracts/resources/placement.ts";
@@ -31,7 +30,7 @@ type TargetRole =
   | "other"
   /** The device matches but is left out. */
   | LeftOutReason
-  /** The device does not match. */
+  /** The device does not match the run's groups and selector. */
   | "unplaced";
 
 /**
@@ -74,8 +73,8 @@ export function targetRole(spec: TaskRunSpec, device: TargetCandidate): TargetRo
 }
 
 /**
- * Returns the canaries whose absence keeps a run from starting. Every canary that was left out counts, with one
- * exception: a canary under maintenance (`OnHold`) is skipped if the run has another canary that can take part.
+ * Returns the canaries whose absence keeps a run from starting. Any canary that was left out blocks the run, with one
+ * exception: a canary on hold is skipped if another canary can take part.
  */
 export function missingCanaries({ canaries, leftOut }: RunTargets): LeftOutDevice[] {
   return leftOut.filter(({ isCanary, reason }) => isCanary && (reason !== "OnHold" || canaries.length === 0));

@@ -29,8 +29,8 @@ import { exchangedVolumes, warnOfVolumeExchanges } from "./volume_exchanges.ts";
 /**
  * Reports the containers that the manifests would remove, and asks for confirmation on a terminal.
  *
- * @returns the manifests to apply. If the user has confirmed a removal that the operator would delay, the manifest
- * carries that confirmation
+ * @returns the manifests to apply. The operator delays some removals. If the user confirms one, the confirmation is
+ * added to the manifest, so that the operator skips the delay
  * @throws {FleetError} `E_NOT_CONFIRMED` if the user declines
  */
 export async function reviewRemovals(
@@ -52,8 +52,8 @@ export async function reviewRemovals(
   const { deployments, removals = 0 } = impact;
   const losses = deployments.filter(({ lost }) => lost > 0);
   const isAsked = removals > 0 && willAsk(options, terminal);
-  // The check for typos needs the groups of all devices. So it covers only the deployments from `retargetedBy`, which
-  // cause all devices to be read.
+  // Look for typos only in the `retargeted` deployments. The check needs the groups of all devices, and all devices
+  // have been read if any deployment is retargeted.
   const retargeted = byName(retargetedBy(applied, before));
   const narrowed = losses.filter(({ deployment }) => retargeted.has(deployment));
   for (const text of typoWarnings(narrowed, after)) await note(terminal, text);
@@ -131,8 +131,8 @@ interface Edit {
 function whyDelayed({ deployment, devices, formerDevices, stored }: Edit, nowMs: number): string | undefined {
   if (!isAccepted(deployment.spec)) return undefined;
   if (!devices.some((device) => isPlacedOn(deployment, device))) {
-    // The deployment's status is checked as well as the devices' specs. If the operator reads groups from somewhere
-    // other than those specs, only the status shows whether the deployment runs on any device.
+    // Check the deployment's status as well as the devices' specs. The operator can be configured to read device groups
+    // from another source. The specs then do not show whether the deployment runs on any device, but the status does.
     const isRunning = Boolean(stored.status?.targets || stored.status?.retained) ||
       formerDevices.some((device) => isPlacedOn(stored, device));
     return isRunning ? "it is left without targets" : undefined;

@@ -87,8 +87,9 @@ function hasEffect({ newAttempts, workloadsChanged }: FleetImpact): boolean {
 }
 
 /**
- * Returns the predicted start of each rollout, for display. If no agent or container would change, the `returning` and
- * `offline` device counts are shown as 0. For example, a retry is sent to healthy devices too, but does nothing there.
+ * Returns the predicted start of each rollout, for display. If no agent or container would change, two counts are shown
+ * as 0: devices that go back to a version that worked for them (`returning`), and `offline` devices. For example, a
+ * retry is sent to healthy devices too, but does nothing there.
  */
 export function effectiveStarts(impact: FleetImpact): readonly RolloutStart[] {
   return hasEffect(impact) ? impact.rollouts : impact.rollouts.map((start) => ({ ...start, returning: 0, offline: 0 }));
@@ -97,7 +98,7 @@ export function effectiveStarts(impact: FleetImpact): readonly RolloutStart[] {
 /**
  * Reads the fleet, and predicts how a change to the named resources affects devices.
  *
- * @param change See {@link reviewChange}
+ * @param change Returns a named resource as it would be afterwards, or null if it would be gone
  */
 export async function predictChange<K extends ResourceKind>(
   { kind, names }: NamedResources<K>,
@@ -162,8 +163,8 @@ export async function confirmTasks(
   const viable = tasks.filter((task) => earlyFailure(task) === undefined);
   const devices = new Set(viable.flatMap((task) => task.devices)).size;
   if (yes || (devices <= 1 && viable.length === tasks.length)) return;
-  // Let the user start a task that is predicted to fail, because the prediction can be wrong. It reads each device's
-  // groups from its Device resource, but the control plane can be configured to use another source.
+  // Let the user start a task that is predicted to fail, because the prediction can be wrong. The prediction reads each
+  // device's groups from its Device resource, but the control plane can be configured to use another source.
   const failure = tasks.every((task) => earlyFailure(task) === "NoTargets") ? "NoTargets" : "CanaryIncapable";
   const action = viable.every(({ reboot }) => reboot) ? "Reboot" : "Upgrade and reboot";
   const question = devices === 0

@@ -9,8 +9,8 @@ import type { FleetDeploymentSpec } from "../../contracts/deployments/fleet_depl
 import { joined, someNames } from "../../fleet/display/format.ts";
 
 /**
- * Returns warnings if `spec` removes the window of `stored`, or can add targets. Compares only the specs, so it also
- * works for a login that may not read devices.
+ * Returns warnings if the new `spec` removes the deployment's change window, or can add targets. It compares only the
+ * two specs, so it also works for a login that has no permission to read devices.
  */
 export function lostLimits(stored: FleetDeploymentSpec, spec: FleetDeploymentSpec): string[] {
   const warnings: string[] = [];

@@ -29,7 +29,7 @@ export interface Outlook {
   readonly reason: DesiredReason;
   /** The agent version that the device would be told to install now, if any. */
   readonly upgradeTo: string | undefined;
-  /** The version that the device would be downgraded to, either now or when its maintenance hold ends. */
+  /** The version that the device would be downgraded to, either now or when it is no longer on hold. */
   readonly downgradeTo: string | undefined;
   readonly deployments: ReadonlyMap<string, FleetDeployment>;
 }
@@ -117,14 +117,14 @@ function infoOf(status: DeviceStatus | undefined): InfoFacts | null {
   if (agentVersion === undefined || arch === undefined) return null;
   if (form !== "compiled" && form !== "script" && form !== "source") return null;
   const updater = updaterVersion === undefined ? undefined : { version: updaterVersion, capabilities };
-  // The last upgrade's status has `receivedAtMs: 0`, so 1 makes this report the newer one. `decideAttempt` then treats
-  // `agentVersion` as the version that the device runs after that upgrade.
+  // The arrival times are made up: this prediction uses 0 for the last upgrade's status, and 1 for this device info.
+  // The info thus looks newer, so `decideAttempt` takes `agentVersion` as the version that runs after that upgrade.
   return defined({ agentVersion, arch, form, updater, receivedAtMs: 1 });
 }
 
 /**
- * Returns the agent version that a device would switch to. A downgrade counts even if the device is on a maintenance
- * hold, because it will happen without further confirmation when the hold ends.
+ * Returns the agent version that a device would switch to. A downgrade counts even if the device is on hold, because it
+ * will happen without further confirmation when the hold ends.
  */
 export function comingVersion(outlook: Outlook | undefined): string | undefined {
   return outlook?.upgradeTo ?? outlook?.downgradeTo;

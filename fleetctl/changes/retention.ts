@@ -33,8 +33,8 @@ export function predictRemoval(
 
 /**
  * Works out whether a stored deployment still runs on devices that it no longer targets. If its status is up to date
- * and reports no such devices, there are none. If the status is outdated or reports some, {@link predictRemoval}
- * decides.
+ * and reports no such devices, there are none. If the status is outdated or reports some, the answer is predicted from
+ * the devices' groups and labels.
  */
 export function currentRemoval(deployment: FleetDeployment, devices: readonly Device[], nowMs: number): RemovalVerdict {
   const { metadata, status } = deployment;
@@ -52,18 +52,20 @@ export function hasEarlierOperator({ status }: FleetDeployment): boolean {
 }
 
 /**
- * Whether devices that are no longer targeted, but still run the deployment, have outdated containers.
- * `status.placement` records the last generation of the spec whose targets took effect. The containers are outdated if
- * they were edited in a later generation.
+ * Whether the containers were edited after the deployment's targets last took effect. `status.placement` records the
+ * spec's generation at that time. A device that is no longer targeted, but still runs the deployment, then has outdated
+ * containers.
  */
 export function hasNewerWorkload(deployment: FleetDeployment): boolean {
   return workloadGenerationOf(deployment) > (deployment.status?.placement?.generation ?? 0);
 }
 
 /**
- * Builds a placeholder for an unreadable deployment, for use in predictions. Devices keep their containers both when a
- * spec is unreadable and when it is rejected. So the placeholder has a spec that is rejected, because it uses the
- * unsupported `matchExpressions`. Returns an empty list if the deployment has no `status.placement`.
+ * Builds a placeholder for an unreadable deployment, for use in predictions. Returns an empty list if the deployment
+ * has no `status.placement`.
+ *
+ * The placeholder uses the unsupported `matchExpressions` on purpose, so that its spec is rejected. A rejected spec has
+ * the same effect as an unreadable one: devices keep their containers.
  */
 export function placeholderForUnreadable(
   { apiVersion, kind, metadata, status }: UnreadableResource<"FleetDeployment">,
@@ -84,11 +86,12 @@ export function placeholderForUnreadable(
 type Retained = (device: Device) => string[];
 
 /**
- * Returns two functions, for before and after a change. Given a device, each names the deployments that the device
- * would keep running even if they no longer targeted it.
+ * Returns two functions: one for before a change, and one for after it. Each takes a device, and lists the deployments
+ * that it would keep running even if they no longer targeted it.
  *
- * If this change starts a delayed removal, the second function treats the removal as done. If the delay was already
- * running, both functions name the deployment, because this change is not what removes it.
+ * The operator delays some removals of containers. If this change starts such a delay, the second function omits the
+ * deployment, as if it were already removed. If the delay began earlier, both functions list the deployment, because
+ * this change does not cause the removal.
  */
 export function retainedBeforeAndAfter(before: FleetState, after: FleetState, nowMs: number): [Retained, Retained] {
   const [formerDevices, devices] = [ofKind(before, "Device"), ofKind(after, "Device")];
@@ -102,8 +105,9 @@ export function retainedBeforeAndAfter(before: FleetState, after: FleetState, no
     const goesOn = earlier.reason === verdict.reason && isSamePlacement(stored.spec, deployment.spec);
     if (goesOn || verdict.reason === "notAccepted") will.set(name, verdict);
   }
-  // Before the change, only devices with the right groups and labels ran a deployment, so only they can retain it.
-  // `retains` ignores labels if the reason is `notAccepted`, so replace each reason with `unconfirmed`.
+  // Replace each reason with `unconfirmed`, so that `retains` checks a device's labels as well as its groups. It would
+  // skip the labels for `notAccepted`. Labels matter here, because a device can retain only a deployment that it ran
+  // before the change, and running it took both the right groups and the right labels.
   const had = new Map<string, RemovalVerdict>();
   for (const [name, { placement, reason }] of was) if (reason) had.set(name, { placement, reason: "unconfirmed" });
   return [retainedBy(had), retainedBy(will)];

@@ -22,8 +22,9 @@ export const LOCK_FILE = ".lock";
 const PENDING_FILE = ".pending.json";
 const LOCK_POLL_MS = 25;
 /**
- * On a file system without creation times, a file counts as a copy if its `ctime` is more than this many ms after its
- * `mtime`. A smaller gap could just mean that the installer changed the file's owner.
+ * Detects files that were copied or restored from a backup, on a file system without creation times. A file counts as a
+ * copy if its `ctime` is more than this many ms after its `mtime`. A smaller gap could just mean that the installer
+ * changed the file's owner.
  */
 const COPY_GAP_MS = 3_600_000;
 
@@ -111,8 +112,8 @@ async function finish(folder: Folder): Promise<void> {
  * Returns a notice if the folder is a restored backup or a copy, and otherwise null.
  *
  * Tools such as `tar` give a restored file its old modification time, which is then earlier than its creation time. We
- * check the NATS server's configuration file for that. Every added login rewrites this file, so its modification time
- * also shows how old the backup's logins are.
+ * compare those two times on the NATS server's configuration file. Every added login rewrites this file, so its
+ * modification time also shows how old the backup's logins are.
  */
 function restoreNotice({ path }: Folder): string | null {
   const folder = new Folder(path);

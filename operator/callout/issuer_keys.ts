@@ -112,7 +112,7 @@ export class IssuerKeys {
 }
 
 /**
- * Reads the token issuer's public keys from `tokens.jwksFile`. This saved copy lets the login service start while the
+ * Reads the token issuer's public keys from `tokens.jwksFile`. This saved copy lets the auth callout start while the
  * issuer is down. Returns null if the file is missing or belongs to another issuer.
  *
  * @throws {Error} if the file is not a key set, so that a mistyped path cannot cause another file to be overwritten

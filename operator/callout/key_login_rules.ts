@@ -27,7 +27,7 @@ export interface LoginEvidence {
   readonly purpose: Credential["purpose"];
   /** Null unless the client sent a join token with the right secret. */
   readonly token: ProvenToken | null;
-  /** The proof of admission that the login service gave this key earlier. Null if the client sent no valid one. */
+  /** The proof of admission that the auth callout gave this key earlier. Null if the client sent no valid one. */
   readonly receipt: Membership | null;
   /** The fleet's stored record of the client's public key, if there is one. */
   readonly known: KeyRecord | undefined;
@@ -54,8 +54,9 @@ export const STEP_ROWS: readonly DecisionRow<LoginEvidence, LoginStep>[] = [
   { when: (it) => isStranger(it), result: { action: "refuse", reason: "UnknownDevice" } },
   // The signature proves that the client owns the key. All rules below depend on this check.
   { when: (it) => !it.isSigned, result: { action: "refuse", reason: "BadSignature" } },
-  // The device can prove that it was admitted, but the fleet has lost that record. A later revocation could have been
-  // lost too, so the device needs approval again. If it is known to be revoked, tell it so instead.
+  // In the next two rows, the device's receipt proves that it was admitted, but the fleet has lost that record. A
+  // device that is known to be revoked is told so. Any other device needs approval again (`relist`), because the fleet
+  // could have lost its revocation too.
   { when: (it) => hasForgottenReceipt(it) && hasRevokedReceipt(it), result: { action: "tellRevoked" } },
   { when: (it) => hasForgottenReceipt(it), result: { action: "relist" } },
   // A key that is already registered needs no other credential. A new join token matters only while the key still
@@ -133,8 +134,8 @@ export function isForgotten(receipt: Membership, record: KeyRecord | undefined):
  * Whether a device is allowed to join again with a different token. It must still await approval and not be revoked.
  *
  * The first join still counts toward the old token's usage limit. The second join can count twice toward the new
- * token's limit. That happens if the login service stops after counting it, but before updating the key's record. Other
- * instances of the service do not finish that update, because they only create missing records.
+ * token's limit. That happens if the auth callout stops after counting it, but before updating the key's record. Other
+ * instances of the auth callout do not finish that update, because they only create missing records.
  */
 export function mayStartOver(record: KeyRecord, tokenId: string | undefined, isIdRevoked: boolean): boolean {
   return record.state === "waiting" && record.tokenId !== tokenId && !isIdRevoked;

@@ -1,6 +1,6 @@
 /**
  * Generates the ids and receipts of new devices. A receipt is a signed text that a device presents at login to prove
- * its id. Ids and receipts are derived from a secret that all instances of the login service share.
+ * its id. Ids and receipts are derived from a secret that all instances of the auth callout share.
  *
  * @module
  */

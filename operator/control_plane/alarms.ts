@@ -1,6 +1,6 @@
 /**
- * Publishes the operator process's alarms and heartbeat for `fleetctl status`. All operator processes write the same
- * heartbeat, so a stale one shows that none is running, even in an idle fleet.
+ * Publishes the operator process's alarms and heartbeat for `fleetctl status`. All operator processes write their
+ * heartbeat to the same key. So a stale heartbeat shows that none is running, even in an idle fleet.
  *
  * @module
  */
@@ -64,7 +64,7 @@ export async function sendHeartbeats(
   signal: AbortSignal,
 ): Promise<void> {
   const wakeUp = new WakeUp(clock);
-  // A jump of the broker's clock can make the last heartbeat look old, so write a new one at once.
+  // A jump of the broker's clock can make the operator's last heartbeat look old, so write a new one at once.
   time.onStep(() => wakeUp.wake());
   while (!signal.aborted) {
     await wakeUp.pause(OPERATOR_HEARTBEAT_MS, signal);

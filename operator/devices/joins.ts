@@ -50,14 +50,17 @@ export class Joins {
   readonly #refusalInformer: Informer<BusEntry>;
   /** The public keys of devices that have no Device yet, by id. */
   readonly #joined = new Map<string, string>();
-  /** Maps a device id to the join token and the time with which the device's current key joined. */
+  /** For each device id: when the device's current key joined, and which join token it used. */
   readonly #joins = new Map<string, DeviceStatus["joined"]>();
   /** The device keys that await approval. This map and the next three are indexed by NATS key, not by device id. */
   readonly #waiting = new Map<string, KeyRecord>();
   readonly #tokens = new Map<string, TokenRecord>();
   readonly #revocations = new Map<string, RevocationRecord>();
   readonly #refusals = new Map<string, RefusalsRecord>();
-  /** The bucket revision of the last device key record that the watch delivered. `isJoining` reads on from there. */
+  /**
+   * The bucket revision of the last device key record that the watch delivered. `isJoining` reads any newer records
+   * itself.
+   */
   #revision = 0;
   /** Called when a revocation ends. */
   onUnrevoked: (id: string) => void = () => {};
@@ -86,9 +89,9 @@ export class Joins {
       onDelete: (key) => this.#waiting.delete(key),
     }, informing);
     const collect = <T>(name: string, records: Records<T>, into: Map<string, T>, onGone = (_name: string) => {}) =>
-      // Use the NATS wildcard `>`, so that this filter differs from that of the login service (auth callout).
-      // `fleetctl token create` checks that the service is running by looking for a watch with the service's filter. It
-      // must not mistake this watch for that one.
+      // Use the NATS wildcard `>`, so that this watch's filter differs from the auth callout's. `fleetctl token create`
+      // checks that the auth callout is running by looking for a watch with the callout's filter. With the same filter,
+      // this watch would pass for a running auth callout.
       new Informer(bucketSource(name, bucket, records.key(">")), {
         cachedKeys: () => new Set(into.keys()),
         onPut: (entry) => {
@@ -120,11 +123,10 @@ export class Joins {
   }
 
   /**
-   * Whether the device has just joined, so that this class is about to create its Device resource with the right
-   * groups.
+   * Whether the device has just joined. If so, this class is about to create its Device resource with the right groups.
    *
-   * The device's first report can arrive earlier, and the caller must not create the resource from it. That resource
-   * would have no groups, and on Kubernetes the operator is not allowed to add them later.
+   * The device can send its first report before the resource exists. The caller must not create a Device from that
+   * report. The Device would have no groups, and on Kubernetes the operator is not allowed to add them later.
    *
    * @throws {FleetError} if the device keys have not been loaded yet
    */

@@ -14,8 +14,8 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
 import { LOG_STATES_MAX, type Logger } from "../../lib/log.ts";
 
 /**
- * How many values the {@link Interner} holds, before the extra room for each device. No fleet has nearly this many
- * distinct version numbers.
+ * How many distinct values the {@link Interner} caches, not counting the extra room for each device. Typical values are
+ * version numbers, and no fleet has nearly this many.
  */
 export const INTERNED_TEXTS_MAX = 10_000;
 /**
@@ -142,7 +142,7 @@ export class Interner {
   }
 }
 
-/** Encodes a document as canonical JSON, so that every operator writes the same bytes. */
+/** Encodes a document as canonical JSON, so that every operator process writes the same bytes. */
 export function documentBytes(document: unknown): Uint8Array {
   return new TextEncoder().encode(canonicalJson(document));
 }

@@ -9,7 +9,7 @@ import { onAbort } from "../../../lib/async.ts";
 import { withDeadline } from "../../../lib/deadline.ts";
 import { engineError } from "../engine_error.ts";
 
-/** Timeout for a short Podman request, in ms: it may wait on a lock held by another client. */
+/** Timeout for a short Podman request, in ms. Even a short request can be stuck behind another client's lock. */
 export const PODMAN_REQUEST_TIMEOUT_MS = 30_000;
 /**
  * The maximum size of one response from Podman, in bytes. It is large enough to list {@link DEVICE_CONTAINERS_MAX}
@@ -143,7 +143,7 @@ export class PodmanHttp {
   }
 }
 
-/** Collects a line in linear time, however small its pieces. */
+/** Builds a line from pieces, up to a maximum length. It joins them once, so even tiny pieces take linear time. */
 class BoundedLine {
   readonly #maxChars: number;
   #pieces: string[] = [];

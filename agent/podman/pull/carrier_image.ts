@@ -41,8 +41,8 @@ export function carrierOf(
     architecture,
     os: "linux",
     rootfs: { type: "layers", diff_ids: diffIds },
-    // This temporary image gets a history that differs from the real image's. Otherwise Podman would take it for the
-    // real image's parent, and refuse to remove it.
+    // Give this temporary image a history that differs from the real image's. Otherwise Podman would take the temporary
+    // image for the real one's parent, and Podman refuses to remove a parent.
     history: layers.map(() => ({ comment: `Holds the layers of ${image} during its pull` })),
   });
   const id = sha256Hex(config);

@@ -1,5 +1,5 @@
 /**
- * Executes a container plan. It first maintains the containers of the current versions, and then starts updates. A
+ * Executes a container plan. It first maintains each deployment's current containers, and then starts updates. A
  * deployment that fails, or waits for an image or a retry, does not delay the others.
  *
  * @module
@@ -68,7 +68,7 @@ async function applyUpkeep(plan: PassPlan, options: PlanOptions): Promise<Upkeep
   const { changes, clock, onApplied, restarts, upkeepAttempts } = options;
   const mustWait = (slot: SlotPlan) => restarts.isBackingOff(slot) || changes.awaitsPort(slot);
   const due = plan.upkeep.filter((slot) => slot.steps.length > 0 && !mustWait(slot));
-  /** Whether each new deployment has all its images, keyed by ID. No container of it is created until then. */
+  /** Whether each new deployment has all its images, keyed by ID. Its containers are created only once it does. */
   const hasImages = new Map<string, boolean>();
   const touched = new Set<string>();
   let hasChanged = false;

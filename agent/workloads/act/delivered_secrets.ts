@@ -107,7 +107,7 @@ export class DeliveredSecrets {
   }
 
   /**
-   * Fetches the delivered login for an image's registry. Returns undefined on failure, since the pull may not need a
+   * Fetches the delivered login for an image's registry. Returns undefined on failure, since the pull might not need a
    * login.
    */
   async loginFor(image: string): Promise<RegistryLogin | undefined> {
@@ -129,8 +129,8 @@ export class DeliveredSecrets {
   }
 
   /**
-   * Reads and decodes a secret or registry login from NATS. Returns undefined if it is missing or invalid. The
-   * decoder's error is dropped, because it could quote the secret.
+   * Reads and decodes one version of a secret or registry login from NATS. Returns undefined if it is missing or
+   * invalid. The decoder's error is dropped, because it could quote the secret.
    */
   async #read<T>(version: string, decoder: Decoder<T>): Promise<T | undefined> {
     const bytes = await this.#options.readDelivered?.(version);

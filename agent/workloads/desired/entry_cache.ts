@@ -4,9 +4,10 @@
  * The cache is saved to disk to survive agent restarts. It does not use fsync: each file starts with a checksum, and a
  * damaged or missing file is simply downloaded again.
  *
- * There is one exception. Whenever the agent lists the desired state, it also downloads the most recently written key,
- * cached or not. That is normally cheap, because the operator writes the small `generation` document last. A deployment
- * is downloaded again only if the operator has not written `generation` yet, or withholds it after data loss.
+ * One key bypasses the cache. Whenever the agent lists the desired state, it also downloads the most recently written
+ * key, cached or not. That is normally cheap, because the operator writes the small `generation` document last. A
+ * deployment is downloaded again only if the operator has not written `generation` yet, or withholds it after data
+ * loss.
  *
  * @module
  */
@@ -58,8 +59,8 @@ export class EntryCache {
    * Returns the `wanted` revision of a key from the cache. On a miss, it downloads the key's current value, which can
    * be a different revision.
    *
-   * @param downloadsBefore The {@link downloads} counter when the caller learned of `wanted`. A value downloaded since
-   * then is recent enough, so it counts as a cache hit.
+   * @param downloadsBefore How many downloads had begun when the caller learned of `wanted`. A value from a later
+   * download is recent enough, so it counts as a cache hit.
    * @throws {FleetError} `E_BUS_*`
    */
   read(key: string, wanted: Position, downloadsBefore = Infinity): Promise<BusEntry | null> {

@@ -27,7 +27,8 @@ export async function listContainers(parts: ListingParts, signal: AbortSignal): 
   const { interrupted, onProgress, outage, survey } = parts;
   try {
     const listed = await listOwn(parts, signal);
-    // Mark interrupted containers first. Otherwise `survey.update` would record them as jobs that ran to completion.
+    // First mark the containers that were interrupted, such as by a shutdown. Otherwise `survey.update` would record
+    // them as jobs that ran to completion.
     const containers = interrupted.markInterrupted(listed);
     await survey.update(containers, onProgress, signal);
     outage.end();

@@ -16,7 +16,7 @@ import { type DeploymentView, deploymentViews, type SlotFacts, withHealth } from
 
 /** The agent's knowledge of how the updates of its deployments have gone so far. */
 interface ChangeFacts {
-  /** The deployments' records, keyed by deployment ID. */
+  /** What the agent has saved about each deployment, such as its last rollback. Keyed by deployment ID. */
   readonly records: ReadonlyMap<string, DeploymentRecord>;
   /**
    * The updates whose new containers are being watched to see if they stay up, by deployment ID. Includes updates that
@@ -46,8 +46,8 @@ export function viewsWithChanges(plan: PassPlan, facts: ChangeFacts, serving: Sl
     const amended = rollback === undefined ? view : rolledBackView(view, rollback.error, change, facts);
     const unhealthy = change?.workload.awaitsMigration ? successorsWith("unhealthy", change, plan.containers) : [];
     if (unhealthy.length > 0) return migratingView(amended, unhealthy);
-    // Report the health of the current containers only if it is known. It is unknown while their replacements are being
-    // tried, because they are stopped. It is also unknown if the agent has rejected the deployment's spec.
+    // Report the health of the current containers only if it is known. It is unknown during a trial of new containers,
+    // because the current ones are then stopped. It is also unknown if the agent has rejected the deployment's spec.
     const isKnown = desired.entries.has(id) && !facts.trials.has(id) && !leftAlone.has(id);
     const inService = plan.slots.filter(({ owner }) => owner.deploymentId === id);
     return isKnown ? withHealth(withServing(amended, change), inService, serving) : amended;
