@@ -2,7 +2,7 @@
  * Renews the device's access token at startup, well before it expires, and when NATS refuses it.
  *
  * Reconnects reuse the token, so that a NATS restart does not make the whole fleet request new ones. A refused token is
- * kept until a new one arrives, because NATS also refuses valid tokens while the login service is down.
+ * kept until a new one arrives, because NATS also refuses valid tokens while the auth callout is down.
  *
  * @module
  */
@@ -24,7 +24,7 @@ import type { Logger } from "../../lib/log.ts";
  * round trips.
  */
 export const TOKEN_WAIT_MS = 2_000;
-/** Maximum delay before the first retry of a failed token renewal, in ms. */
+/** The starting value of the backoff between failed token renewals, in ms. Jitter can shorten the actual delay. */
 const TOKEN_RETRY_MIN_MS = 5_000;
 /**
  * Maximum delay between retries of a failed token renewal, in ms. It is also the interval between renewals while NATS

@@ -25,8 +25,8 @@ export class AgentLines {
   /** Returns a logger that forwards to `log`, and also stores lines of `level` or higher in memory. */
   wrapLogger(log: Logger, level: LogLevel): Logger {
     const sink = (line: string) => {
-      // A client that follows the log identifies a line by its time, but the clock has only milliseconds. So lines of
-      // the same millisecond are numbered in the microsecond digits.
+      // Give each line its own timestamp, because a client that follows the log identifies lines by their time. The
+      // clock has only milliseconds, so lines of the same millisecond are numbered in the microsecond digits.
       const nowUs = 1_000 * this.#clock.nowMs();
       const atUs = nowUs <= this.#lastUs && this.#lastUs < nowUs + 1_000 ? this.#lastUs + 1 : nowUs;
       this.#lastUs = atUs;

@@ -1,6 +1,6 @@
 /**
- * Device info: the facts that are fixed while the agent runs, the updater's capabilities and the startup step. It is
- * republished when it changes or NATS has lost it.
+ * Publishes the `device-info` document. It holds fixed facts such as the kernel release, what the updater can do, and
+ * how far the agent's startup has got. It is republished when it changes or NATS has lost it.
  *
  * @module
  */
@@ -148,8 +148,8 @@ export class DeviceInfoPublisher {
   async publish({ machine, ...state }: DeviceInfoState): Promise<void> {
     const present = await this.#document.read();
     this.#options.metering?.resume(present?.metered);
-    // Until the updater has answered this agent process, keep the previously published `hold`, which says whether
-    // changes to the device are on hold.
+    // `hold` says whether the device is on hold, and comes from the updater. After an agent restart, keep the published
+    // value until the updater answers.
     const hold = state.hold ?? (state.updater === undefined ? present?.hold : undefined);
     // Some inventory fields come from the updater. Keep their published values until it answers. Otherwise every agent
     // start would remove and then restore those fields, which rewrites the Device's status twice.

@@ -39,7 +39,7 @@ export function separateStorage(root: string, storageFolder: string | undefined)
 /**
  * The fullest of the disks of `/var`, `/usr` and Podman; null if none can be read.
  *
- * @param podmanFolder The result of {@link separateStorage}
+ * @param podmanFolder Podman's storage folder, if it is on another file system than `/var`
  */
 export function fullerDisk(root: string, podmanFolder?: string): Disk | null {
   const places: DiskPlace[] = [{ mount: "/var" }, { mount: "/usr" }];

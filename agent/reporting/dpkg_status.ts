@@ -1,5 +1,6 @@
 /**
- * Turns dpkg's status file into a list of source packages, which is how advisories name what they fix. Pure.
+ * Turns dpkg's status file into a list of source packages, because security advisories refer to source packages. This
+ * module does no I/O.
  *
  * @module
  */

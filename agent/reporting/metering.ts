@@ -23,7 +23,10 @@ export class Metering {
     return this.#isOn ?? false;
   }
 
-  /** Restores the setting that the agent reported before it restarted. Does nothing if the setting is already known. */
+  /**
+   * Restores whether the link is metered from the agent's last report before its restart. Does nothing if this process
+   * already knows whether the link is metered.
+   */
   resume(reported: boolean | undefined): void {
     if (this.#isOn === undefined) this.#set(reported ?? false);
   }

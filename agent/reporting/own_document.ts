@@ -69,7 +69,8 @@ export class OwnDocument<T> {
     const bytes = ENCODER.encode(text);
     const writing = revision === null ? bucket.create(key, bytes) : bucket.update(key, bytes, revision);
     const result = await writing.catch((error) => {
-      // Mark the cached copy as stale, but keep it. The next read compares it with the server's copy to detect a loss.
+      // Mark the cached copy as stale, but keep it. The next read compares it with the server's copy to find out
+      // whether the server has lost the document.
       this.#unconfirmed = text;
       this.invalidate();
       throw error;

@@ -31,7 +31,7 @@ export const BINARIES_LISTED_MAX = 4_096;
 export type Vitals = Heartbeat["vitals"];
 
 interface VitalsSource {
-  /** Prefix of all managed paths. */
+  /** The folder that stands for `/`. Empty on a real device. */
   readonly root: string;
   readonly paths: ManagedPaths;
   /** Podman's storage folder, if that has a file system of its own. */
@@ -65,7 +65,7 @@ function asMountPoint(folder: string): string {
   return folder.replaceAll(/[^\w./-]/g, "_").slice(0, MOUNT_PATH_MAX_CHARS);
 }
 
-/** Total size of the managed binaries; null if their directory cannot be read. */
+/** The total size of the files in the directory of agent binaries. Null if the directory cannot be read. */
 export function binariesBytes(directory: string): number | null {
   let bytes = 0;
   let listed = 0;
@@ -76,7 +76,7 @@ export function binariesBytes(directory: string): number | null {
     }
     return bytes;
   } catch {
-    // A binary may have been replaced during the listing; the next heartbeat will have the total.
+    // The listing can fail if a binary is replaced meanwhile. Report no size, and measure again for the next heartbeat.
     return null;
   }
 }

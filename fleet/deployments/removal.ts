@@ -68,13 +68,14 @@ export function decideRemoval(deployment: FleetDeployment, facts: RemovalFacts):
   const inForce = { placement: placementOf(deployment) };
   if (placement !== undefined && isSamePlacement(ruleOf(placement), spec)) return inForce;
   if (isConfirmed(deployment, placement)) return inForce;
-  // Keep the removal time that the status already has, so that each call does not restart the delay. The delay does
-  // start over if the status says that the spec was unreadable (`isRefusal`).
+  // Reuse the removal time from the status. Computing it anew on each call would postpone the removal for ever. The
+  // delay does start over if the status says that the spec was unreadable (`isRefusal`).
   const waiting = status && !isRefusal(status) && status.retained?.removeAt ? status.retained : undefined;
   const removeAtMs = waiting?.removeAt ? Date.parse(waiting.removeAt) : nowMs + REMOVAL_DELAY_MS;
   // Once a removal has been delayed, it stays delayed while the spec's groups and selector are unchanged, even if the
-  // edit no longer looks like a typo. Devices get a new group or label one by one, and the first that matches must not
-  // trigger the removal from all the others. Pausing the deployment or editing another field does not end the delay.
+  // edit no longer looks like a typo. Suppose that a user is adding a new label to devices one by one. Labeling the
+  // first device must not remove the containers from all the others. Pausing the deployment or editing another field
+  // does not end the delay.
   const digest = placementDigest(spec);
   const hasSameTargets = (facts.unwritten ?? waiting)?.placementDigest === digest;
   if (nowMs >= removeAtMs) return inForce;

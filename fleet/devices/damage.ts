@@ -8,12 +8,12 @@ import type { Device } from "../../contracts/membership/device_resource.ts";
 import { conditionOf } from "../resources/conditions.ts";
 import type { UpgradeReport } from "./device_status.ts";
 
-/** How long the damage is shown, in ms: long enough to outlast a weekend. */
+/** How long a device's status warns of a corrupted agent binary, in ms: long enough to outlast a weekend. */
 export const DAMAGE_SHOWN_MS = 3 * 24 * 3_600_000;
 
 export interface Damage {
   readonly message: string;
-  /** When the damage stops being shown, by the NATS server's clock. */
+  /** When the warning about the corrupted agent binary ends, by the NATS server's clock. */
   readonly shownUntilMs: number;
 }
 

@@ -98,7 +98,8 @@ spec: {groups: [production]}`,
 };
 
 /**
- * The states that mean that all is well. They describe only the agent, so a failed deployment is shown instead of them.
+ * The states that mean that the agent is fine. If a device in such a state has a failed deployment, the failure is
+ * shown instead of the state.
  */
 const CALM_STATES: readonly (string | undefined)[] = ["UpToDate", "NoRelease", undefined];
 
@@ -245,7 +246,8 @@ function rowOf({ deployments: { found }, device }: DeviceDetails): ResourceRow<D
 }
 
 async function readRollouts(device: Device, { store }: FleetAccess) {
-  // Failed reads are ignored, so that a user who may read only devices still gets the rest of the description.
+  // Ignore failed reads. A user without permission to read deployments or releases still gets the rest of the device's
+  // description.
   const ignore = (error: unknown) => isFleetError(error) ? null : Promise.reject(error);
   const { phase, releaseName } = device.status?.upgrade ?? {};
   const [deployments, release] = await Promise.all([
@@ -300,7 +302,7 @@ function heartbeatFields({ heartbeat, nowMs }: DeviceDetails): Field[] {
     ["Binaries", binariesBytes === undefined ? undefined : byteSize(binariesBytes)],
     ["Agent memory", rssBytes === undefined ? undefined : byteSize(rssBytes)],
     ["Clock", clockSkewMs === undefined ? undefined : clockSkewText(clockSkewMs)],
-    // Despite its name, the field counts starts, including the first.
+    // Despite its name, `restarts` counts the agent's starts, including the first.
     ["Agent restarts", restarts === undefined ? undefined : `${Math.max(0, restarts - 1)} since boot`],
     ["Credentials", credentialsExpireAt && `valid until ${credentialsExpireAt}`],
     ["Blocked", toned(blocked, "bad")],

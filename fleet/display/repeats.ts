@@ -19,8 +19,8 @@ const POINTER = 'see "What to do next"';
 export function withoutQuoted(blocks: readonly Block[], advice: readonly Advice[]): Block[] {
   const quotedTextOf = (value: CellValue) => {
     const text = typeof value === "string" ? value : value?.text ?? "";
-    // Compare without a leading `WORD: `. A status's `lastError` has a device's name there, and the message of a
-    // `Stalled` condition has a reason.
+    // Strip a leading `WORD: ` before comparing, because the same message can have different prefixes. A status's
+    // `lastError` starts with a device's name, and a `Stalled` condition's message starts with a reason.
     const core = text.replace(/^\S+: /, "");
     const isSentence = core.length >= REPEAT_MIN_CHARS && core.includes(" ");
     return isSentence && advice.some(({ problem }) => problem.includes(core)) ? text : undefined;

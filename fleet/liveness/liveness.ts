@@ -26,7 +26,7 @@ export interface HeartbeatInterval {
 /** When the broker received a device's newest heartbeat, and the interval that the heartbeat announced. */
 export interface HeartbeatTime extends HeartbeatInterval {
   readonly atMs: number;
-  /** See {@link LivenessFacts.steppedAtMs}. */
+  /** When the broker's clock jumped, if it did so after this heartbeat arrived. */
   readonly steppedAtMs?: number | undefined;
 }
 
@@ -101,18 +101,18 @@ export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): Liv
     // The heartbeat may be missing only because a restart of the broker erased it. Leave the device's state unchanged
     // until it has had time to send another.
     if (nowMs <= silentFromMs) return { ...unchanged, recheckAtMs: silentFromMs + 1 };
-    // A device that was already offline keeps its `sinceMs`. Otherwise, after the broker has lost its heartbeats, all
+    // A device that was already offline keeps its `sinceMs`. Otherwise, if the broker lost the stored heartbeats, all
     // offline devices would seem to have gone offline at the same moment.
     const sinceMs = unchanged.liveness === "Online" ? nowMs : unchanged.sinceMs;
     return { liveness: "Unknown", sinceMs, recheckAtMs: null };
   }
   const silenceMs = nowMs - quietUntilMs;
-  // Coming back online takes a more recent heartbeat than staying online. Otherwise operators whose clocks differ
-  // slightly would flip the device between `Online` and `Stale`.
+  // Coming back online takes a more recent heartbeat than staying online. Otherwise operator processes whose clocks
+  // differ slightly would flip the device between `Online` and `Stale`.
   const silentBefore = previous?.liveness === "Stale" || previous?.liveness === "Lost";
   const isFresh = silenceMs <= bounds.staleAfterMs - (silentBefore ? bounds.heartbeatIntervalMs : 0);
-  // The age of a heartbeat is unknown if the broker's clock has jumped since, so it cannot bring a device back
-  // `Online`.
+  // If the broker's clock jumped after the last heartbeat, that heartbeat's age is unknown. Such a heartbeat can keep a
+  // device `Online`, but cannot bring it back online.
   const mayBeOnline = steppedAtMs === undefined || previous?.liveness === "Online";
   if (
     isFresh && mayBeOnline &&
@@ -154,8 +154,9 @@ export function overdueLiveness(
  * Whether the operator already knew a device's latest heartbeat when it marked the device as offline. If so, that
  * heartbeat must not turn the device `Online` again.
  *
- * This applies only to metered links, where heartbeats are rare. A metered device that does not answer a change is
- * marked as offline before its next heartbeat is due. Its last heartbeat then still looks recent enough.
+ * This applies only to metered links, where heartbeats are rare. When the operator sends a metered device a change, it
+ * expects a heartbeat soon. If none comes, it marks the device as offline before the next routine heartbeat is due. Its
+ * last heartbeat then still looks recent enough.
  *
  * @param knownAtMs The time by which even a lagging operator process has seen the heartbeat
  */

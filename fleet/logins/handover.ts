@@ -2,11 +2,12 @@
  * Lets a reflashed machine keep its device id. The machine has joined again with a new key and a new id, and this
  * module assigns the old id to the new key.
  *
- * Both ids are revoked briefly to close their connections. Only the login service (the NATS auth callout) is allowed to
- * close connections, and it does so when an id is revoked. The old key stays revoked for good.
+ * Both ids are revoked briefly to close their connections. Only the auth callout is allowed to close connections, and
+ * it does so when an id is revoked. The old key stays revoked for good.
  *
- * The new key's record remembers the id under which the machine joined. The machine still has its join receipt for
- * that id. A receipt without a matching record would be taken as a sign that the server was restored from a backup.
+ * The new key's record remembers the id under which the machine joined. The machine still logs in with its receipt, the
+ * proof that it was admitted under that id. If no record matched the receipt, the auth callout would conclude that the
+ * server was restored from a backup.
  *
  * This is separate from `device approve --as`, which handles only devices that await approval, and in which a typo must
  * never lock a device out.

@@ -42,8 +42,8 @@ function candidatesOf(targets: Targets): Member[] {
 }
 
 /**
- * Chooses which of the devices labeled as canaries will test a rollout. Skips those that are offline or on maintenance
- * hold, so that the rollout does not wait for them.
+ * Chooses which of the devices labeled as canaries will test a rollout. Skips those that are offline or on hold, so
+ * that the rollout does not wait for them.
  */
 export function chooseCanaries(targets: Targets): Canary[] {
   const ids = candidatesOf(targets).filter(([, target]) => isPresent(target)).map(([id]) => id);

@@ -47,8 +47,8 @@ export function gateOf(
   if (prior === "ranWell") {
     if (stops === "all") return "ReleaseHeld";
   } else {
-    // Report `WaitingForCanaries` in preference to `ReleaseHeld`. A canary with a flaky link stops and resumes the
-    // rollout again and again, and the status of every waiting device should not change each time.
+    // If both reasons apply, report `WaitingForCanaries` instead of `ReleaseHeld`. A rollout is held and continues
+    // again and again if a canary has a flaky link. The status of every waiting device should not change each time.
     if (!isTurnOf(record, deviceId, skipsCanaries)) return "WaitingForCanaries";
     if (stops === "all" || stops === "waves") return "ReleaseHeld";
     if (!isPastWaves(record, cohort) && !admitted.has(deviceId)) return "WaitingForWave";
@@ -63,7 +63,8 @@ export function isPastWaves({ cohorts }: RolloutRecord, cohort: string): boolean
 
 /**
  * Whether a device no longer has to wait for the canaries. A device that has started to install never waits again.
- * Making it wait could deadlock: the remaining canaries might get a place only after this device's wave has passed.
+ * Making it wait could deadlock: the remaining canaries might be waiting for the next wave, which cannot start until
+ * this device's wave has passed.
  */
 export function isTurnOf(record: RolloutRecord, deviceId: string, skipsCanaries = false): boolean {
   const { members, taken } = listedIn(record);

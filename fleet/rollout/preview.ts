@@ -1,5 +1,6 @@
 /**
- * Predicts how far a rollout goes before any device has answered, by the rule that the operator applies.
+ * Predicts which devices a rollout would start on before any of them reports a result. It runs the operator's own
+ * rollout logic.
  *
  * @module
  */
@@ -50,10 +51,11 @@ export function previewRollout(
 }
 
 /**
- * Guesses what else has recently changed on each device, because a preview does not read that history.
+ * Guesses which devices have recently had an unrelated change, which could explain their failures. A preview does not
+ * read that history.
  *
- * Suppose that the previewed version is already rolling out, and the operator has not blamed it for any failures. Then
- * an unrelated change is assumed to explain each unhealthy device. In all other cases, no changes are assumed.
+ * If the previewed version is already rolling out and the operator has not blamed it for failures, each unhealthy
+ * device is assumed to have had such a change. Otherwise no device is.
  */
 function assumedChanges(
   stored: RolloutRecord | undefined,

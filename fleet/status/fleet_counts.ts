@@ -74,7 +74,10 @@ export class FleetCounts {
     return this.#upgrades.size - this.#upgrades.countFrom(nowMs - UPGRADE_STALLED_AFTER_MS);
   }
 
-  /** How many devices have had no system upgrade since this time. See `isUnpatchedSince`. */
+  /**
+   * How many devices have had no system upgrade since this time. Includes devices that were never upgraded, but not
+   * retired ones.
+   */
   unpatchedSince(sinceMs: number): number {
     return this.devices - this.#patches.countFrom(sinceMs);
   }

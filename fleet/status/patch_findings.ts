@@ -25,8 +25,8 @@ export function patchFindings(view: FleetView, nowMs: number): Finding[] {
     why: [...named.map((device) => `${device.metadata.name}: ${whyBehind(device, nowMs)}`), ...more],
     since: instantOf(named[0] && behindFromMs(named[0])),
     next: "Security updates may be missing until a system upgrade succeeds there and keeps nothing back",
-    // `--unpatched-for` checks only the date, so it misses a recent upgrade that kept packages back. `-o wide` shows
-    // those devices too.
+    // Suggest `-o wide` if a system upgrade has kept packages back on some device. `--unpatched-for` could miss that
+    // device, because it checks only the date of the last upgrade.
     command: patching.withKeptPackages > 0
       ? shell`fleetctl get devices -o wide`
       : shell`fleetctl get devices --unpatched-for ${`${BEHIND_AFTER_DAYS}d`}`,

@@ -31,7 +31,7 @@ export function soakingAheadMs(resource: StagedResource, nowMs: number): number 
   const { waiting } = targetCounts(resource);
   const soaks = Math.max(soaking ? 1 : 0, ...waves.map((wave) => wavesToWiden(wave, waiting)));
   if (awaited.length === 0) return soaks * soakMs;
-  // The current waiting period has already begun, so count only what is left of it.
+  // The current soak has already begun, so count only what is left of it.
   const leftMs = Math.max(0, ...awaited.map(({ until = "" }) => Date.parse(until) - nowMs));
   return leftMs + Math.max(0, soaks - 1) * soakMs;
 }

@@ -41,8 +41,8 @@ class UnreadableError extends FleetError {
 
 /**
  * Builds the error for a resource that cannot be decoded. The error carries the readable parts, which allows callers to
- * overwrite the resource. They are left out if the name or the status is invalid: a newer Harmony Fleet could have
- * written that status, and it must not be lost.
+ * overwrite the resource. It carries no parts if the name or the status is invalid. A status that looks invalid could
+ * come from a newer Harmony Fleet, and must not be overwritten.
  *
  * @param parts Undefined if not even the metadata could be read
  */
@@ -72,8 +72,8 @@ function salvage(
     kind,
     metadata: {
       name,
-      // Keep all labels, even if there are too many. If a user fixed this resource and saved it without them, the
-      // device would stop matching its deployments and lose its containers.
+      // Keep all labels, even if there are too many. Otherwise a user could fix a `Device` and save it without its
+      // labels. The device would stop matching its deployments and lose its containers.
       labels: { ...metadata.labels },
       ...(Object.keys(known).length === 0 ? {} : { annotations: known }),
       uid,

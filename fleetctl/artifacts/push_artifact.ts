@@ -178,8 +178,8 @@ class Uploader {
 
   /**
    * Uploads a block index, which lets devices download only an agent's changed parts, and links it to the agent's
-   * manifest. A registry confirms the link with an `OCI-Subject` header. Without one, the link is stored under OCI's
-   * fallback tag.
+   * manifest. A registry confirms the link with an `OCI-Subject` header. If the header is missing, this method stores
+   * the link under OCI's fallback tag.
    */
   async attachReferrer({ subjectDigest, manifest, blob }: PushReferrer): Promise<void> {
     await this.uploadBlob(blob);
@@ -273,7 +273,7 @@ class Uploader {
     return await this.#expect([...ACCEPTED, ...others], { method: "PUT", url, headers: OCTETS, body });
   }
 
-  /** Where the upload continues: on the registry or its storage, always over https. */
+  /** Returns the URL for an upload's next request. It is an HTTPS URL of the registry or of its storage server. */
   #location(from: string, { headers }: WholeResponse): string {
     const target = redirectTarget(from, 307, headers.get("location"));
     if (target.kind === "follow") return target.url;

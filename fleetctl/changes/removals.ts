@@ -20,7 +20,7 @@ import { removalText } from "./preview.ts";
 import { placeholderForUnreadable } from "./retention.ts";
 
 /**
- * Reads the deployments and the devices. Resources that the login's role may not read are left out.
+ * Reads the deployments and the devices. Resources that the user has no permission to read are left out.
  *
  * @param deviceNames Names the devices that the change concerns, or returns undefined for all
  */
@@ -65,7 +65,7 @@ export async function readSkippedDeployments(context: CommandContext): Promise<F
 /**
  * Predicts which containers and volumes a change takes from devices.
  *
- * @param change See {@link changeResources}
+ * @param change Returns a named resource as it would be afterwards, or null if it would be deleted
  */
 export async function predictLosses<K extends ResourceKind>(
   { kind, names }: NamedResources<K>,

@@ -146,7 +146,8 @@ function startOf(
     if (gate === "open" && target?.prior === "unfit" && !members.has(id)) return "unfit";
     if (target?.isOnHold && !paused) return "onHold";
     // `isOnline` is also false if the operator has not written the device's status yet, for example after an import.
-    // Such a device could well be online, so more evidence is needed to call it offline.
+    // Such a device could well be online, so also require that it is known to have gone silent, or has run this version
+    // successfully before.
     const isOffline = !target?.isOnline && (target?.silentSinceMs !== undefined || target?.prior === "ranWell");
     if ((gate === "open" || gate === "Queued") && isOffline) return "offline";
     if (gate !== "open") return gate === "Queued" ? "queued" : "waiting";
@@ -231,8 +232,8 @@ function* linesOf(start: RolloutStart, paint: Paint): Iterable<string> {
   if (queued > 0) yield `as maxInFlight allows: ${counted(queued, "device")}`;
   if (waiting > 0) yield `${whenTheRestStart(start)}: ${counted(waiting, "device")}`;
   if (onHold) yield paint(`on hold, so only when that ends: ${counted(onHold, "device")}`, "busy");
-  // Do not repeat what other lines of the preview say, such as that the change window is closed. If no device is
-  // waiting, only report canaries that are switched off during their window.
+  // Choose the reasons to print after "it would wait for". Leave out a closed change window, which other lines report.
+  // If no device is waiting, report only canaries that are switched off during their change window.
   const causes = waitingFor?.filter(({ reason }) =>
     waiting > 0 ? reason !== "Window" : reason === "CanariesOffInWindow"
   );

@@ -1,5 +1,5 @@
 /**
- * Reads what the operator knows about a rollout, and describes each device as the operator would after a change.
+ * Reads a rollout's stored state, and predicts each device's state in that rollout after a user's change.
  *
  * @module
  */
@@ -43,8 +43,8 @@ export interface RolloutSource {
   readonly entries: ReadonlyMap<string, DeploymentOnDevice>;
   readonly stable: readonly StableVersion[];
   /**
-   * Live details, such as the last heartbeat, keyed by device ID. They are read only for devices that are in their
-   * trial period or that a stuck wave is waiting for.
+   * Live details, such as the last heartbeat, keyed by device ID. They are read only for devices that are in their soak
+   * or that a stuck wave is waiting for.
    */
   readonly vitals: ReadonlyMap<string, Vitals>;
   /**
@@ -62,8 +62,8 @@ const NO_SOURCE: RolloutSource = { record: undefined, entries: new Map(), stable
 export type RolloutSources = ReadonlyMap<string, RolloutSource>;
 
 /**
- * Reads the stored state of each rollout that a change may affect. If that state is unavailable, the prediction relies
- * on the resources' statuses.
+ * Reads the stored state of each rollout that a change could affect. If a rollout's state cannot be read, the
+ * prediction relies on the resources' statuses.
  *
  * @param named Resources to include even if they do not change, such as `deployment/web`
  */
@@ -146,8 +146,8 @@ export const UNREPORTED: DeviceStatus = {
 };
 
 /**
- * Predicts a device's state within a rollout. Undefined if the rollout would not target the device. A pause is ignored,
- * so a device that is held up only by the pause counts as due for the change.
+ * Predicts a device's state within a rollout. Undefined if the rollout would not target the device. Ignores
+ * `spec.paused`, so a device that waits only because the rollout is paused counts as due for the change.
  */
 type Predict = (change: OutlookChange) => PredictedTarget | undefined;
 
@@ -168,7 +168,7 @@ export function targetsOf(resource: StagedResource, source: RolloutSource, nowMs
 
 /**
  * Estimates from a device's status when it last sent a heartbeat and when its agent started. The start time is needed
- * because the time that a device has already spent on a version counts towards its trial period.
+ * because the time that a device has already spent on a version counts towards its soak.
  */
 function assumedVitals({ liveness, livenessSince, upgrade }: DeviceStatus, nowMs: number): Vitals {
   if (liveness !== "Online") return { heartbeatAtMs: undefined, process: undefined };
@@ -176,7 +176,10 @@ function assumedVitals({ liveness, livenessSince, upgrade }: DeviceStatus, nowMs
   return { heartbeatAtMs: nowMs, process: { id: 0, sinceMs } };
 }
 
-/** Combines a deployment with its rollout state, as the operator's rollout rules need it. A pause is ignored. */
+/**
+ * Combines a deployment with its rollout state, as the operator's rollout rules need it. Treats the deployment as not
+ * paused.
+ */
 function stagedOf(deployment: FleetDeployment, { entries, record, stable, values }: RolloutSource): StagedDeployment {
   const resource = { ...deployment, spec: { ...deployment.spec, paused: false } };
   const version = record && isRolloutOf(deploymentChange(resource), record) ? record : undefined;
@@ -190,7 +193,7 @@ function stagedOf(deployment: FleetDeployment, { entries, record, stable, values
   };
 }
 
-/** One of a resource's rollouts: either that of its spec, or that of changed secrets and labels. */
+/** A rollout to predict. It spreads either a resource's spec, or changed secrets and labels. */
 export interface PredictedRollout {
   readonly part: Part;
   readonly record: RolloutRecord | undefined;
@@ -211,8 +214,8 @@ export function rolloutToPredict(
   const own = { part: "version", record: source.record, change, targets } as const;
   const record = source.values?.record;
   if (resource.kind !== "FleetDeployment" || record?.round === undefined) return own;
-  // A retry or a further edit restarts the rollout of secrets and labels, which makes `record` outdated. Only the
-  // operator can create the new record, so predict the rollout of the spec (`own`) instead.
+  // `record` describes the rollout of secrets and labels. A retry or a further edit restarts that rollout with a new
+  // record, which only the operator can create. In those cases, predict the rollout of the spec (`own`) instead.
   if (record.round.revision !== (resource.spec.revision ?? 1)) return own;
   const all = [...targets.values()];
   if (all.some(({ edit, isOnline, toldAtMs }) => edit !== undefined || (isOnline && toldAtMs === undefined))) {

@@ -15,7 +15,10 @@ export interface ComposeFile {
   /** The folder against which the file's relative paths are resolved. */
   readonly folder: string;
   readonly variables: ReadonlyMap<string, string>;
-  /** Limits the project's total size, counting each reuse of a file or value, as by `extends`. All files share it. */
+  /**
+   * The size limit that all files of the project share. A file or value counts again each time that it is reused, for
+   * example by `extends`.
+   */
   readonly budget: Budget;
   readonly lineOf: (path: string) => number;
 }
@@ -169,8 +172,8 @@ export class Field {
   }
 
   get variables() {
-    // An unset variable is normally just a note. In `volumes` it fails the conversion by default, because `${DATA}/db`
-    // would silently become `/db`.
+    // An unset variable is normally just a `note`. In `volumes`, it would silently turn `${DATA}/db` into `/db`. So
+    // there it is reported as a `loss`, which fails the conversion by default.
     const kind = this.path[2] === "volumes" ? "loss" : "note";
     return {
       budget: this.file.budget,
@@ -201,7 +204,7 @@ export class Field {
     return this;
   }
 
-  /** Marks the unread members as handled, such as declarations that no service uses. */
+  /** Keeps this mapping's unread keys from being reported, for example declarations that no service uses. */
   markUnusedHandled(): void {
     for (const key of this.keys()) if (!this.#members.has(key)) this.get(key).markHandled();
   }
@@ -223,7 +226,7 @@ export class Field {
     const layers = this.layers.flatMap((layer) => childLayers(layer, key));
     const [section, , ...inService] = [...this.path, key];
     if (section === "services" && REPLACED_REGEXP.test(inService.join("."))) return layers.slice(-1);
-    // A key without a value leaves the earlier value in force.
+    // If an override file has a key without a value, the value from the earlier file still applies.
     const set = layers.filter(({ value }) => value !== null);
     return set.length > 0 ? set : layers;
   }

@@ -11,7 +11,7 @@ import type { Budget } from "./budget.ts";
 
 /** Maximum length of an expanded value, in characters. It stops exponential growth, and no manifest could fit more. */
 const EXPANDED_MAX_CHARS = 1_024 * 1_024;
-/** How deep defaults may be nested. */
+/** How deep variable defaults can be nested, as in `${A:-${B:-x}}`. */
 const NESTING_MAX = 32;
 
 export interface Variables {

@@ -12,9 +12,9 @@ import { inputOf, type ManifestInput } from "./decode_manifest.ts";
 import { MANIFEST_MAX_BYTES } from "./read_input.ts";
 import { readYamlDocuments, type YamlBounds, type YamlDocument } from "./yaml_documents.ts";
 
-/** `fleetctl` lists at most this many malformed documents or manifest errors. Long lists usually have one cause. */
+/** The maximum number of YAML documents in one manifest file. */
 export const MANIFEST_DOCUMENTS_MAX = 10_000;
-/** Maximum number of malformed documents or manifest errors that `fleetctl` lists; more usually share a cause. */
+/** `fleetctl` lists at most this many malformed documents or manifest errors. Long lists usually have one cause. */
 export const FLEETCTL_PROBLEMS_MAX = 20;
 
 interface DocumentPlace {

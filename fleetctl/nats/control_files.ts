@@ -241,8 +241,8 @@ function writeClientConfigs(folder: Folder, plan: Plan, trusted: string): void {
 }
 
 /**
- * Builds the OpenID settings for `fleet-callout`, the service that checks devices' logins. Returns undefined if no
- * OpenID issuer is configured.
+ * Builds the OpenID settings for the auth callout (`fleet-callout`). Returns undefined if no OpenID issuer is
+ * configured.
  *
  * @param before The saved settings, including any manual edits
  */
@@ -253,9 +253,8 @@ function calloutTokens(plan: Plan, before: Partial<TokenSettings> | undefined): 
   return {
     jwksFile: `${plan.dataDir}/callout/jwks.json`,
     ...(isSameIssuer ? before : tokens),
-    // With `--oidc-issuer`, command-line options define the token claims, and so overwrite the saved settings. The
-    // other supported issuer, Zitadel, has no such options. Its claims can only be edited by hand, so the edits are
-    // kept.
+    // With `--oidc-issuer`, overwrite the saved token claims, because command-line options define them. With Zitadel as
+    // the issuer, keep the saved claims, because editing the file is the only way to change them.
     ...(plan.oidcIssuer !== undefined && tokens),
   };
 }

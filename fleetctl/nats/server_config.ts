@@ -40,17 +40,16 @@ const WRITE_DEADLINE_S = 300;
 export interface ServerSecrets {
   readonly passwords: Readonly<Record<keyof typeof USERS, string>>;
   /**
-   * The passwords of two NATS users of the login service (auth callout). The service accesses join tokens and device
-   * keys as `registry`, and disconnects revoked devices as `evictor`. Both are undefined if the fleet does not use it.
+   * The passwords of two NATS users of the auth callout. The callout accesses join tokens and device keys as
+   * `registry`, and disconnects revoked devices as `evictor`. Both are undefined if the fleet does not use an auth
+   * callout.
    */
   readonly registry: string | undefined;
   readonly evictor: string | undefined;
   readonly admins: readonly ServerUser[];
   readonly viewers?: readonly ServerUser[];
   readonly devices: FleetUsers["devices"];
-  /**
-   * The public signing key (`issuer`) and public encryption key (`xkey`) of the service that checks logins for NATS.
-   */
+  /** The public signing key (`issuer`) and public encryption key (`xkey`) of the auth callout. */
   readonly callout: { readonly issuer: string; readonly xkey: string };
 }
 
@@ -69,8 +68,8 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
   const timeout = LOGIN_TIMEOUT_MS / 1_000;
   const tls = { cert_file: file("cert.pem"), key_file: file("key.pem"), timeout };
   const accounts = allAccounts(secrets);
-  // NATS checks the passwords of these users itself. It passes every other login to the external login service (auth
-  // callout), even if the password is correct.
+  // NATS checks the passwords of these users itself. It passes every other login to the auth callout, even if the
+  // password is correct.
   const auth_users = Object.values(accounts).flatMap(({ users }) => namedUsers(users).map(({ user }) => user));
   return {
     server_name: name,
@@ -78,8 +77,8 @@ export function serverConfig(plan: Plan, secrets: ServerSecrets, index: number) 
     // Allow two connections per device: during an agent upgrade, the new agent opens a second one to test itself.
     max_connections: Math.max(SERVER_CONNECTIONS_MIN, 2 * plan.fleetSize),
     max_control_line: NATS_CONTROL_LINE_BYTES,
-    // `ping_interval` keeps its default of two minutes. The ping is about half of a metered device's traffic at rest,
-    // but it keeps the carrier's NAT from dropping the connection.
+    // `ping_interval` is left out on purpose, and so keeps its default of two minutes. The ping is about half of a
+    // metered device's traffic at rest, but it keeps the carrier's NAT from dropping the connection.
     write_deadline: `${WRITE_DEADLINE_S}s`,
     tls,
     // The WebSocket listener uses TLS even behind a reverse proxy, so that no login crosses a network unencrypted. It
@@ -154,7 +153,10 @@ export function configText(config: object): string {
   return `# Written by "fleetctl nats init", which overwrites any changes. Contains passwords.\n${settings.join("")}`;
 }
 
-/** Reads one setting back from {@link configText}. Undefined if it is missing, or no longer JSON. */
+/**
+ * Reads one setting from a `nats.conf` that {@link configText} generated. Undefined if the setting is missing, or has
+ * been edited into something other than JSON.
+ */
 export function settingIn<Name extends keyof ServerConfig>(text: string, name: Name): ServerConfig[Name] | undefined {
   const [, json = ""] = new RegExp(`^${name}: ({\\s[^]*?^}|.*)`, "m").exec(text) ?? [];
   try {

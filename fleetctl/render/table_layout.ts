@@ -32,7 +32,8 @@ export function placeColumns(measures: readonly Measure[], width: number | null)
     some.reduce((rest, one) => rest - leastChars(one) - GAP.length, width + GAP.length);
   const isRequired = (one: Measure) => one === measures[0] || (one.optional === undefined && !one.isEmpty);
   const standing = measures.filter(isRequired);
-  // Free text moves beneath its row first, because names and states are easier to compare in a column.
+  // If the table is too wide, some columns are printed beneath each row instead. Move free text first, because names
+  // and states are easier to compare in a column.
   const movable = standing.slice(1)
     .sort((a, b) => Number(b.cuttable ?? false) - Number(a.cuttable ?? false) || leastChars(b) - leastChars(a));
   for (const one of movable) if (spare(standing) < 0) standing.splice(standing.indexOf(one), 1);

@@ -1,8 +1,8 @@
 /**
  * Disconnects revoked devices from NATS, and stores the outcome in the record of each revocation.
  *
- * Every instance of the login service (the NATS auth callout) does this for every revoked device. Any instance could
- * have let the device in just before it learned of the revocation.
+ * Every instance of the auth callout does this for every revoked device. Any instance could have let the device in just
+ * before it learned of the revocation.
  *
  * @module
  */
@@ -108,9 +108,10 @@ export class Evictions {
   /**
    * Disconnects a device once, after its id has been reassigned to a new login key.
    *
-   * A reassignment revokes the id only until one instance of the login service has acted on it. A lagging instance
-   * never sees that revocation, and may have let the old key in meanwhile. This call can also close the new key's
-   * connection. That is harmless, because the device logs in again.
+   * The old key could still be connected. A reassignment revokes the id only until one auth callout instance has acted
+   * on the revocation. A lagging instance can miss the revocation and let the old key in.
+   *
+   * If this call also closes the new key's connection, the device simply logs in again.
    */
   closeOnce(deviceId: string): void {
     this.#handedOver.add(deviceId);
@@ -135,7 +136,7 @@ export class Evictions {
    * Looks for a revoked device's connections, and either closes them or records the result.
    *
    * The checks repeat for as long as the device is revoked, because a connection can still appear. A login may have
-   * been under way, or another instance of the login service may not know of the revocation yet.
+   * been under way, or another instance of the auth callout may not know of the revocation yet.
    *
    * @returns the pause before the next check in ms, or null if the device is no longer revoked
    */
@@ -152,8 +153,8 @@ export class Evictions {
     }
     const seen: Eviction = found.length > 0 ? "password" : isComplete ? "done" : "partial";
     const record = await REVOCATIONS.change(this.#registry.bucket, deviceId, (stored) => {
-      // Never overwrite `done` (no server had a connection) with `partial` (some servers did not answer). Those servers
-      // had no connection at the earlier check, and they must ask the login service about each new login.
+      // Never overwrite `done` (no server had a connection) with `partial` (some servers did not answer). `done` is
+      // still true: the device would have to log in again, and every server asks the auth callout about a new login.
       const isNews = seen !== stored.eviction && !(seen === "partial" && stored.eviction === "done");
       return isNews ? { ...stored, eviction: seen } : stored;
     });

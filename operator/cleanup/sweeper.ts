@@ -32,8 +32,8 @@ export const SWEEP_INTERVAL_MS = 6 * 3_600_000;
  */
 export const SWEEP_ENTRIES_MAX = 100_000;
 /**
- * The maximum number of devices that one sweep cuts back to their share of a bucket, largest first. There is a limit
- * because each device costs a few requests to list keys.
+ * In a nearly full bucket, a sweep purges data of the devices that use too much space, largest first. It handles at
+ * most this many devices, because listing each device's keys costs a few requests.
  */
 const SWEEP_DEVICES_MAX = 1_000;
 /**
@@ -171,7 +171,10 @@ class Sweep {
     this.#watchedSinceMs = context.time.watchedSinceMs;
   }
 
-  /** Whether the sweep must stop. Even a short NATS outage stops it, because unused entries might be in use by now. */
+  /**
+   * Whether the sweep must stop. Even a short NATS outage stops it, because an entry that the sweep found unused could
+   * have come into use during the outage.
+   */
   get isInterrupted(): boolean {
     const { isCurrent, time } = this.#context;
     return this.#signal.aborted || !isCurrent() || time.watchedSinceMs !== this.#watchedSinceMs;

@@ -65,7 +65,7 @@ export interface RolloutContext extends OperatorContext {
   readonly heartbeatIntervalMs: number;
   /** Whether the groups of every device have been looked up, so that the targets are known. */
   readonly hasSeenAll: () => boolean;
-  /** Asks for a call of {@link Rollouts.step}. */
+  /** Queues the named resource, so that {@link Rollouts.step} evaluates its rollout again. */
   readonly enqueue: (name: string) => void;
   /** Queues a device to be rechecked, because its permission to install the change might have changed. */
   readonly enqueueDevice: (id: string, priority?: Priority) => void;
@@ -73,7 +73,7 @@ export interface RolloutContext extends OperatorContext {
 
 /** The operations that the rollout logic needs from each kind of resource, such as a release or a deployment. */
 export interface RolloutKind<R> {
-  /** The prefix of the rollout records' keys; see {@link SharedDocuments}. */
+  /** A rollout record's key in NATS is this prefix plus the resource's name. */
   readonly keyPrefix: string;
   /** The change that the resource asks for, or undefined if there is nothing to roll out. */
   change(resource: R): Change | undefined;
@@ -96,7 +96,7 @@ export interface RolloutKind<R> {
    */
   targets(resource: R, polled: Iterable<string>): Promise<Targets>;
   /**
-   * Reads one target, and never answers from a lagging cache.
+   * Reads the current state of one targeted device, and never answers from a lagging cache.
    *
    * @throws {FleetError} if the device or its groups cannot be read
    */
@@ -104,8 +104,9 @@ export interface RolloutKind<R> {
   /** Lists the changes that a device has applied. Each is a change of containers, or of secrets and labels. */
   workloadsOn(deviceId: string): TakenChange[];
   /**
-   * Whether another rollout advances only when this one is evaluated, as a deployment's unfinished rollout of secrets
-   * and labels does. If so, this one keeps its normal pace even after it has succeeded.
+   * Whether the resource has a second, unfinished rollout, such as a deployment's rollout of secrets and labels. The
+   * second rollout advances only when the main one is evaluated. So evaluations of the main rollout must not slow down,
+   * even after it has succeeded.
    */
   hasOtherWork?(resource: R): boolean;
 }
@@ -115,7 +116,10 @@ interface Step {
   /** The resource's `metadata.generation` when its rollout was evaluated, or 0 to force another evaluation. */
   readonly generation: number;
   readonly nextMs: number;
-  /** The rollout's record after this step. The next step compares with it to find the devices to enqueue. */
+  /**
+   * The rollout's record after this evaluation. The next evaluation compares the old and new records to find the
+   * devices to recheck.
+   */
   readonly record: RolloutRecord;
   readonly gateState: string;
   readonly waitingFor: RolloutStatus["waitingFor"];
@@ -187,8 +191,8 @@ export class Rollouts<R extends StagedResource> {
     const { steppedMs, value: stored } = await this.records.load(name);
     const wanted = this.#kind.change(resource);
     if (wanted === undefined) return null;
-    // After startup, wait until every device has been seen. Otherwise the rollout would be judged by only a few
-    // devices.
+    // After startup, wait until the groups of every device are known. Otherwise the rollout would mistake the first few
+    // devices for all of its targets.
     this.#hasSeenFleet ||= this.#context.hasSeenAll();
     if (!this.#hasSeenFleet) return ROLLOUT_STEP_MS;
     const waitMs = (this.#steps.get(name)?.nextMs ?? 0) - clock.monotonicMs();
@@ -296,9 +300,10 @@ export class Rollouts<R extends StagedResource> {
     const { targets, unreadable } = await this.#rereadTargets(resource, facts.targets, ids);
     const differs = (id: string, ...members: (keyof Target)[]) =>
       members.some((member) => targets.get(id)?.[member] !== facts.targets.get(id)?.[member]);
-    // An analysis of many devices' reports can stop a rollout. The resulting `hold` names one device, the witness.
-    // Checking the witness is enough to detect a stale cache: every process gets reports in the same order, so a cache
-    // with the witness's report has all earlier ones too.
+    // If the rollout is held because of many devices' reports, `hold` names one of those devices, the witness. Give up
+    // if the cached witness differs from the one just read, because the cache is then stale. The other devices need no
+    // check: every process gets reports in the same order, so a cache with the witness's report has all earlier ones
+    // too.
     const isAnalyzed = [before, guess].some(({ hold }) => holdRule(hold)?.source === "analysis");
     if (isAnalyzed && witnesses.some((id) => differs(id, "stage", "fault", "isOnline"))) return undefined;
     for (const id of freedSlots.filter((id) => differs(id, "reportRevision"))) {
@@ -339,8 +344,8 @@ export class Rollouts<R extends StagedResource> {
   }
 
   /**
-   * Enqueues the devices that may have gained or lost permission to start the change, even if another operator advanced
-   * the rollout.
+   * Enqueues the devices that may have gained or lost permission to start the change. This includes changes that
+   * another operator process made to the rollout.
    */
   #announce(name: string, { noun }: Change, step: Pick<Step, "record" | "gateState">, targets: Targets): void {
     const [last, after] = [this.#steps.get(name), step.record];
@@ -386,8 +391,8 @@ function nextStepMs(record: RolloutRecord, { awaitsLabels, nowMs, overdueMs, tar
   const { cohorts = [], doubtedAt, hold, soaking, stableAt } = record;
   const isSoaking = soaking !== undefined || record.phase === "Canaries" || cohorts.some(({ passedAt }) => passedAt);
   if (awaitsLabels || doubtedAt !== undefined || (isSoaking && hold === undefined)) return pollMs;
-  // Keep polling, because two things trigger no event. A device can become overdue. And a routine heartbeat can
-  // complete a device's trial period (its soak), which can let a stopped rollout continue.
+  // Keep polling, because no event fires when a device becomes overdue or sends a routine heartbeat. Such a heartbeat
+  // can complete the device's soak, and so let a held rollout continue.
   const isAwaited = targets.values().some((target) =>
     isPresent(target) && (target.stage === "due" || target.deferral !== undefined)
   );

@@ -30,8 +30,8 @@ export interface Stored<T> {
 }
 
 /**
- * Caches one rollout document for each resource, keyed by the resource's name. Only that resource's reconcile may call
- * `load` and `write`, so an older document never replaces a newer one.
+ * Caches one rollout document for each resource, keyed by the resource's name. Call `load` and `write` only from the
+ * code that reconciles that resource. Overlapping calls could replace a newer document with an older one.
  */
 export class SharedDocuments<T> {
   readonly #context: OperatorContext;

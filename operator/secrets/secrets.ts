@@ -82,8 +82,8 @@ export class Secrets {
    * Gives the device a copy of each secret that the deployments in `entries` use. A secret that no longer exists is
    * skipped without an error, because the device might still have it. A revoked device gets no secrets.
    *
-   * @param stored The deployments that the device already has. A secret that they do not use is written even if the
-   * cache lists it as delivered, because another operator process might just have deleted it as unused
+   * @param stored The deployments that the device already has. If none of them uses a secret, another operator process
+   * might just have deleted the device's copy. So that secret is written even if the cache lists it as delivered
    */
   async deliver(device: Recipient, entries: readonly DesiredDeployment[], stored = entries): Promise<void> {
     const { id } = device;
@@ -103,10 +103,11 @@ export class Secrets {
   }
 
   /**
-   * Returns the secret versions that were delivered to the device and can now be deleted. Versions that it might need
-   * next are kept, because another operator process could be about to send a deployment that uses them.
+   * Returns the secret versions that were delivered to the device and can now be deleted. Versions that the device
+   * might need next are kept, because another operator process could be about to send a deployment that uses them.
    *
-   * @param coming The latest containers of the deployments that target the device, even if it has not received them yet
+   * @param coming The latest containers of the deployments that target the device, even if the device has not received
+   * them yet
    */
   unneeded(device: Recipient, entries: readonly DesiredDeployment[], coming: readonly PodmanV0[]): ReadonlySet<string> {
     const needed = this.#neededVersions(device, entries);
@@ -127,7 +128,9 @@ export class Secrets {
     }
   }
 
-  /** Whether {@link deliver} or {@link withdraw} could have anything to do. */
+  /**
+   * Whether this device could need a secret delivered or withdrawn: the fleet has secrets, or the device has copies.
+   */
   concerns(id: string): boolean {
     return !this.catalog.isEmpty || this.#delivered.has(id);
   }

@@ -27,7 +27,10 @@ export interface TaskContext
   readonly enqueue: (runId: string) => void;
 }
 
-/** Loads a task run's plan. To save memory, its device ids share their strings with the device cache. */
+/**
+ * Loads a task run's plan. To save memory, the plan reuses the id strings in the device cache instead of keeping
+ * copies.
+ */
 export async function readPlan(
   { bucket, fleet }: Pick<TaskContext, "bucket" | "fleet">,
   runId: string,
@@ -35,5 +38,5 @@ export async function readPlan(
   return await loadPlan(await bucket(BUCKETS.taskPlan), runId, (id) => fleet.device(id)?.id ?? id);
 }
 
-/** When to reconcile a run again if no event comes first, in ms from now; null for never. */
+/** When to reconcile a task run again if no event comes first, in ms from now; null for never. */
 export type RequeueMs = number | null;

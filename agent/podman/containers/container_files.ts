@@ -29,7 +29,7 @@ export class ContainerFiles {
   }
 
   /**
-   * Stores the container's files as temporary secrets, calls `create`, and removes the secrets again.
+   * Stores the container's files as temporary Podman secrets, calls `create`, and removes the secrets again.
    *
    * @param create Creates the container, with these secrets mounted
    */

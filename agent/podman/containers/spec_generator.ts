@@ -60,7 +60,8 @@ export function specGenerator(
   const volumes = [
     ...spec.volumes.filter(({ type }) => type === "named")
       .map((volume) => ({ Name: volume.source, Dest: volume.target, Options: mountOptions(volume) })),
-    // These volumes normally exist. If someone has removed one, `IsAnonymous` makes Podman recreate it as anonymous.
+    // The anonymous volumes inherited from the previous container normally exist. If someone has removed one,
+    // `IsAnonymous` makes Podman recreate it as anonymous.
     ...mountedVolumes(spec, declared)
       .map(({ name, target }) => ({ Name: name, Dest: target, Options: IMAGE_VOLUME_OPTIONS, IsAnonymous: true })),
   ];

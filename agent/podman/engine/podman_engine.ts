@@ -116,9 +116,10 @@ interface PodmanEngineOptions {
   /** Keeps some disk space in reserve, and frees it when the disk is full. If omitted, no space is reserved. */
   readonly loans?: ReserveLoans | undefined;
   /**
-   * Saves a container's last log lines before its removal. If set, new containers log to a file, because the agent's
-   * account lacks permission to read the systemd journal. Existing containers keep their log driver, because the agent
-   * ignores the driver when it decides which containers to recreate.
+   * Saves a container's last log lines before its removal.
+   *
+   * Setting this option makes new containers log to a file, because the agent has no permission to read the systemd
+   * journal. Existing containers keep their log driver: the agent does not recreate a container to change its driver.
    */
   readonly lastWords?: { save(id: string, ending: Ending): Promise<void> } | undefined;
   /** A prefix for the host paths that Podman reports, for tests in which Podman sees another root directory. */
@@ -192,7 +193,10 @@ export class PodmanEngine implements ContainerEngine {
     return (await this.#reach(() => readVersions(this.#api, signal))).Version;
   }
 
-  /** Sends a request that starts Podman's service. The first start after a boot needs room on the disk. */
+  /**
+   * Sends a request that can start Podman's service. The first start after a boot needs disk space, so the request can
+   * use the agent's reserved space unless Podman is already answering.
+   */
   async #reach<T>(request: () => Promise<T>): Promise<T> {
     try {
       // On a full disk, free some reserved space so that Podman can start. If the request still fails, leave that space
@@ -219,8 +223,8 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async list(labels: Readonly<Record<string, string | null>>, signal?: AbortSignal): Promise<EngineContainer[]> {
-    // The agent freezes containers briefly on a full disk. If unfreezing them failed, retry now, because Podman would
-    // list them as running.
+    // The agent freezes containers briefly on a full disk. If unfreezing them failed, retry before listing them. Podman
+    // lists a frozen container as running, so the list would hide the problem.
     await this.#loans?.retryThaw();
     const label = Object.entries(labels).map(([key, value]) => value === null ? key : `${key}=${value}`);
     const containers: EngineContainer[] = [];
@@ -300,9 +304,9 @@ export class PodmanEngine implements ContainerEngine {
       return found === null || await this.#isTruncated(found.Id, signal) ? null : found.Id;
     } catch (error) {
       if (!isOtherRefusal(error)) throw error;
-      // Podman's errors for a damaged image vary and even include panics, so this error may mean damage. An image given
-      // by name can safely be reported as missing: it is just pulled again. Reporting an image ID as missing can get
-      // containers removed, so in that case confirm the damage first.
+      // This error might mean that the image is damaged: Podman's errors for that vary, and even include panics. If
+      // `image` is a name, report it as missing, which at worst causes another pull. If it is an ID, confirm the damage
+      // first, because reporting an ID as missing can get containers removed.
       if (image.includes("/") || await this.#isTruncated(image, signal)) return null;
       throw error;
     }
@@ -459,8 +463,7 @@ export class PodmanEngine implements ContainerEngine {
     const versions = await readVersions(this.#api);
     const labels = { ...given.labels, [VERSION_LABEL]: versions.Version };
     const spec = await this.networking.adaptSpec({ ...given, labels }, versions);
-    // If a power failure has lost the container's network, the container would never start. So a new network is synced
-    // to disk.
+    // Sync a new network to disk. Otherwise a power cut could lose the network, and the container would never start.
     if (spec.network !== undefined && await this.networking.ensure(spec.network)) await this.#trySync();
     const send = (sent: ContainerSpec) =>
       this.#files.lend(sent, (files) => {
@@ -468,9 +471,9 @@ export class PodmanEngine implements ContainerEngine {
         return this.#api.expect({ what, method: "POST", path: "/libpod/containers/create", body }, [201]);
       });
     const answer = await send(await this.networking.withLowPorts(spec, versions)).catch((error) => {
-      // `withLowPorts` adds a sysctl that lets any user listen on ports below 1024. Podman refuses it on the host
-      // network, so retry without it. The agent cannot foresee this: `containers.conf` can make the host network the
-      // default, and Podman's API does not report that.
+      // `withLowPorts` adds a sysctl that lets any user listen on ports below 1024. Podman refuses the sysctl on the
+      // host network, so retry without it. The agent cannot know the network in advance: `containers.conf` can make the
+      // host network the default, and Podman's API does not report that.
       if (!isHostNetworkRefusal(error)) throw error;
       return send(spec);
     });
@@ -481,8 +484,9 @@ export class PodmanEngine implements ContainerEngine {
   }
 
   async start(id: string): Promise<void> {
-    // On a full disk, the agent frees reserved space to start a container. After a container's first start, it does not
-    // take that space back. The container could be meant to clean up the disk, and need to write before it can delete.
+    // On a full disk, the agent frees reserved space for the start, and normally reserves it again afterwards. For a
+    // container's first start, leave the space free. The new container could be a disk cleanup job that has to write
+    // something before it can delete files.
     const terms: LoanTerms = this.#unstarted.has(id) ? { leavesRoom: "always" } : { isRoutine: true };
     await this.withRoom(() => this.#start(id), terms);
   }
@@ -554,13 +558,14 @@ export class PodmanEngine implements ContainerEngine {
       const query = kill || tries > 0 ? { query: { timeout: "0" } } : {};
       const { status } = await this.#api.expect({ ...request, ...query }, [204, 304, 404]);
       if (status === 404) return;
-      // Check that the container has really stopped. Podman 4.3 ignores a stop between an exit and the automatic
-      // restart, which is where a crash loop spends most of its time. It also forgets an accepted stop if the container
-      // exits by itself at that moment and is restarted.
+      // Check that the container has really stopped, because Podman 4.3 can lose a stop request in two ways. It ignores
+      // the request while the container awaits its automatic restart, as a crashing container mostly does. And it
+      // forgets an accepted request if the container exits by itself at that moment and is restarted.
       const runs = await inspectContainer(this.#api, id, inspectedRuns);
       if (runs === null || !keepsRunning(runs)) return;
       if (status === 204 && !runs.RestartCount) return;
-      // `init` prepares the container's next run without starting it. In that state, Podman obeys the next stop.
+      // Podman has not stopped the container, so call `init` before trying again. `init` prepares the container's next
+      // run without starting it, and Podman obeys a stop request for a prepared container.
       await this.#api.ask({ what, method: "POST", path: `${containerPath(id)}/init` });
     }
     throw engineError("E_ENGINE_REFUSED", `Cannot ${what}: Podman keeps restarting it`);

@@ -47,10 +47,11 @@ pid=$(cat /file/aardvark-dns/aardvark.pid) && grep -qx aardvark-dns "/proc/$pid/
 kill -HUP "$pid"`;
 
 /**
- * The script that adds a missing default route for containers connected through pasta, Podman 5's network helper. Any
- * gateway address works, because pasta forwards all traffic using the device's current routes. So the route can be
- * added before the device has a connection. That matters because the agent's sandbox hides the device's routes, so the
- * agent cannot wait for one to appear.
+ * The script that adds a missing default route for containers connected through pasta, Podman 5's network helper.
+ *
+ * The agent cannot wait until the device has a route, because its sandbox hides the device's routes. So the script uses
+ * a fixed gateway address, even before the device is connected. Any address works, because pasta forwards all traffic
+ * using the device's current routes.
  */
 const ROUTE_SCRIPT = `if ! cut -f 2,8 /proc/net/route | grep -qx '00000000.00000000'; then
   ip route add default via 169.254.2.2 onlink dev $(ip -o link show type tun | cut -d : -f 2 | head -n 1) || exit

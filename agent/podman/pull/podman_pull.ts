@@ -21,8 +21,8 @@ const PODMAN_PULL_LINE_MAX_BYTES = 64 * 1_024;
  */
 export const PODMAN_METADATA_IDLE_MAX_MS = 3 * 60_000;
 /**
- * Once Podman has begun to download layers, the pull fails after this long without output, in ms. The limit is
- * generous, because Podman is also silent while it unpacks a layer, and giving up loses the download.
+ * How long Podman can go without output once it has begun to download layers, in ms. After that, the pull fails. The
+ * limit is generous, because Podman is also silent while it unpacks a layer, and giving up loses the download.
  */
 export const PODMAN_LAYERS_IDLE_MAX_MS = 30 * 60_000;
 
@@ -51,8 +51,8 @@ interface PullImageOptions {
 }
 
 /**
- * Makes Podman pull an image whose layers are already on this device. This API reports steps but no byte counts, so a
- * long download would look like a stalled one.
+ * Makes Podman pull an image whose layers are already on this device. Do not use it for a long download: this endpoint
+ * reports no byte counts, so the download would look stalled.
  *
  * @returns the image's ID
  */

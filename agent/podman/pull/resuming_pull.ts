@@ -78,7 +78,10 @@ interface RetryState {
   readonly authorizations: Map<string, KeptAuthorization>;
   /** When the pull last made progress, by receiving bytes of a layer or by looking up the image's tag. */
   activeAtMs: number;
-  /** Set while one try after another is interrupted without progress. */
+  /**
+   * Set while the download keeps breaking off without progress. Says when that began, and how often Podman has been
+   * asked to try instead.
+   */
   outage: { readonly sinceMs: number; readonly podmanTries: number } | undefined;
 }
 
@@ -129,7 +132,7 @@ export class ResumingPull {
   }
 
   /**
-   * Removes the leftovers of the matching pulls.
+   * Removes the data that unfinished pulls have left on disk, for the pulls that `matches` selects.
    *
    * @returns whether any pull matched
    */
@@ -194,8 +197,8 @@ export class ResumingPull {
     });
     if (id !== undefined) return id;
     await forgetManifest();
-    // Podman needs layers that it does not have. The agent might miss them on every try, so let Podman download the
-    // image itself.
+    // Podman needs layers that the agent did not download. The agent might choose the wrong layers on every try, so let
+    // Podman download the image itself.
     await this.#leaveToPodman(request, "Podman needs other layers than it has got");
     id = await confirm();
     if (id === undefined) throw pullFailure(request.image, "Podman still lacks a layer after its download", true);
@@ -245,7 +248,7 @@ export class ResumingPull {
     try {
       await download();
     } catch (error) {
-      // Deleting the agent's own downloads may free enough disk space for Podman.
+      // If the disk is full, delete the agent's own downloads of this image's layers, and let Podman try again.
       const started = error instanceof DiskFullError ? await this.#folder.startedLayers(image).catch(() => []) : [];
       if (started.length === 0) throw error;
       for (const layer of started) await this.#folder.discard(layer);

@@ -2,7 +2,8 @@
  * Keeps the agent away from a registry that has told it to wait. Registries limit an IP address or an account. So the
  * wait applies to all images of that registry, but not to a pull that logs in as another user.
  *
- * The waits are not saved. A device's clock cannot tell how long it was off, and a restart costs only one refusal.
+ * The waits are not saved to disk, because a device cannot tell how long it was switched off. Forgetting a wait at a
+ * restart costs only one refused request.
  *
  * @module
  */
@@ -28,7 +29,7 @@ interface Wait {
   readonly askedMs: number | undefined;
 }
 
-/** The wait after a refusal. Times are monotonic. */
+/** Computes how long to avoid a registry that has reported a rate limit. Times come from the monotonic clock. */
 function nextWait(last: Wait | undefined, askedMs: number | undefined, nowMs: number): Wait {
   const earlier = last !== undefined && nowMs - last.endsAtMs < 3 * LIMIT_WAIT_MAX_MS ? last.earlier + 1 : 0;
   const ownMs = doubledMs(earlier, { minMs: LIMIT_WAIT_MIN_MS, maxMs: LIMIT_WAIT_MAX_MS });
@@ -63,7 +64,7 @@ export class RegistryLimits {
   }
 
   /**
-   * Records a refusal and starts the wait.
+   * Records that a registry has reported a rate limit, and starts the wait before the next request.
    *
    * @returns the error to report
    */

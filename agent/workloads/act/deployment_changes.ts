@@ -38,7 +38,7 @@ interface DeploymentChangesOptions {
   readonly backoff: SlotAttemptsOptions;
   readonly restarts: Pick<RestartCounts, "ignoreNextStart">;
   /**
-   * Saves {@link DeploymentChanges.kept}.
+   * Saves the state that the next agent process needs ({@link DeploymentChanges.kept}).
    *
    * @returns whether the state is on disk
    */
@@ -105,8 +105,8 @@ export class DeploymentChanges {
     for (const { name, takenBack } of rollbacks) {
       log.warn("rolling a workload back", { deployment: name, error: takenBack?.error });
     }
-    // `observe` forgets the failures of changes that are no longer planned. It needs the complete desired state, or it
-    // could forget that a change which is still desired was rolled back.
+    // `observe` forgets the failures of changes that are no longer planned. So call it only if the desired state is
+    // complete. Otherwise a change could be missing by accident, and the agent would forget that it was rolled back.
     if (desired.whole) this.attempts.observe(changes.flatMap(({ slots }) => slots), clock.monotonicMs());
   }
 
@@ -129,8 +129,8 @@ export class DeploymentChanges {
   }
 
   /**
-   * Whether a container must wait for a host port. A port stays reserved while another deployment tries out an update
-   * that freed it, because a rollback would need the port again.
+   * Whether a container must wait for a host port. If another deployment's update has freed the port, the port stays
+   * reserved until that update's trial ends. A rollback would need the port again.
    */
   awaitsPort(slot: SlotPlan): boolean {
     return [...this.#trials].some(([id, { change }]) => id !== slot.owner.deploymentId && wantsFreedPort(slot, change));

@@ -65,8 +65,8 @@ export class PullReports {
   }
 
   /**
-   * Records a failed image pull. The failure causes a status report anyway, so that report gets the latest byte count.
-   * Also resets the throttling of reports, so that the retry's progress shows at once.
+   * Records a failed image pull. Shows the latest byte count, which costs no extra report because the agent reports the
+   * failure anyway. Also resets the throttling of reports, so that the retry's progress shows at once.
    */
   recordFailure(image: string): void {
     const report = this.#reports.get(image);
@@ -76,7 +76,7 @@ export class PullReports {
     report.pauseMs = PULL_REPORT_MIN_MS;
   }
 
-  /** Forgets every image that does not match. */
+  /** Forgets the pull progress of each image for which `matches` returns false. */
   keepOnly(matches: (image: string) => boolean): void {
     for (const image of this.#reports.keys()) if (!matches(image)) this.#reports.delete(image);
   }

@@ -50,7 +50,10 @@ export interface PassPlan extends ContainerPlan, Pick<Observed, "containers" | "
   readonly changes: readonly ChangePlan[];
   /** The items of `changes` whose trial has not started yet. */
   readonly pendingChanges: readonly ChangePlan[];
-  /** The IDs of the deployments whose trial must be cancelled. See {@link isUnwanted}. */
+  /**
+   * The IDs of the deployments whose trial must be cancelled, because the deployment was removed or has a newer
+   * workload.
+   */
   readonly cancelledTrials: readonly string[];
   /** Identifies the image pulls that must keep running, because planned containers need their images. */
   readonly pullKeys: readonly string[];
@@ -118,16 +121,17 @@ export function successorsWith(
 }
 
 /**
- * Whether an update that can migrate data is waiting for its new containers' first health check results. The loop must
- * poll to report those results. Such an update's trial continues after a failed check, so it does not wake the loop.
+ * Whether an update that can migrate data is waiting for its new containers' first health check results. The workload
+ * loop must then poll to report the results. A failed check normally ends the trial, which wakes the loop, but such an
+ * update's trial continues.
  */
 function awaitsFirstChecks(change: ChangePlan, listed: readonly EngineContainer[]): boolean {
   return change.workload.awaitsMigration === true && successorsWith("starting", change, listed).length > 0;
 }
 
 /**
- * The container plans that are safe to execute while trials run. It leaves out the containers that a trial is changing,
- * and those that are to be removed from a deployment on trial.
+ * The container plans that are safe to execute while trials run. Leaves out the containers that a trial is changing.
+ * Also postpones the removal of a container while its deployment is on trial.
  */
 function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPlan[]): SlotPlan[] {
   const owned = new Set([...trials.values()].flatMap(({ change }) => change.slots.map(({ key }) => key)));
@@ -138,9 +142,9 @@ function slotsOutside(trials: ReadonlyMap<string, Trial>, slots: readonly SlotPl
 }
 
 /**
- * Whether an update on trial must be cancelled, because its deployment was removed or a newer version has arrived. A
- * newer version does not cancel the update if the plan still records it as being installed (`record.switching.next`).
- * The plan does so for an update that might be migrating data.
+ * Whether an update on trial must be cancelled, because its deployment was removed or a newer version has arrived. An
+ * update that might be migrating data continues despite a newer version. The plan marks such an update by leaving
+ * `record.switching.next` set.
  */
 function isUnwanted(onTrial: ChangePlan, desired: DesiredState, plan: ContainerPlan): boolean {
   if (isRemoved(desired, onTrial.deploymentId)) return true;

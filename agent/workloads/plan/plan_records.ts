@@ -54,9 +54,9 @@ export function planRecords(
   { hasFailed, nowMs, restarts }: RecordFacts,
 ): RecordsPlan {
   const records = new Map([...before].filter(([id]) => deployments.has(id) || trials.has(id)));
-  // If a record was dropped, delete it from disk before removing its containers. Otherwise a boot without NATS would
-  // recreate them from the record. If the disk cannot be written, the containers are removed anyway, because that might
-  // free some space.
+  // If a deployment's record was dropped, `mustReplan` gets the records saved before its containers are removed.
+  // Otherwise a boot without NATS would recreate the containers from the old record. If the disk cannot be written, the
+  // containers are removed anyway, because that might free some space.
   let mustReplan = records.size < before.size;
   const rollbacks: DeploymentRecord[] = [];
   for (const [id, { change, record, revision }] of deployments) {

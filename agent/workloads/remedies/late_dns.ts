@@ -119,12 +119,14 @@ export class LateDns {
     this.#options.log.state("late-dns", "cannot refresh a container's network", { error: errorText(error) }, "warn");
   }
 
-  /** Finds the containers that started before the device had a name server, and may be restarted. */
+  /**
+   * Finds the containers that started before the device had a name server, and that the agent is allowed to restart.
+   */
   async #findLate(containers: readonly EngineContainer[]): Promise<Serving[]> {
     const { engine, onProgress } = this.#options;
     // Restart nothing while any deployment is switching to new containers, because a restart would fail their trial.
-    // Other deployments must wait too. Podman's networks share one setup, and Podman renews it only when all their
-    // containers are stopped.
+    // Restarting just the other deployments would not help. Podman sets up outside access once for all its networks,
+    // and does so again only after all their containers have stopped.
     if (this.#changes.records.values().some(({ switching }) => switching?.next)) return [];
     const late: Serving[] = [];
     for (const one of containers.flatMap((container) => this.#findRestartable(container) ?? [])) {

@@ -136,7 +136,7 @@ async function describeRelabeling(
 
 /**
  * Whether a device runs any deployment. The groups in its spec are not enough to tell, because groups can also come
- * from an external source. So this also checks what the device reports.
+ * from a group source outside the fleet. So this also checks what the device reports.
  */
 async function runsDeployments(device: Device, { fleet }: CommandContext): Promise<boolean> {
   if (device.status?.agentVersion === undefined) return false;

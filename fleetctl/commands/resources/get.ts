@@ -128,7 +128,7 @@ interface Listing {
   readonly packageVersions: PackageVersions | undefined;
   /** The resources that match the selector but can be only partly decoded. */
   readonly unreadable: readonly UnreadableResource<ResourceKind>[];
-  /** Every unreadable document, whether or not it matches. */
+  /** Every unreadable document, whether or not it matches the selector. */
   readonly skipped: readonly MalformedChange[];
   /** The names in the query that do not exist. */
   readonly missing: readonly string[];
@@ -206,7 +206,7 @@ async function printForScripts(listing: Listing, query: GetQuery, { terminal }: 
   if (printJson === undefined) {
     return await terminal.out(nameLines(kind, resources.map(({ metadata }) => metadata.name)));
   }
-  // Package versions go in a separate top-level field. Adding them to the items would make those invalid resources.
+  // Package versions go in a separate top-level field. An item with an extra field would no longer be a valid resource.
   const versions = packageVersions && { packageVersions: Object.fromEntries(packageVersions) };
   const document = names.length === 1 ? resources[0] : { ...listEnvelope(kind), items: resources, ...versions };
   if (document !== undefined) await terminal.out(printJson(document));

@@ -34,8 +34,8 @@ import { addPushOptions } from "./artifact.ts";
 import { similarName } from "../listing.ts";
 
 /**
- * The default of `--soak`, the trial period of a new agent, in s. It is longer than a manifest's default, to catch
- * failures that take minutes to show.
+ * The default of `--soak`, in s: how long the first devices must run a new agent before more get it. It is longer than
+ * a manifest's default, to catch failures that take minutes to show.
  */
 const SOAK_DEFAULT_S = 600;
 
@@ -115,7 +115,8 @@ export function addReleaseCreate(release: Command, runner: CommandRunner): void 
       };
       if (print) return await runner.runStandalone(printCommand, request);
       await runner.runConnected((_, context) => {
-        // By default, the test download trusts the fleet's CA, because joined devices trust it for their downloads.
+        // The command checks that the published agents can be downloaded. By default, that check trusts the fleet's CA,
+        // as joined devices do for their downloads.
         const caFile = registryCaFile(options.registryCaFile, world.environment) ?? runner.settings?.caFile;
         return createCommand({ ...request, ...defined({ registryCaFile: caFile }) }, context, world);
       }, request);
@@ -200,8 +201,8 @@ async function createCommand(request: CreateRequest, context: CommandContext, wo
 /**
  * Previews the release's effect on devices, and asks for confirmation.
  *
- * @throws {FleetError} `E_CONFLICT` if it cannot be applied; `E_NOT_CONFIRMED` if the user declines; `E_USAGE` for a
- *   downgrade that nobody can confirm
+ * @throws {FleetError} `E_CONFLICT` if the release cannot be applied; `E_NOT_CONFIRMED` if the user declines; `E_USAGE`
+ * for a downgrade without a terminal or `--yes`
  */
 async function review(
   input: ManifestInput,

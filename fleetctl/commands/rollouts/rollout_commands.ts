@@ -275,7 +275,8 @@ async function proceedCommand(
 /**
  * Confirms a deployment's pending removal, so that devices remove its containers now.
  *
- * @throws {FleetError} `E_CONFLICT` if the spec has been edited since the status counted the devices
+ * @throws {FleetError} `E_CONFLICT` if the spec has been edited since the operator counted the devices that would lose
+ * containers
  */
 async function proceedWithRemoval(
   { kind, metadata: { name } }: StagedResource,
