@@ -4,7 +4,7 @@
  *
  * The file is not synced: a crash loop would wear the disk, and losing the file only restarts the count.
  *
- * The agent counts its own crashes, because systemd does not pass its count on.
+ * The agent counts its own crashes, because systemd does not tell a service how often it has been restarted.
  *
  * @module
  */

@@ -18,9 +18,10 @@ import type { Rereads } from "../reporting/rereads.ts";
 import { type AddressBook, afterMove, endpointsOf } from "./address_book.ts";
 
 /**
- * The agent reads the announced server addresses at regular intervals. If they keep failing its test, it waits up to
- * this many intervals between tests, because a test costs forty times the traffic of a read. It also waits this long
- * after the server denies a read, because the server logs each denial.
+ * The agent reads the announced server addresses at regular intervals. It slows down in these cases:
+ * - If it keeps failing to use the new addresses, it waits up to this many intervals between test connections. A test
+ *   costs forty times the traffic of a read.
+ * - If the server denies a read, it waits this many intervals, because the server logs each denial.
  */
 const READS_PER_RETRY_MAX = 6;
 
@@ -59,7 +60,8 @@ export class MoveFollower {
         await this.#follow(signal);
       } catch (error) {
         if (!isFleetError(error)) throw error;
-        // A server that was set up by an older version of Harmony Fleet has no settings bucket, so poll it less often.
+        // Poll less often if the settings bucket is missing, as on a server that an older Harmony Fleet set up. Do the
+        // same if the server denies the read, because it logs each denial.
         if (error.code === "E_BUS_NO_BUCKET" || error.code === "E_BUS_AUTH") intervals = READS_PER_RETRY_MAX;
         log.state("move", "cannot look for new server addresses", { error: errorText(error) }, "debug");
       }

@@ -59,13 +59,13 @@ export interface EngineContainer {
   readonly exitedAtS: number;
   readonly exitCode: number;
   /**
-   * The result of the health check, or null without a check. A hung check counts as failed. Failures during the first
-   * interval do not count.
+   * The result of the health check, or null without a check. A hung check counts as failed. Failures do not count until
+   * the container has run for one check interval.
    */
   readonly health: ContainerHealth | null;
   /**
-   * How often the restart policy has restarted the container since the last `start`. A `stop` may also reset the count.
-   * Absent if no restart is known.
+   * How often the restart policy has restarted the container since the last `start`. A `stop` might also reset the
+   * count. Absent if no restart is known.
    */
   readonly restarts?: number;
   /**
@@ -91,7 +91,7 @@ export interface AnonymousVolume {
 export interface ContainerNetwork {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
-  /** The container's names on the network. Stopped containers may have the same names. */
+  /** The container's host names on the network. It is not a conflict if a stopped container has the same names. */
   readonly names: readonly string[];
 }
 
@@ -124,7 +124,7 @@ export interface SecretStore {
 export interface Networking {
   /** Removes the unused networks that have all of `labels`. A stopped container still counts as using its network. */
   prune(labels: Readonly<Record<string, string>>): Promise<void>;
-  /** Lists the device's DNS servers, leaving out any that some containers could not use. */
+  /** Lists the device's DNS servers. Omits loopback and IPv6 addresses, which not every container can reach. */
   nameServers(): Promise<string[]>;
   /** Whether a running container started before the device had name servers, and would get them by a restart. */
   lacksNameServers(id: string): Promise<boolean>;
@@ -161,7 +161,7 @@ export interface PullOptions {
   readonly generation?: number | undefined;
   /** Called whenever more data has been downloaded. */
   readonly onProgress?: (progress: PullProgress) => void;
-  /** Whether to keep the partial download of another image. Default true. */
+  /** Decides whether to keep a partial download that the pull of a different image left behind. Default true. */
   readonly isWanted?: (image: string) => boolean;
   /** Removes images that nothing needs. Called when Podman has run out of space. */
   readonly makeRoom?: () => Promise<unknown>;
@@ -255,7 +255,10 @@ export interface ContainerEngine {
    * @param kill Kills the container at once, so that it cannot exit with 0 and look like a finished job
    */
   stop(id: string, kill?: boolean): Promise<void>;
-  /** Removes a stopped container, but none of its volumes, even if the power fails. Does nothing if it is missing. */
+  /**
+   * Removes a stopped container, or does nothing if it is missing. Its volumes are kept, even if the power fails during
+   * the removal.
+   */
   remove(id: string): Promise<void>;
   /**
    * Reserves some disk space, if there is room. Cheap once the space is reserved. On a full disk, the engine uses the
@@ -265,13 +268,13 @@ export interface ContainerEngine {
   /** Whether the engine's disk has too little space or too few inodes left to start a container. This check is fast. */
   isDiskFull(): boolean;
   /**
-   * Runs `step`, which writes a small file for the agent. If the disk is full, frees the emergency reserve of space for
-   * it.
+   * Runs `step`, which writes a small file for the agent. If the disk is full, frees the emergency reserve of disk
+   * space so that `step` can write.
    */
   withRoom<T>(step: () => Promise<T>): Promise<T>;
   /**
-   * Starting a container can make its user the owner of its volumes. This gives a stopped container's volumes back to
-   * their previous owners, as removing the container would. The next start changes the owners again.
+   * Gives a stopped container's volumes back to their previous owners, as removing the container would. This is needed
+   * because starting a container can make its user the owner of its volumes. The next start changes the owners again.
    */
   restoreOwners(id: string): Promise<void>;
   /** Deletes a volume with its data, unless it is missing or a container has it. @returns whether it was deleted */

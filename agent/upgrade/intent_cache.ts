@@ -25,7 +25,7 @@ export interface IntentCacheOptions {
   readonly wake: () => void;
   /**
    * Called when an upgrade request is added or rewritten, or vanishes without a delete event, as after data loss on the
-   * server. An ordinary deletion does not call it.
+   * server. Not called for an ordinary deletion.
    */
   readonly onIntent?: () => void;
 }
@@ -91,10 +91,11 @@ export class IntentCache<I extends IntentHeader> {
   async refresh(key: string): Promise<void> {
     const before = this.#events;
     const entry = await (await this.#source.bind()).get(key);
-    // If the NATS watch delivered an update during the read, that update is at least as new, so `entry` is dropped.
+    // Discard `entry` if the NATS watch delivered an event during the read. The watch's data is at least as new.
     if (this.#events !== before) return;
-    // A missing or older entry might come from a lagging NATS replica. It still replaces the cached entry below, and
-    // the watch would not resend the newer one. So list all keys again, which repairs the cache.
+    // If `entry` is missing or older than the cached intent, a lagging NATS replica might have answered. The code below
+    // applies the answer anyway, so the cache could lose a valid intent. The watch does not send an intent twice, so
+    // list all keys again to get it back.
     if ((entry?.revision ?? 0) < (this.#intents.get(key)?.revision ?? 0)) this.informer.relist();
     if (entry === null) this.#delete(key);
     else this.#put(entry);
@@ -102,8 +103,8 @@ export class IntentCache<I extends IntentHeader> {
 
   /**
    * Rereads an upgrade request from NATS, to check that it still stands before it goes to the updater. After an outage,
-   * the cache can still hold a withdrawn request. The result is not cached, because it could come from a lagging
-   * replica.
+   * the cache can still hold a withdrawn request. This read does not update the cache, because a lagging replica could
+   * have answered it.
    *
    * @throws {FleetError} `E_BUS_*`
    */

@@ -73,7 +73,7 @@ interface IntentLoopOptions {
   readonly clock: Clock;
   /**
    * Called when one of these changes: the waiting upgrade, the updater's version or capabilities, or whether the device
-   * is paused for maintenance.
+   * is on hold.
    */
   readonly onChange: () => void;
   readonly onProgress: () => void;
@@ -175,7 +175,10 @@ export interface ReconcilerOptions extends IntentCacheOptions {
   readonly bus: Pick<Bus, "bucket" | "connected" | "clockSkewMs">;
   readonly client: UpdaterClient;
   readonly rereads: Rereads;
-  /** Whether the agent is READY. The loop also runs earlier, while the agent waits for Podman. Default true. */
+  /**
+   * Whether the agent's startup has got far enough to handle upgrades. The loop also runs before that, while the agent
+   * waits for Podman. Default true.
+   */
   readonly isReady?: () => boolean;
 }
 
@@ -228,7 +231,7 @@ export abstract class IntentReconciler<Attempt, Reason> {
     return this.#options.isReady?.() ?? true;
   }
 
-  /** Called when the updater has finished an attempt. The attempts that the updater refused may then be sent again. */
+  /** Called when the updater stops being busy. Ends the retry delay of each intent that it has temporarily refused. */
   onUpdaterIdle(): void {
     this.#postponements.clear();
   }

@@ -2,8 +2,8 @@
  * Tracks what the device should run, from snapshots of its NATS keys. Each deployment has one key (an "entry"). Another
  * key holds the generation document: a version counter and the number of entries.
  *
- * If that document is missing or does not match, a snapshot can add and change deployments, but cannot remove any. This
- * keeps a lost or restored bucket from stopping workloads.
+ * If that document is missing or its number differs from the number of entries found, a snapshot can add and change
+ * deployments, but cannot remove any. This keeps a lost or restored bucket from stopping workloads.
  *
  * @module
  */
@@ -144,7 +144,8 @@ function incompleteness(
   if (generation.entries !== found) {
     return `the generation counts ${generation.entries} entries, but there are ${found}`;
   }
-  // A lower counter suggests a bucket restored from an old backup, which must not remove what was deployed since.
+  // A lower counter suggests that the bucket was restored from an old backup. Treat the snapshot as incomplete, so that
+  // the agent does not remove deployments that are newer than the backup.
   if (generation.generation >= desiredState.generation) return undefined;
   return `the generation is ${generation.generation}, but was already ${desiredState.generation}`;
 }

@@ -19,7 +19,8 @@ const IDS_MAX = 16;
 const FILE_MAX_BYTES = 4_096;
 
 /**
- * The stored IDs, oldest first. The current ID is included, so that it is known as a former ID after the next change.
+ * The stored IDs, oldest first. The current ID is included, so that the agent still knows it if the device gets a new
+ * ID.
  */
 const storedIds = object({ ids: list(deviceId, IDS_MAX) });
 
@@ -65,15 +66,20 @@ export class FormerIds {
     return [...this.#ids];
   }
 
-  /** The container with the current ID in place of a former ID. Other containers are returned unchanged. */
+  /**
+   * If a container is labelled with a former device ID, returns a copy that is labelled with the current ID. Other
+   * containers are returned unchanged.
+   */
   relabel<T extends Labelled>(found: T): T {
     if (!this.#ids.has(found.labels[LABELS.device] ?? "")) return found;
     return { ...found, labels: { ...found.labels, [LABELS.device]: this.#options.deviceId } };
   }
 
   /**
-   * Finds former IDs in a listing of all agents' containers, and saves new IDs. A failed write is retried in the next
-   * call.
+   * Saves the device's current and former IDs if they have changed. A failed write is retried in the next call. If this
+   * agent has Podman to itself, it first collects former IDs from the labels of `containers`.
+   *
+   * @param containers The containers of all agents, whatever device ID they are labelled with
    */
   async notice(containers: readonly Labelled[]): Promise<void> {
     const { deviceId: today, fileSystem, isOnlyAgent, log, path } = this.#options;

@@ -75,7 +75,7 @@ export type FetchedImage = Decoded<typeof fetchedImage>;
  */
 const unfitImage = object({
   image: text({ what: "an image", maxChars: IMAGE_MAX_CHARS }),
-  /** The deployment's generation. */
+  /** The deployment's generation when the pull failed. */
   generation: integer(1),
   /** The free disk space after the failure, in bytes. */
   freeBytes: integer(0),
@@ -128,7 +128,7 @@ export type EndedJob = Decoded<typeof endedJob>;
 const keptRestarts = object({
   id: slotText,
   total: integer(1),
-  /** Podman's own restart count when the agent stopped. It belongs to the container run that began at `startedAtS`. */
+  /** Podman's own restart count when the agent stopped. `startedAtS` says which run of the container had this count. */
   restarts: integer(0),
   startedAtS: integer(0),
 });
@@ -149,8 +149,8 @@ export type LastStop = Decoded<typeof lastStop>;
 
 const keptWorkload = object({
   /**
-   * The schema version in which this deployment was received. An older agent must reject a newer version, because it
-   * would silently drop the container fields that it does not know.
+   * The schema version in which this deployment was received. An older agent must reject a newer schema, because that
+   * agent would silently drop the container fields that it does not know.
    */
   schema: integer(1, DESIRED_ENTRY_SCHEMA_NEWEST),
   generation: integer(1),
@@ -165,7 +165,7 @@ const keptWorkload = object({
   containers: list(workloadContainer, DEPLOYMENT_CONTAINERS_MAX, 1),
   /** The ID of the image that each container has run, keyed by container name. */
   imageIds: optional(map(containerName, slotText, DEPLOYMENT_CONTAINERS_MAX)),
-  /** Whether this version was healthy when the agent last checked it as the deployment's current version. */
+  /** The last known health of this workload. The agent updates it only while the workload is the current one. */
   wasHealthy: optional(flag),
 });
 export type Workload = Decoded<typeof keptWorkload>;

@@ -26,7 +26,10 @@ import {
   type WorkloadView,
 } from "./staged_deployment.ts";
 
-/** Caches a list of versions as a set: every device searches it, and a secret may be set for thousands of groups. */
+/**
+ * Converts a list of secret versions to a cached set. The list is searched for every device, and can be long: a secret
+ * can be set for thousands of groups.
+ */
 const setOf = memoize((versions: readonly string[]) => new Set(versions));
 
 /**
@@ -48,10 +51,10 @@ export function valuesFor(
 
 /**
  * Chooses the secrets and labels to send to a device along with its containers. The device normally keeps those that it
- * has, and otherwise gets the last versions that proved good.
+ * has, and otherwise gets the latest stable versions.
  *
- * After a restore from a backup, the device's versions can be unknown, and could be newer than the last good ones. To
- * avoid a downgrade, the device then gets the newest versions, unless their rollout has been stopped.
+ * After a restore from a backup, the device's versions can be unknown, and could be newer than the stable ones. To
+ * avoid a downgrade, the device then gets the newest versions, unless their rollout is held.
  */
 export function valuesWith(
   deployment: StagedDeployment,
@@ -69,7 +72,7 @@ export function valuesWith(
   return valuesBeforeWave(workload, source, setOf(stableSecrets(records.values)), entry?.document, isSecretInUse);
 }
 
-/** Whether `values` contain a suspect version of a secret: one whose rollout was stopped before it proved good. */
+/** Whether `values` contain a suspect version of a secret: one whose rollout was held before it became stable. */
 export function namesHeldSecret(
   { records: { values: record } }: StagedDeployment,
   values: DeviceValues | undefined,
@@ -80,8 +83,8 @@ export function namesHeldSecret(
 }
 
 /**
- * Whether the current rollout of secrets and labels has reached a device. If that rollout replaced unfinished ones, the
- * devices that they reached count too.
+ * Whether the current round (a rollout of secrets and labels) has reached a device. A round can replace unfinished
+ * earlier rounds. A device that one of those rounds reached also counts as reached.
  */
 export function isInRound({ records }: StagedDeployment, { round = 0 }: Pick<DeviceEntry, "round">): boolean {
   return round >= (records.values?.round?.since ?? Infinity);
@@ -90,7 +93,7 @@ export function isInRound({ records }: StagedDeployment, { round = 0 }: Pick<Dev
 /**
  * Finds an edit of a device's secrets or labels that no rollout covers yet. Such an edit needs a new rollout.
  *
- * @param isDue Whether the device has newer secrets or labels waiting that only a rollout can deliver
+ * @param isDue Whether the device is waiting for a rollout to bring it newer secrets or labels
  */
 export function unstagedEdit(
   { records: { values: record } }: StagedDeployment,
@@ -100,14 +103,14 @@ export function unstagedEdit(
   isDue: boolean,
 ): ValueChange | undefined {
   const changes = changesBetween(entry.document.values, latest, source);
-  // Look for a group's secret whose newest version is not part of the current rollout. Check even the versions that the
-  // device already has, because only a rollout can mark a version as good.
+  // A round lists the versions of group secrets that it tests. Find a secret whose newest version is not on the current
+  // round's list. Check even the versions that the device already has, because only a round can make a version stable.
   const unlisted = [...changes, ...changesBetween(undefined, latest, source)].find(({ group, version = "" }) =>
     group !== undefined && !setOf(record?.round?.versions ?? []).has(version) &&
     source.catalog.ofVersion(version)?.versions[0]?.version === version
   );
-  // The running rollout can carry this edit too, but only if it has not updated the device yet. Otherwise the device
-  // would count as a success for secrets or labels that it has never used.
+  // The running round can deliver this edit too, but only if it has not updated the device yet. An updated device is
+  // testing the values from before the edit. Its success would wrongly count for the edited values.
   const mayJoin = record !== undefined && !isStable(record) && entry.round !== record.round?.id &&
     !listedIn(record).taken.has(source.id);
   const edit = unlisted ?? (isDue && !mayJoin ? changes[0] ?? lostValue(entry, source) : undefined);
@@ -115,8 +118,8 @@ export function unstagedEdit(
 }
 
 /**
- * Returns a placeholder for an unknown edit of a secret or label. A rollout must name the edit that caused it, but the
- * real edit cannot be worked out once the device's old secrets and labels have been lost.
+ * Makes up an edit of one of the workload's secrets or labels, because a round must name the edit that caused it. The
+ * real edit is normally found by comparing the device's old and new values. That fails if the old values were lost.
  */
 function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): ValueChange {
   const { labels: [label = ""], secrets: [secret] } = namedBy(document.podmanV0);
@@ -127,11 +130,12 @@ function lostValue({ document }: DeviceEntry, { id: device }: ValueSource): Valu
 /**
  * Creates the record for rolling out an edited secret or label. It lists the versions of the secrets to be tested.
  *
- * Known limit: all listed versions are marked good together. Suppose that a rollout lists new secrets for groups A and
- * B, and all of group A then goes offline. When B's secret passes, A's is marked good too, so A's devices get an
- * untested secret when they reconnect.
+ * Known limit: all listed versions become stable together. Suppose that a rollout lists new secrets for groups A and B,
+ * and all of group A then goes offline. When B's secret passes, A's becomes stable too, so A's devices get an untested
+ * secret when they reconnect.
  *
- * @param present The groups with a device online. An offline group's secret is rolled out later, when a device returns
+ * @param present The groups with a device online. An offline group's secret is rolled out later, when one of its
+ * devices reconnects
  */
 export function nextRound(
   { records: { values: record }, resource: { spec } }: StagedDeployment,
@@ -151,8 +155,8 @@ export function nextRound(
   });
   return {
     id,
-    // `since` is the id of the first rollout (round) after the last one that proved good. If the previous round's
-    // record is lost, use 1, because any earlier round may have sent a bad value.
+    // `since` is the id of the first round in the current series of unproven rounds. A new series starts after a round
+    // becomes stable. If the previous round's record is lost, use 1: any earlier round could have sent a bad value.
     since: isStable(record) ? id : round?.since ?? 1,
     revision: spec.revision ?? 1,
     change,
@@ -171,8 +175,9 @@ export function valuesChange(deployment: StagedDeployment, round: ValueRound): C
     identity: sha256Hex(`values ${round.id}`),
     content: `values.${round.since}`,
     summary: undefined,
-    // This rollout has no device to update if all of them got the new secrets and labels along with new containers. The
-    // containers' rollout then tests both, so this one can succeed once those containers have worked.
+    // Devices can get the new secrets and labels together with new containers, which can leave this round with no
+    // device to update. The containers' rollout then tests the secrets and labels too. So once the containers have
+    // worked, this round can succeed without any device of its own.
     needsNoTargets: hasWorked || isStableVersion(deployment),
   };
 }

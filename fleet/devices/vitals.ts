@@ -1,6 +1,6 @@
 /**
- * Decides when the figures in a heartbeat are a problem; the operator and `describe` judge them alike. A status shows
- * only the verdicts, because figures such as free bytes change with every heartbeat.
+ * Decides when the figures in a heartbeat are a problem. The operator and `fleetctl describe` both use these rules. A
+ * status shows only the verdicts, because figures such as free bytes change with every heartbeat.
  *
  * @module
  */
@@ -23,7 +23,7 @@ import { bootNumber } from "./shared_id.ts";
 export const AGENT_STEADY_AFTER_MS = 30 * 60_000;
 /**
  * An agent is in a restart loop once the same version has restarted this often without staying up for
- * `AGENT_STEADY_AFTER_MS`. An installation and a reboot cause fewer restarts.
+ * `AGENT_STEADY_AFTER_MS`. The number is high enough that an installation and a reboot do not look like a loop.
  */
 export const RESTARTS_IN_A_ROW_MIN = 4;
 /**
@@ -36,14 +36,15 @@ export function processNumber({ bootId, startedAt }: { readonly bootId: string; 
   return bootNumber(bootId + startedAt) >>> 2;
 }
 
-/** Hashes the boot ID. A rollout compares these hashes to detect a reboot during a device's trial period. */
+/** Hashes the boot ID. A rollout compares these hashes to detect a reboot during a device's soak (trial period). */
 export function bootMark({ bootId }: { readonly bootId: string }): number {
   return bootNumber(bootId) >>> 2;
 }
 
 /**
- * Lists, in sorted order, the mount points with less free space than must remain after an agent is installed. Boot
- * partitions are left out: they are small by design, and a system upgrade checks them itself.
+ * Lists the full mount points, sorted. A mount point is full if it has less free space than the reserve that an agent
+ * installation must leave. Boot partitions are left out: they are small by design, and a system upgrade checks them
+ * itself.
  */
 export function fullDisks({ freeBytes }: Heartbeat["vitals"]): string[] {
   return Object.entries(freeBytes)
@@ -69,7 +70,7 @@ export interface HeartbeatReport {
   readonly loginInClear?: true;
   readonly credentialsExpireAt?: string;
   readonly fullDisks?: string[];
-  /** How full the disk is. `over` raises the disk warning, while `near` only keeps an existing warning. */
+  /** How full the disk is. `over` sets the warning `diskNearlyFull`. `near` neither sets nor clears it. */
   readonly diskLevel?: "near" | "over";
   readonly diskUse?: DiskUse;
   readonly memoryLow?: true;
@@ -110,8 +111,8 @@ interface AgentProcess {
 }
 
 /**
- * Updates the count of agent restarts when a new device info arrives. An upgrade or a rollback starts another version,
- * which gets a fresh count.
+ * Updates the count of agent restarts when an agent publishes its `device-info` document. An upgrade or a rollback
+ * starts another agent version, which gets a fresh count.
  */
 export function nextRestarts(restarts: number, before: AgentProcess, after: AgentProcess): number {
   if (before.agentVersion !== after.agentVersion) return 0;
@@ -142,8 +143,9 @@ export type VitalsStatus = Pick<
 /**
  * Computes the fields of a device's status that come from its heartbeat.
  *
- * Several operator processes can run this without undoing each other's writes. Only a process that saw the agent
- * restart repeatedly sets `restartingSince`, but all of them use the same stored data to decide when to clear it.
+ * Several operator processes can run this without undoing each other's writes. A process that saw the agent restart
+ * repeatedly sets `restartingSince`. A process that missed the restarts keeps that field. It is cleared when the agent
+ * stays up or changes its version, which all processes see in the same stored data.
  */
 export function nextVitals(
   previous: DeviceStatus | undefined,

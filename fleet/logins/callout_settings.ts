@@ -18,13 +18,13 @@ export const JOINING_ACCOUNT = "JOINING";
 
 /**
  * The name of the file that holds {@link registrySettings}. It is separate from `callout.json`, because older versions
- * of the login service reject unknown settings in that file.
+ * of the auth callout reject unknown settings in that file.
  */
 export const REGISTRY_SETTINGS_FILE = "joining.json";
 
 /**
- * The format of `joining.json`. The service that checks device logins needs these settings to admit devices by their
- * keys, and to refuse revoked devices.
+ * The format of `joining.json`. The auth callout needs these settings to admit devices by their keys, and to refuse
+ * revoked devices.
  */
 export const registrySettings = object({
   nats: described("A login that may read and write the bucket device-logins.", natsSettings),

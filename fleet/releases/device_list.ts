@@ -48,8 +48,8 @@ function countedAs({ status }: Device): string | undefined {
 }
 
 /**
- * Returns the upgrade error to show for a device in the list of `release`. The error can stem from a different release.
- * It is then shown only if `release` counts the device as failing too.
+ * Returns the upgrade error to show for a device in the list of `release`. An error from an upgrade to a different
+ * release is shown only if `release` counts the device as failing too.
  */
 function errorOf({ status }: Device, release: string): string | undefined {
   if (status === undefined) return undefined;

@@ -27,7 +27,7 @@ export const TARGET_STATES = [
   "ineligible",
   "pending",
 ] as const;
-/** One of {@link TARGET_STATES}. */
+/** The state under which a release counts one of its devices, such as `current` or `failed`. */
 export type TargetState = (typeof TARGET_STATES)[number];
 
 const STATE_OF_REASON: Readonly<Record<DesiredReason, TargetState>> = {
@@ -68,7 +68,8 @@ export function targetState(status: TargetFacts): TargetState | undefined {
   if (status.quarantined) return "quarantined";
   if (status.liveness === "Lost") return "lost";
   const reason = DESIRED_REASONS.find((known) => known === status.desiredReason);
-  // An unknown reason comes from a newer operator. The device is still a target.
+  // A newer operator can write a reason that this code does not know. The device is still a target, so count it as
+  // pending.
   return reason === undefined ? "pending" : STATE_OF_REASON[reason];
 }
 
@@ -166,8 +167,8 @@ class Tallies<Count extends string = never> {
   }
 
   /**
-   * Updates the counts under `key` for one device: subtracts `before`, and adds `after`. Either one is undefined if the
-   * device is not counted at that point.
+   * Updates the counts under `key` for one device: subtracts `before`, and adds `after`. `before` is undefined if the
+   * device was not counted so far, and `after` is undefined if it no longer counts.
    *
    * @returns whether a count or a failure has changed
    */

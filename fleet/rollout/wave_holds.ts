@@ -1,5 +1,6 @@
 /**
- * Decides when a wave must stop its rollout, because devices have failed (`WaveFailed`) or stalled (`WaveStuck`).
+ * Decides when a wave must hold (stop) its rollout, because devices have failed (`WaveFailed`) or stalled
+ * (`WaveStuck`).
  *
  * @module
  */
@@ -22,7 +23,7 @@ import {
   wavesOf,
 } from "./wave_state.ts";
 
-/** Returns the reason to stop a rollout if too many devices in a wave have failed, restarted or stalled. */
+/** Returns the reason to hold a rollout if too many devices in a wave have failed, restarted or stalled. */
 export function waveProblem(record: RolloutRecord, facts: WaveFacts): Problem | undefined {
   for (const wave of wavesOf(record, facts)) {
     const isAwaited = wave.waiting.some(([, { isOnline }]) => isOnline);
@@ -33,8 +34,9 @@ export function waveProblem(record: RolloutRecord, facts: WaveFacts): Problem | 
 }
 
 /**
- * Returns `WaveFailed` if too many of a wave's devices restarted during their trial period. This applies even if no
- * device waits for a later wave. Otherwise such a change would succeed in a fleet that fits into one wave.
+ * Returns `WaveFailed` if too many of a wave's devices restarted during their soak (trial period). This applies even if
+ * no device waits for a later wave. Otherwise a change that causes restarts would succeed in a fleet that fits into one
+ * wave.
  */
 function restartsIn(wave: Wave, { phase }: RolloutRecord): Problem | undefined {
   const restarted = wave.places.filter(({ result }) => result === "restarted" || result === "rebooted");
@@ -44,8 +46,8 @@ function restartsIn(wave: Wave, { phase }: RolloutRecord): Problem | undefined {
 }
 
 /**
- * Checks a wave that online devices are waiting for. Returns a problem if the wave is full, and so many of its devices
- * have failed or stalled that it cannot pass.
+ * Checks a wave that online devices are waiting for. Returns a problem if the wave has no room for more devices, and so
+ * many of its devices have failed or stalled that it cannot pass.
  */
 function blockageIn(wave: Wave): Problem | undefined {
   if (roomIn(wave) > 0) return undefined;
@@ -59,7 +61,8 @@ function blockageIn(wave: Wave): Problem | undefined {
 }
 
 /**
- * Finds a wave in which every device that could try the change has failed, even if those devices were failing before.
+ * Returns `WaveFailed` for a wave in which every device that could try the change has failed. Devices that were already
+ * failing before the rollout count too.
  */
 function totalFailureIn(wave: Wave, facts: WaveFacts): Problem | undefined {
   const tried = [...wave.places, ...wave.spared].filter(({ role, target }) =>
@@ -67,9 +70,11 @@ function totalFailureIn(wave: Wave, facts: WaveFacts): Problem | undefined {
   );
   const haveAllFailed = tried.every(({ role, target }) => role === "failed" && target?.stage === "failed");
   if (!haveAllFailed || tried.length - wave.excused < BRAKE_FAILURES_MIN) return undefined;
-  // `WaveFailed` stops the rollout on every architecture. A few failures on one architecture must not do that while
-  // other devices run or try the change. The exception is `refusesFailing`: devices that were failing before the
-  // rollout are waiting, and the wave will not admit them until it has a success.
+  // `WaveFailed` holds the rollout on every architecture. So tolerate a few failures on one architecture while other
+  // devices run or try the change.
+  //
+  // Do not tolerate them if `wave.refusesFailing` is set. The wave is then turning away devices that were failing
+  // before the rollout. Those devices must wait for a success in this wave, and it has none.
   const goesOnElsewhere = facts.targets.values().some((target) => target.stage === "done" || isTrying(target));
   return wave.refusesFailing || !goesOnElsewhere ? problemIn(wave, "WaveFailed", tried, "failed") : undefined;
 }

@@ -116,9 +116,10 @@ function keptVersion(name: string, source: ValueSource, current: CurrentEntry | 
  * version.
  *
  * A secret or label that is new to the device gets its latest value. A group's secret gets its stable version instead,
- * but only while other devices still use that version. A password that nobody uses might have been revoked.
+ * but only while other devices still use that version. Once no device uses the stable version, it could be a password
+ * that has been revoked.
  *
- * @param good The stable versions of groups' secrets: those that have passed their trial
+ * @param good The stable versions of groups' secrets: those that have passed their soak
  */
 export function valuesBeforeWave(
   workload: PodmanV0,
@@ -142,8 +143,10 @@ export function valuesBeforeWave(
 
 /**
  * Returns the latest version of each registry login that a workload needs on a device. Logins reach all devices at
- * once, without waves. A login that a user has deleted is dropped. A deletion leaves a record, so a login without any
- * record has been lost by the server. The device then keeps its current version.
+ * once, without waves.
+ *
+ * If a user deletes a login, the catalog records the deletion, and the device loses the login. If the catalog has no
+ * record of a login at all, the server has lost data, and the device keeps its current version.
  */
 export function latestLogins(workload: PodmanV0, source: ValueSource, current?: CurrentEntry): CurrentEntry["logins"] {
   return recordOf(

@@ -81,7 +81,7 @@ export class SecretStore {
     await bucket.snapshot(`${VALUES_ROLLOUT_PREFIX}>`, ({ value }) => {
       lists.push(stableSecrets(tryDecode(rolloutRecord, value, BUCKETS.releaseRollout)));
     });
-    // Older operators recorded the known-good secret versions under a different key prefix, so read that too.
+    // Older operators recorded the stable secret versions under a different key prefix, so read that too.
     await bucket.snapshot(`${GOOD_WORKLOADS_PREFIX}>`, ({ value }) => {
       const { round } = tryDecode(goodWorkloads, value, BUCKETS.releaseRollout) ?? {};
       if (round !== undefined) lists.push(round.isGood ? round.versions : round.earlier);

@@ -54,7 +54,7 @@ function* overdueWork(view: FleetView): Iterable<OverdueWork> {
   }
 }
 
-/** Reports that fleet-operator is down or behind if any of its work is overdue. Its own heartbeat counts as work. */
+/** Reports that the operator is down or behind if its own heartbeat or any of its work is overdue. */
 function* operatorDownFindings(view: FleetView, nowMs: number): Iterable<Finding> {
   const waitedMs = ({ sinceMs = nowMs - LIVENESS_OVERDUE_MS }: OverdueWork) => nowMs - sinceMs;
   const [oldest] = [...overdueWork(view)].sort((a, b) => waitedMs(b) - waitedMs(a));

@@ -103,8 +103,8 @@ export class EmbeddedStore implements ResourceStore {
     onEvent: (event: StoreChange<K>) => void,
   ): Promise<void> {
     const prefix = keyPrefix(kind);
-    // Read the keys of all kinds, because `notOlderThan` may be the revision of a resource of any kind. If the read
-    // ends below that revision, the NATS replica that answered is lagging.
+    // The read must reach the revision `notOlderThan`, or else the NATS replica that answered is lagging. That revision
+    // can belong to a resource of another kind, so read the keys of all kinds.
     const { lastRevision } = await this.#bucket.snapshot(">", (entry) => {
       if (entry.key.startsWith(prefix)) onEvent(changeOf(kind, entry));
     }, Number(since ?? 0));
@@ -231,7 +231,8 @@ export class EmbeddedStore implements ResourceStore {
   ): AsyncIterable<StoreEvent<K>> {
     const filter = kindFilter(kind);
     const watched = progress && this.#watched;
-    // After an interrupted watch the bucket may have been replaced, so a cached revision may now mean something else.
+    // `watched` caches resources with their revisions. Clear it when the watch is interrupted: the bucket could have
+    // been replaced meanwhile, and a new bucket uses the same revision numbers for other content.
     const forget = () => watched?.clear();
     const events = progress?.watch(this.#bucket, filter, signal, forget) ?? this.#bucket.watch(filter, signal);
     try {

@@ -28,7 +28,7 @@ export interface LogQuery {
 type PageRequest = Pick<LogRequest, "before" | "sinceS" | "sinceUs" | "tail" | "untilS" | "untilUs">;
 
 export interface LogPages {
-  /** The first answer, which has the cursors for following the log. */
+  /** The device's first answer. It has the newest lines, and the cursors for following the log. */
   readonly newest: LogAnswer;
   /**
    * The last answer, which has the oldest lines. If its `cut` flag (a size limit) or its `late` flag (a time limit) is

@@ -89,13 +89,13 @@ function loginsOf(sources: Sources) {
   const { config, folder, plan } = sources;
   const { admitsKeys, asksCallout } = calloutOf(sources);
   const tokens = issuerTokensOf(sources);
-  // fleet-callout supports two kinds of login: device keys and OpenID tokens. So a callout that accepts no keys must be
-  // there for tokens, even if its settings show no issuer.
+  // The auth callout supports two kinds of login: device keys and OpenID tokens. So a callout that accepts no keys must
+  // be there for tokens, even if its settings show no issuer.
   const usesTokens = asksCallout && (tokens.hasIssuer || !admitsKeys);
   return {
     /**
-     * Whether enrolled devices might exist. Always true if NATS uses the login service (fleet-callout), because the
-     * devices that log in through it are not listed in the configuration folder.
+     * Whether enrolled devices might exist. Always true if NATS uses the auth callout, because the devices that log in
+     * through it are not listed in the configuration folder.
      */
     hasDevices: asksCallout || passwordDevices(folder).length > 0,
     admitsKeys,
@@ -108,7 +108,7 @@ function loginsOf(sources: Sources) {
   };
 }
 
-/** Whether the NATS server has fleet-callout check logins, and whether fleet-callout can read the devices' keys. */
+/** Whether NATS asks the auth callout to check logins, and whether the callout can read the devices' keys. */
 function calloutOf({ config, plan }: Sources): { asksCallout: boolean; admitsKeys: boolean } {
   const authorization = settingIn(config, "authorization");
   if (authorization) {
@@ -118,7 +118,7 @@ function calloutOf({ config, plan }: Sources): { asksCallout: boolean; admitsKey
   return { asksCallout: isPlanned, admitsKeys: isPlanned };
 }
 
-/** Describes which OpenID tokens the login service accepts. The strings are used for both comparison and display. */
+/** Describes which OpenID tokens the auth callout accepts. The strings are used for both comparison and display. */
 function issuerTokensOf({ folder, plan }: Sources) {
   const planned = plan === null ? undefined : tokenSettingsOf(plan);
   const settings = folder.readJson("callout/callout.json", Object)?.tokens ?? planned;

@@ -11,7 +11,10 @@ const BUCKET_ENTRY_OVERHEAD_BYTES = 100;
 /** The maximum number of concurrent purges: enough to hide network latency, but too few to delay other requests. */
 const SWEEP_CONCURRENCY = 8;
 
-/** A key's metadata and size. The value is dropped, because keeping it would keep a whole network buffer in memory. */
+/**
+ * A key's metadata and size, without its value. A reference to the value would prevent a whole network buffer from
+ * being freed.
+ */
 export type ListedEntry = Omit<BusEntry, "value"> & { readonly sizeBytes: number };
 
 /**

@@ -34,8 +34,8 @@ const CHECK_INTERVAL_MS = 60_000;
  */
 const REFUSED_PAUSE_MS = 3_600_000;
 /**
- * How many revisions the bucket can span for each of its entries, in {@link spanLimit}. A device sends this many
- * heartbeats in about two hours, so the limit amounts to about two hours of the fleet's heartbeats.
+ * The bucket can span this many revisions per entry before it needs compacting. A device sends this many heartbeats in
+ * about two hours, so the limit amounts to about two hours of the fleet's heartbeats.
  */
 const SPAN_PER_ENTRY = 250;
 /**
@@ -153,8 +153,8 @@ export class HeartbeatCompactor {
   }
 
   /**
-   * Cleans up the bucket if its oldest and newest revisions are too far apart. `signal` can abort a compaction. It
-   * cannot abort a full rebuild, because stopping after the bucket is emptied would lose heartbeats.
+   * Compacts or rebuilds the bucket if its oldest and newest revisions are too far apart. `signal` can abort a
+   * compaction. It cannot abort a full rebuild, because stopping after the bucket is emptied would lose heartbeats.
    */
   async check(signal?: AbortSignal): Promise<void> {
     await this.#rebuildIfNeeded();
@@ -191,23 +191,26 @@ export class HeartbeatCompactor {
   }
 
   /**
-   * Saves the latest heartbeats in memory, then empties the bucket. It reads key by key, because a listing makes NATS
-   * scan every revision, which is slow. Purging only the oldest heartbeat would cause the same scan.
+   * Saves the latest heartbeats in memory, then empties the bucket.
+   *
+   * Two simpler operations would each make NATS scan every revision, which is slow. One is listing the entries, so this
+   * method reads them key by key. The other is purging only the oldest heartbeat, so it empties the whole bucket.
    */
   async #empty(lastRevision: number): Promise<void> {
     const bucket = await this.#context.bucket(BUCKET);
     const entries = new Map<string, BusEntry>();
     const keys = await this.#space.keys(BUCKET);
     await forEachConcurrently(keys.filter(mustOutlastCompaction), CONCURRENCY, async (key) => {
-      // Prefer `last`, which also returns deletions. Otherwise an old copy of a deleted heartbeat would be restored.
+      // Unlike `get`, `last` also returns a delete marker. Without the marker, the rebuild would not know that a
+      // heartbeat was deleted, and would restore an old copy of it.
       const entry = await (bucket.last?.(key) ?? bucket.get(key));
       if (entry !== null) entries.set(key, entry);
     });
     // Add the heartbeats that arrived during the reads above. Emptying the bucket would lose them, and a device on a
     // metered link will not send another for a long time.
     await bucket.snapshot(">", (entry) => entries.set(entry.key, entry), lastRevision);
-    // Stop if another operator has emptied the bucket meanwhile. The reads above then missed some entries, which that
-    // operator will write back.
+    // Stop if another operator process has emptied the bucket meanwhile. `entries` is then incomplete, and the other
+    // process will write the heartbeats back.
     if (excessOf(await this.#space.extent(BUCKET)) <= REBUILD_EXCESS) return;
     this.#unwritten = new Set(planMoves(entries.values(), Infinity).flatMap(({ original }) => original ?? []));
     await this.#space.clear(BUCKET);

@@ -4,8 +4,8 @@
  * Deleting a key leaves a delete marker. Some markers are kept for as long as they are needed as proof:
  *
  * - The marker of a resource, or of a device's groups, proves that it is right to remove the containers.
- * - The marker of an agent upgrade order proves that the upgrade was withdrawn.
- * - The marker of a system upgrade order proves that the device has already been told to start.
+ * - The marker of an agent upgrade's intent (request) proves that the upgrade was withdrawn.
+ * - The marker of a system upgrade's intent proves that the device has already been told to start.
  *
  * @module
  */
@@ -93,12 +93,12 @@ export function retentions(context: Context, deployments: DeploymentCache): Rete
     { bucket: BUCKETS.deviceHeartbeat },
     {
       bucket: BUCKETS.deviceGroups,
-      // Use the same filter as `BucketGroupSource`, which reads this bucket. `keepsNewest` then protects the newest
-      // entry that this reader can see.
+      // `BucketGroupSource` reads this bucket with the filter `*`, and must not see its newest revision go backwards.
+      // Use the same filter, so that `keepsNewest` protects the newest entry among the keys that it reads.
       filter: "*",
       keepsNewest: true,
-      // Keep the delete marker while the device has containers. Without it, the deletion of the device's groups would
-      // look like data loss, and the containers would never be removed.
+      // Keep the delete marker while the device has containers. It proves that the device's groups were deleted on
+      // purpose. Without it, the operator would assume data loss, and would never remove the containers.
       neededMarkers: () => (id) => deployments.hasWorkloads(id),
     },
   ];
@@ -114,14 +114,18 @@ export function expireDeletions({ fleet }: Pick<Context, "fleet">, deployments: 
   fleet.deletions.expire((id) => deployments.hasWorkloads(id));
 }
 
-/** Purges the package lists of devices that no longer exist, without reading the others. @returns the number purged */
+/**
+ * Purges the package lists of devices that no longer exist. The lists of existing devices are not read.
+ *
+ * @returns the number of entries purged
+ */
 async function purgeOrphanedPackageLists({ bucket, fleet, space }: Context): Promise<number> {
   if (space === undefined) return 0;
   const lists = await bucket(BUCKETS.devicePackages);
   const keys = await space.keys(lists.name);
   let purged = 0;
-  // In sorted order, the digest of a package list is purged before the list. If an interruption left only the digest,
-  // the agent would believe that its list is still stored.
+  // Each package list has a second key that holds its digest. Sorting purges the digest first. In the opposite order,
+  // an interrupted cleanup could leave only the digest, and the agent would believe that its list is still stored.
   for (const key of keys.sort()) {
     const [id = ""] = key.split(".");
     const record = fleet.device(id);
@@ -146,7 +150,8 @@ function neededDeletions(deployments: DeploymentCache): IsNeeded {
 }
 
 async function neededReports(context: Context, deployments: DeploymentCache, id: string): Promise<IsNeeded> {
-  // Keep a report while its deployment is in the device's desired state. Both buckets use the same key for it.
+  // Keep a report while its deployment is in the device's desired state. The report has the same key as the
+  // deployment's entry in `desired-state`.
   const desired = await listKeys(context, BUCKETS.desiredState, `${id}.*`);
   return (key) => {
     const [, uid] = splitKey(key);
@@ -167,8 +172,8 @@ async function neededResults(context: Context, intentBucket: BucketName, id: str
 }
 
 /**
- * Keeps the delete marker of each intent (a task run's order to a device to start) until the run has ended. Without the
- * marker, the run would tell the device to start a second time.
+ * Keeps the delete marker of each intent (a task run's request to a device to start) until the run has ended. Without
+ * the marker, the run would tell the device to start a second time.
  */
 async function neededIntentMarkers(context: Context): Promise<IsNeeded> {
   const { ended } = await listRuns(context);

@@ -41,8 +41,8 @@ export class StatusWriter<K extends ResourceKind> {
     if (waitMs > 0) return waitMs;
     this.throttle.mark(uid);
     const written = await this.#store.replaceStatus(this.#kind, name, next, resourceVersion);
-    // After a write conflict, do not fetch the newer resource here. It must arrive through the watch, because that is
-    // what triggers the handling of a changed spec.
+    // After a write conflict, do not fetch the newer resource here, but let the watch deliver it. Its spec could have
+    // changed, and only a watch event makes the operator handle a changed spec.
     if (written.ok) this.#onWritten(written.resource);
     return written.ok || wasObserved(written) ? null : this.throttle.waitMs(uid);
   }

@@ -160,8 +160,8 @@ export class Deployments {
     // old operator version is deploying to all devices at once.
     if (known === undefined || survey === undefined || !this.#staging.isCurrent(known.resource)) return null;
     const { identity, resource, workloadGeneration } = known;
-    // The status says `Placing` while the set of targets may still change, for example because some devices' groups
-    // have not been looked up yet. It never returns to `Placing` for the same spec.
+    // The status says `Placing` while the set of targets can still change, for example because some devices' groups
+    // have not been looked up yet. Once `Placing` has ended, only a new spec can start it again.
     const { placement, reason, retained } = this.#cache.removals.get(name) ?? {};
     const placing = !wasPlaced(resource) &&
       (survey.isRemoving || reason === "undecided" || !this.#context.hasSeenAll());
@@ -224,7 +224,7 @@ export class Deployments {
   }
 
   #reconcileDevice(id: string): Promise<number | null> {
-    // Re-evaluate the device in each deployment that counts it now, because it might no longer be a target.
+    // The device might have stopped being a target. So re-evaluate it in each deployment whose counts include it.
     for (const name of this.#staging.standings.namesOf(id)) this.#touch(id, name);
     return this.#desired.reconcile(id);
   }
@@ -289,8 +289,8 @@ export class Deployments {
       this.#cache.putEntry(id, interner.text(token), read?.cached ?? null);
       this.#touch(id, this.#cache.nameOf(token));
     }
-    // Another operator instance probably made this change, so give our caches time to catch up before reacting. If NATS
-    // has lost the key instead, react at once.
+    // Another operator process probably made this change, and our caches might not show its cause yet. So give them
+    // time to catch up before reacting. If NATS has lost the key instead, react at once.
     if (how === "vanished") this.enqueueDevice(id);
     else this.#enqueueDeviceLater(id);
   }
@@ -312,9 +312,9 @@ export class Deployments {
     }
     malformed.report(BUCKETS.deploymentStatus, rawKey, read?.problem);
     this.#touch(id, this.#cache.nameOf(uid));
-    // Recompute the device's desired state if it can depend on this report. For example, a device that waits for its
-    // wave keeps the version that it reports. And if the device has no desired state (`generation === null`), its
-    // reports decide whether it is safe to write one.
+    // Recompute the device's desired state if it can depend on this report. Two examples:
+    // - A device that waits for its wave must keep its workload, and the report says which workload that is.
+    // - A device has no desired state (`generation === null`). Its reports then decide whether it is safe to write one.
     const { entries, generation } = this.#cache.desiredState(id);
     const { identity, values } = entries.get(uid)?.content ?? {};
     const isOfEarlier = identity !== this.#cache.named(this.#cache.nameOf(uid) ?? "")?.identity;

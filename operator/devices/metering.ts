@@ -5,10 +5,10 @@
  * An order is stored only while the setting that the agent reports differs from `spec.metered`. So nothing is stored
  * once they agree, an agent without support for metering gets no order, and a lost order is written again.
  *
- * The order is a key in `system-upgrade-intent`. That is the one bucket that devices already watch, and in which older
- * agents and operators skip a key that they do not know. In `desired-state`, an older agent would count the order as a
- * broken entry. A bucket of its own, or a plain message, would need a new server configuration, and another device
- * could forge the message.
+ * The order is a key in `system-upgrade-intent`. No other bucket meets both needs: devices already watch it, and older
+ * agents and operators skip unknown keys in it. In `desired-state`, an older agent would count the order as a broken
+ * entry. A bucket of its own, or a plain message, would need a new server configuration, and another device could forge
+ * the message.
  *
  * @module
  */
@@ -23,8 +23,8 @@ import { wasObserved } from "../runtime/observe.ts";
 /**
  * Writes the document that tells an agent to switch metered mode on or off, and removes it once the agent has done so.
  *
- * @param next The device's newly planned status, whose `metered` is what the agent reports. Only a change of that field
- * makes this function look for a document to remove
+ * @param next The status that the operator is about to write. `next.metered` is the mode that the agent reports. This
+ * function looks for a document to remove only when that mode differs from the stored status
  * @returns false if another writer was faster
  */
 export async function deliverMetering(
@@ -39,8 +39,8 @@ export async function deliverMetering(
   const bytes = documentBytes({ schema: DEVICE_SCHEMA, metered } satisfies MeteringOrder);
   const isDone = isNeeded ? stored !== null && Buffer.compare(stored.value, bytes) === 0 : stored === null;
   if (isDone) return true;
-  // Read the setting again, because the cached device could be stale. Acting on it could undo a newer setting that
-  // another control plane process has already sent.
+  // Read `spec.metered` again, because the cached Device could be stale. An order with the stale setting could undo a
+  // newer order from another operator process.
   if (((await store.get("Device", name))?.spec.metered ?? false) !== metered) return false;
   const written = isNeeded
     ? await compareAndSet(orders, key, bytes, stored?.revision ?? null)

@@ -225,8 +225,8 @@ function healthGauges({ deployments, fleet, nowMs, schedules, tasks, unreadable 
   ];
   const unhealthy = resources.flatMap((resource): TwoLabels[] => {
     const finding = resourceProblem(resource)?.code;
-    // A run that skipped only devices on maintenance hold is not unhealthy. Its status does not name the skipped
-    // devices, so assume that they are all on hold if the fleet has at least that many devices on hold.
+    // A run that skipped only devices on hold is not unhealthy. Its status does not name the skipped devices, so assume
+    // that they are all on hold if the fleet has at least that many devices on hold.
     const isExcused = finding === "RunLeftOut" && resource.kind === "TaskRun" &&
       (resource.status?.incapable ?? 0) <= counts.devicesOnHold;
     return finding === undefined || isExcused ? [] : [[[subjectOf(resource), finding], 1]];

@@ -63,8 +63,8 @@ function releaseConditions(facts: ReleaseStatusFacts): ConditionInput[] {
     isPlacing,
     counts: { targets, succeeded: current, failed: countFailed(counts), changing: upgrading, waiting: pending },
     isUnderWay: upgrading > 0,
-    // Do not wait for devices that are out of contact (`lost`). They keep that state from one release to the next, so
-    // every release would time out.
+    // Do not wait for devices that are out of contact (`lost`). A device stays `lost` from one release to the next, so
+    // a tool that waited for it would time out on every release.
     areOthersAway: ties === 0 && countAwaited(facts) === 0 && current + pending + lost === targets,
     texts: textsOf(facts),
   }, [degradedCondition(facts), conflictCondition(facts), ...obstacleConditions(facts)]);
@@ -80,7 +80,8 @@ function textsOf({ counts: { current, pending, targets, upgrading }, isPlacing, 
 }
 
 /**
- * Counts the devices whose upgrade failed. Devices that are only out of contact (`lost`) may return, and do not count.
+ * Counts the devices whose upgrade failed. Devices that are out of contact (`lost`) do not count, because they might
+ * reconnect.
  */
 function countFailed({ failed, quarantined, rolledBack }: TargetCounts): number {
   return failed + rolledBack + quarantined;
@@ -95,8 +96,8 @@ export function countAwaited(
 
 /**
  * Returns extra status conditions for tools that wait for a release, such as Helm and Flux. `Reconciling` makes them
- * wait while two releases tie in priority. `Stalled` makes them fail if devices have failed or cannot upgrade. It is
- * added here only if no device is still awaited and the rollout has not stopped itself.
+ * wait while two releases tie in priority. `Stalled` makes them fail if devices have failed or cannot upgrade. This
+ * function omits `Stalled` while some devices must still finish upgrading, or while the rollout is held.
  */
 function obstacleConditions(facts: ReleaseStatusFacts): ConditionInput[] {
   const { awaitingUpdater = 0, counts, isPlacing, rollout, ties } = facts;

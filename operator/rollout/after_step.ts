@@ -13,7 +13,7 @@ import type { FleetCache } from "../cache/fleet_cache.ts";
 
 /**
  * Corrects the times in a rollout's record after the NATS server's clock has jumped. Times that start a waiting period,
- * such as a trial (`soak`), move with the clock, so that the period keeps its length.
+ * such as a soak (trial period), move with the clock, so that the period keeps its length.
  *
  * Times from which failures are counted, such as `proceededAt`, are reset to now if they lie in the future. Otherwise
  * the rollout would ignore failures until the clock had caught up.
@@ -50,7 +50,7 @@ export function adjustRecordForClockStep(record: RolloutRecord, byMs: number, no
 
 /**
  * Corrects a target device's times after the NATS server's clock has jumped. A heartbeat from before the jump is
- * ignored, and whatever the device had begun is timed from the jump.
+ * ignored. Periods that began before the jump, such as the device's soak, start again at the jump.
  */
 export function adjustTargetForClockStep(target: Target, id: string, fleet: FleetCache, nowMs: number): Target {
   const mark = fleet.clockStep;
@@ -69,8 +69,8 @@ export function adjustTargetForClockStep(target: Target, id: string, fleet: Flee
     tookAtMs: tookAtMs !== undefined && isAhead(tookAtMs, nowMs) ? stepMs : tookAtMs,
     comeback: isAhead(comeback?.backAtMs ?? 0, nowMs) ? undefined : comeback,
     deferral: deferral && { ...deferral, sinceMs: since(deferral.sinceMs) },
-    // The device's trial period would start at `sinceMs`. If that is before the jump, move it up to the jump, so that
-    // the jump cannot shorten the trial.
+    // The device's soak would start at `sinceMs`. If that is before the jump, move it up to the jump, so that the jump
+    // cannot shorten the soak.
     process: process && { ...process, sinceMs: Math.min(nowMs, Math.max(process.sinceMs, stepMs)) },
   };
 }

@@ -43,7 +43,7 @@ export class RunCache {
     return new Set([...this.#idByName.keys(), ...this.#malformed]);
   }
 
-  /** Whether the TaskRun is known to have been deleted, as opposed to having gone missing. */
+  /** Whether the TaskRun is known to have been deleted. False if it vanished without a deletion, as in a data loss. */
   isDeleted(runId: string): boolean {
     return this.#gone.get(runId)?.isDeleted ?? false;
   }
@@ -154,7 +154,7 @@ export class IntentCache {
     if (devices?.size === 0) this.#byRun.delete(runId);
   }
 
-  /** Drops a run's expired task requests from the cache. NATS removes them without notifying watchers. */
+  /** Drops a run's expired intents from the cache. NATS removes them without notifying watchers. */
   forgetAged(runId: string, nowMs: number): void {
     const run = this.#byRun.get(runId);
     run?.devices.forEach(({ receivedAtMs }, deviceId) => {
@@ -163,9 +163,9 @@ export class IntentCache {
   }
 
   /**
-   * Returns the watch callbacks that keep this cache in sync with a NATS bucket of task requests.
+   * Returns the watch callbacks that keep this cache in sync with a NATS bucket of intents.
    *
-   * @param onIntent Called for each request, including those that this process wrote
+   * @param onIntent Called for each intent, including those that this process wrote
    */
   handlers(bucket: BucketName, onIntent: (attempt: AttemptKey) => void, log: Logger): Handlers<BusEntry> {
     return {

@@ -150,8 +150,8 @@ export class CanaryChecks {
    * Finds a canary that the upgrade might have broken: its packages have begun to change, and it has not proved healthy
    * since.
    *
-   * @param byMs Canaries whose deadline for recovery is after this time are ignored. Pass `Infinity` to include them,
-   *   and also those that are still upgrading
+   * @param byMs A recovering canary counts only if its deadline to recover is at or before this time. With `Infinity`,
+   * every recovering canary counts, and so does a canary that is still upgrading
    */
   unprovenCanary(byMs: number): string | undefined {
     for (const [deviceId, { effects, state }] of this.#canaries) {

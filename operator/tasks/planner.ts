@@ -2,8 +2,8 @@
  * Creates a task run's plan: the list of its target devices, which never changes afterwards.
  *
  * If two processes plan the same run, both use the plan that was stored first. If a group lookup fails or an updater
- * has not reported yet, planning is delayed, so that this is not mistaken for "no targets". No plan is created after
- * the run's deadline.
+ * has not reported yet, planning is delayed, so that the missing data is not mistaken for a run without targets. No
+ * plan is created after the run's deadline.
  *
  * @module
  */
@@ -174,8 +174,8 @@ async function freeze(
   });
   const plans = await bucket(BUCKETS.taskPlan);
   await putAll(plans, [...chunks, ...leftOutDocuments({ runId, nonce, isPlanned: true }, leftOut)]);
-  // Expecting revision 0 succeeds only if the key has never been written. `create()` also accepts a deleted key, so it
-  // could plan the same run twice.
+  // An `update()` at revision 0 succeeds only if the key has never been written. `create()` would also succeed after
+  // the key was deleted, so the same run could be planned twice.
   const written = await plans.update(runKey(runId), documentBytes(manifest), 0);
   if (wasObserved(written)) return { kind: "later", afterMs: null };
   if (written.ok) {
@@ -200,8 +200,10 @@ async function fail(
   leftOut: readonly LeftOutDevice[],
 ): Promise<PlanOutcome> {
   if (leftOut.length > 0) {
-    // Store the list of skipped devices before the run's status reports their number. Readers start at the last
-    // document of `list`, so write that one after the others. They then never find an incomplete list.
+    // Store the list of skipped devices before the run's status reports their number.
+    //
+    // The list spans several documents, and a reader opens the last one first. Write that document last, so that a
+    // reader never finds an incomplete list.
     const list = leftOutDocuments({ runId: run.metadata.uid, nonce: crypto.randomUUID(), isPlanned: false }, leftOut);
     const plans = await bucket(BUCKETS.taskPlan);
     await putAll(plans, list.slice(0, -1));
@@ -251,7 +253,10 @@ function failureText({ spec, status }: TaskRun, reason: TaskRunReason, leftOut: 
  */
 const trace = object({ runId: uuid, name: resourceName, createdAt: instant, runCreatedAt: optional(instant) });
 
-/** Returns the lookups that detect a task run restored from a backup. Starting such a run would repeat an old task. */
+/**
+ * Returns the functions that look up where a task run came from. The planner uses them to detect a run that was
+ * restored from a backup, because starting that run would repeat an old task.
+ */
 function runOrigins(
   { bucket, fleet, store }: Pick<TaskContext, "bucket" | "fleet" | "store">,
   { metadata }: TaskRun,
@@ -259,8 +264,8 @@ function runOrigins(
   return {
     async openRunOf(uid) {
       const listed = (await store.list("TaskSchedule")).find((schedule) => schedule.metadata.uid === uid);
-      // Read the schedule again. The list can come from a lagging replica, which does not show yet that the schedule
-      // has started this run.
+      // Read the schedule again by name. A lagging replica can answer `store.list`, so `listed` might not show yet that
+      // the schedule has started this run.
       const schedule = listed && await store.get("TaskSchedule", listed.metadata.name);
       return schedule ? openRunName(schedule) : undefined;
     },
@@ -275,8 +280,8 @@ function runOrigins(
     },
     async namesakeCreatedAt() {
       const times: string[] = [];
-      // Only finished runs are in the history. Search the task plans too, to find a run that was interrupted by the
-      // loss of its Kubernetes cluster.
+      // Look for other runs with this run's name. The history has only finished runs, so search the plans too. They
+      // reveal a run that never finished because its Kubernetes cluster was lost.
       for (const name of [BUCKETS.taskHistory, BUCKETS.taskPlan]) {
         await (await bucket(name)).snapshot("*", (entry) => {
           const run = reportedValue(decodeEntry(entry, trace, documentMaxBytes(name)));

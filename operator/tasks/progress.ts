@@ -29,8 +29,8 @@ interface RunResultsOptions {
   readonly workload: TaskWorkload;
   readonly lateFromMs: number;
   /**
-   * Receives each valid result, possibly more than once. It is not called when a device's status is deleted, so the
-   * result still stands.
+   * Receives each valid result, possibly more than once. Deleting a device's status from NATS causes no call, and does
+   * not cancel a result that was already delivered.
    */
   readonly onResult: (deviceId: string, result: ValidResult, receivedAtMs: number, effects: TaskEffects) => void;
 }
@@ -74,7 +74,7 @@ export class RunResults {
     await this.#watching;
   }
 
-  /** Reports every result stored right now, bypassing the watch. */
+  /** Reads the run's stored results directly from NATS, bypassing the watch, and passes valid ones to `onResult`. */
   async list(): Promise<void> {
     await (await this.#bucket()).snapshot(runFilter(this.#options.runId), (entry) => this.#report(entry));
   }
@@ -95,8 +95,8 @@ export class RunResults {
     const attempt = splitAttemptKey(entry.key);
     if (entry.deleted || attempt === null) return;
     const { effects, result } = readAttempt(workload, entry, attempt, lateFromMs);
-    // After a restore, a device sends its result again, perhaps weeks later. Cap the time at the end of the run, so
-    // that an old upgrade does not look recent.
+    // After NATS is restored from a backup, a device sends its result again, perhaps weeks later. Cap the time at the
+    // end of the run, so that an old upgrade does not look recent.
     const atMs = Math.min(entry.receivedAtMs, lateFromMs);
     this.#context.upgradeTimes?.recordAttempt(workload, attempt.deviceId, { effects, result }, atMs);
     if (result.kind !== "ignored") return onResult(attempt.deviceId, result, entry.receivedAtMs, effects);

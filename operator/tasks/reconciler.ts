@@ -40,8 +40,8 @@ import { Planner, UPDATER_LOOK_MS } from "./planner.ts";
 import { RunProgress, RunResults } from "./progress.ts";
 
 /**
- * How long to wait after a run's deadline before declaring a timeout, in ms. Results that the broker received in time
- * may still be on their way to the operator.
+ * How long to wait after a run's deadline before declaring a timeout, in ms. Results that NATS received in time may
+ * still be on their way to the operator.
  */
 const DEADLINE_SETTLE_MS = 2_000;
 
@@ -49,9 +49,9 @@ interface ActiveRun extends ReleasedRun {
   readonly expiresAtMs: number;
   readonly results: RunResults;
   readonly checks: CanaryChecks;
-  /** Devices that have finished the task. Their task requests may still need to be deleted from NATS. */
+  /** Devices that have finished the task. Their intents (task requests) may still need to be deleted from NATS. */
   readonly finished: Set<string>;
-  /** Devices that were retired or put on maintenance hold. Their unanswered task requests must be withdrawn. */
+  /** Devices that were retired or put on hold. Their unanswered intents must be withdrawn. */
   readonly barred: Set<string>;
 }
 
@@ -84,12 +84,12 @@ export class RunReconciler {
     active.progress.release(deviceId);
     if (active.progress.hasEnded(deviceId)) active.finished.add(deviceId);
     else if (this.#isBarred(deviceId)) active.barred.add(deviceId);
-    // The watch reports each request back to the operator that wrote it, so a wave causes many calls of this method. A
-    // short delay batches them into one reconcile.
+    // The watch also reports the intents that this process wrote, so starting a wave causes many calls of this method.
+    // A short delay batches them into one reconcile.
     return LOST_RACE_PAUSE_MS;
   }
 
-  /** Enqueues the active runs that target a changed device, whose maintenance hold may have begun or ended. */
+  /** Enqueues the active runs that target a changed device, whose hold may have begun or ended. */
   onDevice(deviceId: string): void {
     for (const [runId, { barred, progress }] of this.#active) {
       if (progress.stateOf(deviceId) === undefined) continue;
@@ -253,8 +253,8 @@ export class RunReconciler {
   /** The status with which a run fails. */
   #failureStatus(run: TaskRun, { checks, expiresAtMs, progress }: ActiveRun, reason: TaskRunReason): StatusChange {
     const nowMs = this.#context.time.nowMs();
-    // `unprovenCanary` names a canary that the task may have broken. If the run fails early, a canary that still has
-    // time to recover is not named. Once the whole run has timed out, no canary has time left.
+    // The status field `unprovenCanary` names a canary that the task might have broken. Before the run's deadline, skip
+    // canaries that still have time to recover. After the deadline none has time left, so `Infinity` includes them.
     const byMs = nowMs >= expiresAtMs ? Infinity : nowMs;
     const failure = { phase: "Failed", reason, unprovenCanary: checks.unprovenCanary(byMs) } as const;
     const { awaited } = checks;
@@ -318,8 +318,8 @@ export class RunReconciler {
   }
 
   /**
-   * Whether the device's spec marks it as retired or on maintenance hold. A hold set on the device itself is ignored
-   * here, because the updater enforces that hold and can still run the task afterwards.
+   * Whether the device's spec marks it as retired or on hold. A hold set on the device itself is ignored here, because
+   * the updater enforces that hold and can still run the task afterwards.
    */
   #isBarred(deviceId: string): boolean {
     const spec = this.#context.fleet.device(deviceId)?.device?.spec;
@@ -327,8 +327,8 @@ export class RunReconciler {
   }
 
   /**
-   * Cancels unanswered task requests to devices that are retired or on maintenance hold. Otherwise an offline device
-   * would find the request when it reconnects, and would upgrade and reboot despite the hold.
+   * Cancels unanswered intents (task requests) for devices that are retired or on hold. Otherwise an offline device
+   * would find the intent when it reconnects, and would upgrade and reboot despite the hold.
    */
   async #withdrawBarred(runId: string, { barred, results }: ActiveRun): Promise<RequeueMs> {
     await Promise.all(
@@ -342,8 +342,8 @@ export class RunReconciler {
   }
 
   /**
-   * Writes to the run's status why planning is delayed. A failed write is ignored, because an unreachable broker may be
-   * the very cause of the delay.
+   * Writes to the run's status why planning is delayed. A failed write is ignored, because an unreachable NATS server
+   * may be the very cause of the delay.
    */
   async #reportPlanning(run: TaskRun, why: Omit<StatusChange, "phase">): Promise<void> {
     // A running run gets here when a restarted operator fails to read its plan. It must not go back to `Planning`.
@@ -365,9 +365,9 @@ export class RunReconciler {
       reason: awaited === undefined ? runningReason(canaries, others) : "CanariesReleased",
       lastError,
       awaitedDeployment: awaited && { name: awaited.deployment, device: awaited.device },
-      // Record now which canary has yet to prove healthy. Someone who sees that canary break might delete the run
-      // before the run is marked as failed. The schedule that created the run needs this field to know that it must
-      // stop.
+      // A schedule reads `unprovenCanary` to learn that its run might have broken a canary, and then stops. Write the
+      // field while the run is still going, because a user who sees the canary break might delete the run before it
+      // fails.
       unprovenCanary: checks.unprovenCanary(Infinity),
     });
     return await this.#writer.write(run, next);
@@ -396,8 +396,8 @@ export class RunReconciler {
   #nextStatus(run: TaskRun, change: StatusChange): TaskRunStatus {
     const { plan, progress } = this.#active.get(run.metadata.uid) ?? {};
     return nextRunStatus(run.status, {
-      // `nowMs()` only estimates the broker's clock. Keep the run's end after its last result, which would otherwise
-      // count as having arrived too late.
+      // Date the run's end after its last result, or that result would count as too late. `nowMs()` alone does not
+      // ensure this, because it only estimates the NATS server's clock, which dated the result.
       nowMs: Math.max(this.#context.time.nowMs(), (progress?.lastResultMs ?? 0) + 1),
       generation: run.metadata.generation,
       spec: run.spec,

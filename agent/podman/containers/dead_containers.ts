@@ -82,8 +82,8 @@ export class DeadContainers {
    * @returns false if the container is alive after all, or Podman or conmon is dealing with its exit
    */
   async #recordExit({ Id: id }: Listed, signal?: AbortSignal): Promise<boolean> {
-    // Inspecting a container makes Podman record an exit that its monitor process, conmon, has seen. That fails on a
-    // full disk, so retry after freeing some reserved space.
+    // Inspecting a container makes Podman record an exit that its monitor process, conmon, has seen. Podman cannot
+    // record it on a full disk, so retry after freeing some reserved space.
     const inspect = () => inspectContainer(this.#api, id, inspectedProcesses, signal);
     const found = await inspect() ?? await this.#withRoom(inspect);
     if (found === null) return true;
@@ -103,7 +103,10 @@ export class DeadContainers {
     return true;
   }
 
-  /** Asks Podman for a container's processes, because an agent in another PID namespace sees none of them. */
+  /**
+   * Asks Podman whether a container has processes. The agent's own check is not enough: if the agent runs in another
+   * PID namespace, a living container's processes are invisible to it.
+   */
   async #hasProcesses(id: string, signal?: AbortSignal): Promise<boolean> {
     const request = { what: `look into ${id.slice(0, 12)}`, method: "GET", path: `${containerPath(id)}/top` } as const;
     const { body, status } = await this.#api.ask({ ...request, query: { ps_args: "pid" }, signal });

@@ -112,7 +112,7 @@ function isAnswer(error: FleetError): boolean {
 
 /**
  * Whether Podman would get this error from the registry or mirror too. Only then does the agent try the next address.
- * Otherwise it would bypass a mirror that works for Podman.
+ * Moving on after an error that only the agent gets would bypass a mirror that works for Podman.
  */
 function failsForPodmanToo(error: unknown): error is FleetError {
   if (!isFleetError(error) || isCertificateError(error)) return false;
@@ -249,8 +249,8 @@ async function* downloadRemainder(
   using run = openRun({ ...context, signal: AbortSignal.any([context.signal, idle.signal]) }, found);
   const session = openSession(context, run, found);
   let receivedAtMs = context.clock.monotonicMs();
-  // This is called only for bytes of the blob. Responses with authentication tokens must count neither as progress nor
-  // as bytes downloaded twice.
+  // This is called only for bytes of the blob, and not for a response that delivers an authentication token. A token
+  // must not reset the idle timeout or add to `repeatedBytes`.
   const onReceived = (sizeBytes: number) => {
     repeatedBytes += sizeBytes;
     receivedAtMs = context.clock.monotonicMs();

@@ -27,14 +27,15 @@ type Kept = Pick<KeptWorkloads, "interruptedRuns" | "lastStop">;
 export class InterruptedRuns {
   readonly #bootId: string;
   /**
-   * When the previous agent process stopped. It stays saved until this process has checked which containers were
-   * interrupted, because the device could shut down again before that check.
+   * When the previous agent process stopped. The time stays on disk until this process has checked which containers
+   * were interrupted, because the device could shut down again before that check.
    */
   #earlierStop: LastStop | undefined;
   #ownStop: LastStop | undefined;
   #interrupted: string[] = [];
   /**
-   * The container runs that had already ended when the agent last listed its containers. Undefined until it first does.
+   * The container runs that had already ended when the agent last listed its containers. Undefined before the first
+   * listing.
    */
   #finished: string[] | undefined;
 
@@ -57,7 +58,12 @@ export class InterruptedRuns {
     };
   }
 
-  /** Notes that the agent is stopping, perhaps for a shutdown. @returns whether there is something new to save */
+  /**
+   * Records the time at which the agent stops, in case the device is shutting down. Does nothing if the agent has not
+   * listed its containers yet.
+   *
+   * @returns whether a time was recorded, which the caller must then save
+   */
   recordAgentStop(nowMs: number): boolean {
     if (this.#finished === undefined) return false;
     this.#ownStop = {
@@ -69,8 +75,8 @@ export class InterruptedRuns {
   }
 
   /**
-   * Marks the containers that a shutdown interrupted. It clears their exit time, because Podman also records none after
-   * a power cut. The caller must pass all containers.
+   * Marks the containers that a shutdown interrupted, by setting their exit time to 0. Podman records no exit time
+   * after a power cut either, so the agent then treats both cases alike. The caller must pass all containers.
    */
   markInterrupted(containers: readonly EngineContainer[]): EngineContainer[] {
     const stop = this.#earlierStop?.bootId === this.#bootId ? undefined : this.#earlierStop;

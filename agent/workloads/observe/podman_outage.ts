@@ -39,7 +39,8 @@ export class PodmanOutage {
   }
 
   /**
-   * Ends the outage. Called only after a complete listing, because the state of the containers is unknown until then.
+   * Marks Podman as reachable again. Called only after Podman has listed all containers, because their state is unknown
+   * until then.
    */
   end(): void {
     const { blockers, log } = this.#options;

@@ -145,7 +145,7 @@ export function isRemoved({ entries, unreadable, whole }: DesiredState, deployme
 
 /**
  * Whether this is a finished one-off container (a job) with damaged image layers. Such a container keeps those layers
- * on the disk, where they can spoil another image that shares them.
+ * on the disk, and Podman would reuse them for another image that has the same layers.
  */
 function isDamagedJob({ key, state, steps }: SlotPlan, facts: DamageFacts): boolean {
   if (state.kind !== "present" || steps.length > 0 || facts.endedJobOf(key) === undefined) return false;

@@ -28,8 +28,8 @@ export function inStartOrder(slots: readonly SlotPlan[], workload: Workload, own
 }
 
 /**
- * Lists the containers that these plans treat as existing. A finished one-off job still counts if the agent removed its
- * container because it was damaged.
+ * Lists the containers that these plans treat as existing. That includes a finished one-off job whose damaged container
+ * the agent has removed.
  */
 export function presentIn(slots: readonly SlotPlan[]): Owned[] {
   return slots.flatMap(({ owner, state }) => state.kind === "present" ? [{ owner, container: state.container }] : []);

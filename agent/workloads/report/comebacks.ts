@@ -1,6 +1,6 @@
 /**
  * Keeps a deployment `ready` during an expected restart, while its containers wait for health checks or for each other.
- * If the deployment left `ready` and came back, `fleet-operator` would count a crash and stop the rollout.
+ * If the deployment left `ready` and came back, `fleet-operator` would count a crash and hold the rollout.
  *
  * @module
  */

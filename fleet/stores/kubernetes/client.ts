@@ -119,7 +119,7 @@ export class KubeClient {
   }
 
   async request<T = KubeObject>(request: Request): Promise<T> {
-    // The login happens outside the request's deadline, because an exec plugin may wait for a person.
+    // Log in before the request's timeout starts, because a kubeconfig's exec plugin might wait for a user's input.
     await this.#login.session();
     return await this.#runWithDeadline(this.#timeoutMs, request, async (signal) => {
       const response = await this.#send(request, signal);
@@ -241,7 +241,7 @@ export class KubeClient {
       const code = response.status;
       const status: KubeStatus = { ...await readJsonBody<KubeStatus>(response, signal).catch(() => null), code };
       // Detect a 404 that did not come from Kubernetes. The body alone cannot tell, because Kubernetes also answers in
-      // plain text for an unknown API group. But its answer has an `audit-id` header.
+      // plain text for an unknown API group. So also check for the `audit-id` header, which Kubernetes adds.
       if (code === 404 && status.kind !== "Status" && !response.headers.has("audit-id")) {
         const problem = "a proxy or another server answered with status 404; check the server's URL and its path";
         throw transientError("E_STORE_UNREACHABLE", `Cannot ${request.what} at ${this.#server}: ${problem}`);

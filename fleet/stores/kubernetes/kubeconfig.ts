@@ -74,8 +74,8 @@ const base64 = optional((value, path) => {
 });
 
 /**
- * A decoder that refuses an unsupported field. Ignoring such a field would connect in another way, or as another user,
- * than kubectl does.
+ * A decoder that refuses an unsupported field. kubectl obeys such a field. If this client ignored it, the two would
+ * connect in different ways or as different users.
  */
 const unsupported = (instead: string) =>
   optional((value, path) => {

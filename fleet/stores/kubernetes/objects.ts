@@ -73,8 +73,8 @@ const UNSEEN = { observedGeneration: 0 };
  * The default status of each kind of resource in Kubernetes, until the fleet's operator process writes a real one.
  *
  * Helm and Flux treat a resource without a status as healthy, whereas `observedGeneration: 0` makes them wait. The
- * customary -1 is avoided, because operator 0.1.0 would never process such a resource. Each default must be a valid
- * status, because older releases decode it.
+ * customary -1 is avoided, because operator 0.1.0 would never process a resource with that value. Each default must be
+ * a valid status, because older releases decode it.
  */
 export const INITIAL_STATUSES: { readonly [K in ResourceKind]: NonNullable<ResourceOf[K]["status"]> } = {
   Device: {

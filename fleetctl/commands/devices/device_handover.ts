@@ -62,7 +62,7 @@ interface Context extends CommandContext {
    * password.
    */
   readonly passwordFolder: Folder | undefined;
-  /** How long to wait for the login service, fleet-callout, to disconnect a device. */
+  /** How long to wait for the auth callout to disconnect a device. */
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
 }
@@ -107,9 +107,9 @@ async function handOver(options: Options, context: Context): Promise<ExitCode> {
   const token = (await TOKENS.get(logins, successor.record.tokenId))?.record;
   const plan = planHandover(old, fresh, successor, token?.groups ?? []);
   const mayBeConnected = !needsApproval(successor.record);
-  // Renaming needs a current version of the login service, fleet-callout. Older versions write no heartbeat. The
-  // renamed device can reconnect with proof of admission under its former id, and an older version would wrongly
-  // conclude that the device's record was lost.
+  // Renaming needs an up-to-date auth callout. Older callouts write no heartbeat, so check for one. After the rename,
+  // the device can reconnect with a proof of admission that still names its former id. An older callout would then
+  // wrongly conclude that the device's record was lost.
   if (mayBeConnected && await logins.get(CALLOUT_HEARTBEAT_KEY) === null) {
     throw conflictError("replace", "Device", old.id, "no callout of this release runs; start or upgrade fleet-callout");
   }
@@ -192,8 +192,11 @@ async function isHeard({ metadata: { name }, status }: Device, { fleet }: Contex
 }
 
 /**
- * Whether the command must stop because the device could not be disconnected. A NATS server that does not answer is no
- * reason to stop, so that devices can be replaced while part of a cluster is down.
+ * Whether the command must stop because the device could not be disconnected. Either the auth callout reported no
+ * result in time (undefined), or the device logs in with a password, which a revocation does not block.
+ *
+ * `partial` means that a NATS server did not answer. The command then continues, so that devices can be replaced while
+ * part of a cluster is down.
  */
 function isStuck(eviction: Eviction | undefined): boolean {
   return eviction === undefined || eviction === "password";
@@ -222,14 +225,15 @@ async function takeName(name: string, plan: Handover, context: Context): Promise
 }
 
 /**
- * Disconnects the replacement device and deletes the id under which it enrolled. At its next login, it learns that it
- * now has the name of the device that it replaces.
+ * Disconnects the replacement device and deletes the id under which it joined. When the replacement next logs in, it
+ * learns that it now has the old device's name.
  */
 async function removeFormerId(id: string, context: Context): Promise<Eviction | undefined> {
   const { bus, fleet, logins, terminal } = context;
   const eviction = await disconnect(id, context);
   if (isStuck(eviction)) return eviction;
-  // The device's own reports are deleted first. Otherwise the operator would recreate the Device resource from them.
+  // Delete the device's info and heartbeat before its Device resource. If they outlived the resource, the operator
+  // would recreate it from them.
   for (const bucket of [BUCKETS.deviceInfo, BUCKETS.deviceHeartbeat]) {
     await (await bus.bucket(bucket)).delete(deviceKey(id));
   }
@@ -239,8 +243,8 @@ async function removeFormerId(id: string, context: Context): Promise<Eviction | 
 }
 
 /**
- * Disconnects a device by revoking its id. Only the login service, fleet-callout, is allowed to close connections, and
- * it closes those of revoked ids. The caller must undo the revocation.
+ * Disconnects a device by revoking its id. Only the auth callout is allowed to close connections, and it closes those
+ * of revoked ids. The caller must undo the revocation.
  */
 async function disconnect(id: string, context: Context): Promise<Eviction | undefined> {
   const { fleet, logins, signal, terminal, timeoutMs } = context;

@@ -241,7 +241,7 @@ async function createCommand(core: BusCore, options: CreateOptions, runner: Comm
     if (out === "-") await terminal.out(text);
     else await saveSecret(out, text);
   } catch (error) {
-    // The token is deleted again, because nobody has received its secret.
+    // The join file could not be written, so nobody has the new join token's secret. Delete the useless token.
     await bucket.delete(TOKENS.key(id));
     throw error;
   }
@@ -280,10 +280,11 @@ async function groupWarnings(core: BusCore, groups: readonly string[], runner: C
 }
 
 /**
- * Returns true if fleet-callout, the service that checks devices' logins, is not running.
+ * Returns true if the auth callout is not running.
  *
- * The check looks for that service's watch on the logins bucket. Older versions watch only the revocations in that
- * bucket, which counts too. Returns false if the watches cannot be listed, for example for lack of permission.
+ * A running callout watches the logins bucket, so this function looks for its watch. An older callout watches only the
+ * revocations in that bucket, and also counts as running. Returns false if the watches cannot be listed, for example
+ * for lack of permission.
  */
 async function lacksCallout(core: BusCore): Promise<boolean> {
   const subject = `${API_PREFIX}.CONSUMER.LIST.${streamName(BUCKETS.logins)}`;

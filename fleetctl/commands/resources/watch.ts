@@ -140,7 +140,7 @@ class ChangeTable<K extends ResourceKind> {
   readonly #kind: K;
   readonly #options: WatchOptions;
   readonly #context: CommandContext;
-  /** The first listing, which is buffered to be sorted and measured. Null once it is printed. */
+  /** The resources of the first listing, buffered to sort the rows and size the columns. Null once they are printed. */
   #initial: Map<string, ResourceOf[K]> | null = new Map();
   /** The widths that each column has needed so far. They are remembered so that columns never shrink. */
   #measures: readonly Measure[] = [];
