@@ -28,8 +28,8 @@ interface DiskWatchOptions {
   readonly read: () => Disk | null;
   readonly measure: (disk: Disk) => Promise<DiskUse>;
   /**
-   * How long a new agent waits before it measures, in ms. Otherwise an agent in a crash loop would measure at each
-   * start.
+   * How long after its start the agent first measures disk use, in ms. Without the delay, an agent in a crash loop
+   * would repeat the costly measurement at each start.
    */
   readonly settleMs: number;
   readonly clock: Pick<Clock, "monotonicMs">;
@@ -53,8 +53,8 @@ export class DiskWatch {
   takeVitals(): Pick<Heartbeat["vitals"], "diskPct" | "diskUse"> {
     const disk = this.#options.read();
     if (disk === null) return {};
-    // The control plane deletes its copy of `diskUse` once the disk has enough room. Reset the countdown, so that
-    // `diskUse` is sent at once if the disk fills up again.
+    // The operator deletes its copy of `diskUse` once the disk has enough room. Reset the countdown, so that `diskUse`
+    // is sent at once if the disk fills up again.
     if (disk.percent <= DISK_RECOVERED_PERCENT) this.#skipsLeft = 0;
     const diskUse = disk.percent > DISK_NEARLY_FULL_PERCENT ? this.#useIfDue(disk) : undefined;
     return defined({ diskPct: disk.percent, diskUse });

@@ -28,7 +28,7 @@ import type { Vitals } from "./vitals.ts";
 export const HEARTBEAT_MIN_GAP_MS = 1_000;
 /** The heartbeat interval of an idle metered device, as a multiple of the usual interval: 15 minutes. */
 const METERED_INTERVALS = 30;
-/** After startup or a change, a metered device waits this many intervals (15 minutes) before slowing heartbeats. */
+/** After startup or a change, a metered device keeps the usual heartbeat rate for this many intervals (15 minutes). */
 const SETTLE_INTERVALS = 30;
 /**
  * An acknowledgement from NATS adds a quarter to a heartbeat's traffic, so only one routine heartbeat in this many asks
@@ -101,7 +101,10 @@ export class HeartbeatLoop {
     this.#wakeUp.wake();
   }
 
-  /** Resumes the usual heartbeat interval, because whoever sent the device a change expects prompt reports. */
+  /**
+   * Called when the device receives a change. A metered device goes back to the usual heartbeat interval, because
+   * whoever sent the change expects prompt reports.
+   */
   onChange(): void {
     this.#changedAtMs = this.#options.clock.monotonicMs();
     if (this.#quietUntilMs !== null) this.wake();
@@ -143,16 +146,16 @@ export class HeartbeatLoop {
       await pause(clock, intervalMs, reported.signal);
       if (reported.signal.aborted) return await report;
       if (this.#lastVitals === undefined) continue;
-      // This heartbeat replaces any that announced a longer interval for a metered link, so the operator expects the
-      // next one at the usual time.
+      // The previous heartbeat might have announced a long pause for a metered link. This one overwrites it and
+      // announces no pause, so the operator expects the next heartbeat at the usual time.
       this.#quietUntilMs = null;
       bus.sendHeartbeat?.(deviceKey(deviceId), encode(this.#buildHeartbeat(this.#lastVitals)));
     }
   }
 
   /**
-   * Waits `ms` until the next heartbeat. A wake-up ends the wait early, but not before `gapMs` has passed. The gap is
-   * checked last, so that the usual, undisturbed wait needs only one timer.
+   * Waits `ms` until the next heartbeat. A wake-up ends the wait early, but not before `gapMs` has passed. The timer
+   * for `gapMs` is set only if the wait ends too early, so the usual wait needs just one timer.
    */
   async #pause(ms: number, gapMs: number, signal: AbortSignal): Promise<void> {
     const { clock } = this.#options;
@@ -210,8 +213,8 @@ export class HeartbeatLoop {
     const isRoutine = !wasUrgent && !isSampled && announcedMs === undefined;
     if (isRoutine && bus.sendHeartbeat !== undefined) return bus.sendHeartbeat(key, bytes);
     const sentMs = clock.monotonicMs();
-    // On a metered link, a heartbeat can announce a long pause until the next one. Record the pause before awaiting the
-    // server, so that a change that arrives during the wait can cancel it.
+    // On a metered link, a heartbeat can announce a long pause until the next one. Record the pause before the `await`.
+    // If a change arrives while NATS is still answering, `onChange` then sees the pause and ends it.
     if (announcedMs !== undefined) this.#quietUntilMs = sentMs + announcedMs;
     await this.#bucket.put(key, bytes);
     this.#acknowledged = { beat: { sequence, bootId, at }, sentMs };
@@ -242,7 +245,10 @@ function encode(beat: Heartbeat): Uint8Array {
   return new TextEncoder().encode(canonicalJson(beat));
 }
 
-/** What is blocking the agent, as shown in heartbeats and device info: one message per cause until it clears. */
+/**
+ * Collects the reasons why the agent is blocked, for its heartbeats and device info. Each cause has one message, which
+ * stays until the cause is cleared.
+ */
 export class Blockers {
   readonly #causes = new Map<BlockedCause, string>();
   readonly #onChange: () => void;

@@ -155,7 +155,7 @@ export class AgentUpgrades extends IntentReconciler<AgentUpgradeAttempt, Upgrade
   }
 
   /**
-   * Asks the updater to cancel its download if a different upgrade has been requested since. Otherwise a download that
+   * Asks the updater to cancel its download if the operator now requests a different upgrade. Otherwise a download that
    * takes hours would delay an undo, and then install the unwanted release. Every download first gets
    * {@link HTTPS_REQUEST_TIMEOUT_MS} to finish.
    */
@@ -273,8 +273,8 @@ export class InstallSpace {
   }
 
   /**
-   * The free space for an attempt's binary, in bytes. Null if unknown, or if the binary is already installed: returning
-   * to an earlier version must work on a full disk.
+   * Returns the free space for an attempt's binary, in bytes, or null if that is unknown. Also returns null if space is
+   * short but the binary is already installed, because going back to an earlier version must work on a full disk.
    */
   async freeFor(attempt: AgentUpgradeAttempt): Promise<number | null> {
     const free = this.#free(this.#paths.binariesDirectory);

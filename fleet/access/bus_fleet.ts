@@ -183,8 +183,8 @@ export function busFleet(
       const reading = readControlPlane({ bus, store, nowMs: brokerNowMs, readRestoreHold }, hasDevices);
       return orUnavailable(reading.then((found) => ({ found })), { found: {} });
     },
-    // Tells whether a restore of a backup has paused the control plane. A NATS error counts as false, so that
-    // `fleetctl get` can still list resources that are stored in Kubernetes.
+    // Tells whether the restore hold is set, which stops operators from writing after a restore. A NATS error counts as
+    // false, so that `fleetctl get` can still list resources that are stored in Kubernetes.
     isRestoreHeld: () =>
       readAlarm(bus, "hold", brokerNowMs()).then(Boolean, (error) => !isFleetError(error) && Promise.reject(error)),
     onConnection: (listener) =>

@@ -23,9 +23,9 @@ import { kindFilter } from "../stores/resource_document.ts";
 /** Where the fleet's resources are stored. */
 export interface StoreConfig extends EmbeddedStoreOptions {
   readonly bus: Pick<Bus, "bucket">;
-  /** If given, resources can be changed and deleted even when their bucket is full. */
+  /** Manages the space in NATS buckets. With it, the store can change and delete resources even in a full bucket. */
   readonly space?: BucketSpace | undefined;
-  /** Selects the Kubernetes store. Default the embedded one. */
+  /** Selects the Kubernetes store. The default is the embedded store in NATS. */
   readonly cluster?: ClusterAccess | undefined;
   readonly clusterOptions?: Partial<KubernetesStoreOptions>;
   /**
@@ -55,7 +55,7 @@ export async function openStore(config: StoreConfig): Promise<ResourceStore> {
 
 type Buckets = Pick<Bus, "bucket">;
 
-/** Identifies a resource store. With `namespace` it is in Kubernetes; without, it is the built-in store in NATS. */
+/** Identifies a resource store. With `namespace` it is in Kubernetes; without, it is the embedded store in NATS. */
 export interface StoreId {
   readonly namespace?: string | undefined;
 }
@@ -94,7 +94,7 @@ async function hasEmbeddedFleet(bus: Buckets): Promise<boolean> {
 }
 
 /**
- * Makes `own` the fleet's resource store, unless the fleet already uses another one.
+ * Makes the caller's configured store (`own`) the fleet's resource store, unless the fleet already uses another one.
  *
  * @returns the store that the fleet uses from now on
  */
@@ -109,8 +109,8 @@ export async function claimStore(bus: Buckets, own: StoreId): Promise<StoreId> {
 /** Makes `store` the active store, so that the operator processes that use it take over the fleet. */
 export async function activateStore(bus: Buckets, store: StoreId): Promise<void> {
   const bucket = await bus.bucket(BUCKETS.resources);
-  // Forget what the control plane last saw in Kubernetes. Otherwise, a resource that was removed from the cluster while
-  // the cluster was unused would now count as deleted from the fleet.
+  // Forget what the operator last saw in Kubernetes. Someone might have removed a resource from the cluster while the
+  // fleet used another store. The operator must not take that for a deletion from the fleet.
   for (const key of [...LEDGER_KINDS.map(positionKey), WITNESS_KEY]) await bucket.delete(key);
   await bucket.put(KEY, encode(store));
 }

@@ -206,8 +206,8 @@ export async function readTask(bus: Bus, runId: string): Promise<TaskOnDevices> 
     if (!isFleetError(error, "E_TASK_PLAN_LOST")) throw error;
     problem = errorText(error);
   }
-  // Read the intents (the orders to start) before the statuses. A finished device's intent is removed after it has
-  // reported its result, so reading in the other order could miss that result.
+  // Read the intents (the documents that tell devices to start) before the statuses. In the other order, a device could
+  // report its result and have its intent removed between the two reads. It would then seem to have neither.
   const intents = await readIntents(await bus.bucket(BUCKETS.systemUpgradeIntent), runId);
   const statuses = await snapshotMap(await bus.bucket(BUCKETS.systemUpgradeStatus), runFilter(runId));
   const found = new Map<string, TaskTargetDocuments>();

@@ -3,7 +3,8 @@
  *
  * The document that tells a device what to run (its *entry*) names one of three *suspects*: the container definitions
  * (`version`), their secrets and labels (`values`), or the `device` itself. If the device was healthy, the suspect is
- * whatever changed last. If it was already failing with a proven configuration, the suspect is the device.
+ * whatever changed last. If it was already failing with a stable configuration (one that has proved itself in a
+ * rollout), the suspect is the device.
  *
  * The operator picks the suspect when it writes the entry, because later reports do not show the device's earlier
  * health.
@@ -24,8 +25,8 @@ export function suspectOf(deployment: StagedDeployment, entry: DeviceEntry): Sus
 /**
  * Whether the deployment's containers are failing on a device.
  *
- * A device that was already failing with a proven configuration has the suspect `device`. It counts as failing until it
- * reports `ready`, or until the deployment is removed from it.
+ * If they were already failing with a stable configuration, the device itself is blamed. Such a device counts as
+ * failing until it reports `ready`, or until the deployment is removed from it.
  */
 export function isFailing(deployment: StagedDeployment, { entry, report, unknown }: WorkloadView): boolean {
   if (entry === undefined) return unknown !== undefined && isBroken(report);
@@ -42,7 +43,7 @@ export function isUnstable(deployment: StagedDeployment, { entry, unknown }: Wor
   return unknown === "values" || (isInRound(deployment, entry) && !isStable(deployment.records.values));
 }
 
-/** Whether the change that would be blamed for a failure on this device has yet to prove itself in its rollout. */
+/** Whether a failure on this device would be blamed on a change that is not stable yet. */
 export function isSuspectUnstable(deployment: StagedDeployment, view: WorkloadView): boolean {
   return view.entry !== undefined && isUnstable(deployment, view, suspectOf(deployment, view.entry));
 }
@@ -57,7 +58,7 @@ export function isBrokenByChange(deployment: StagedDeployment, view: WorkloadVie
 
 /**
  * Chooses what to blame if a device fails after its next update. If the device is healthy now, blame the update. If an
- * earlier, unproven change has already broken it, keep blaming that change. If it fails even with a proven
+ * earlier change that is not stable yet has already broken it, keep blaming that change. If it fails even with a stable
  * configuration, blame the device.
  */
 export function nextSuspect(deployment: StagedDeployment, view: WorkloadView, changed: Suspect): Suspect {

@@ -17,10 +17,10 @@ export function rememberedGeneration({ metadata, status }: FleetDeployment): num
 }
 
 /**
- * Whether the rollout of a deployment's secrets and labels is still stopped by an older `fleet-operator`.
+ * Whether a deployment's secrets and labels must still wait because an older operator held its rollout.
  *
- * Older versions had one rollout for containers, secrets and labels. If it was stopped, upgrading `fleet-operator` must
- * not send the secrets and labels to more devices. So they wait until the container rollout continues, or until
+ * Older operators had one rollout for containers, secrets and labels. If that rollout was held, upgrading the operator
+ * must not send the secrets and labels to more devices. So they wait until the container rollout continues, or until
  * somebody edits them.
  */
 export function areValuesHeld({ records: { values, version } }: StagedDeployment): boolean {

@@ -20,8 +20,8 @@ export type Failure = {
  */
 export function serviceOf({ error = "", healthy, reason, serving }: Failure): Pick<Failure, "healthy" | "serving"> {
   if (serving !== undefined) return { serving, healthy };
-  // This check must come first. The agent also undoes a failed rollback, so such an error contains "rolled back to the
-  // previous" as well, and would be mistaken for a successful rollback below.
+  // This check must come first. If a rollback fails, the agent goes back to the new containers, and describes that step
+  // as "rolled back to the previous" too. The check below would mistake those words for a successful rollback.
   if (error.includes("cannot roll back")) return { serving: "desired", healthy };
   if (error.includes("also failed to start")) return { serving: "none", healthy: false };
   if (error.includes("previous workload, where")) return { serving: "restored", healthy: healthy ?? false };
@@ -47,7 +47,10 @@ export function lastFailureOf(
   return status?.lastFailure ?? { device: status?.lastError?.split(":")[0], error: status?.lastError };
 }
 
-/** Says that the application is up, if a change has failed and the affected devices have recovered by rolling back. */
+/**
+ * Returns a text such as "up on the previous version" if a change has failed, but the affected devices have recovered
+ * by rolling back.
+ */
 export function upText(status: FleetDeploymentStatus | undefined): string | undefined {
   if (!status?.failed || status.unhealthy || !isUpAfterRollback(lastFailureOf(status))) return undefined;
   return status.ready === 0 ? "up on the previous version" : "up, on the previous version where the change failed";

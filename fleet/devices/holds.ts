@@ -29,8 +29,8 @@ interface Holdable {
 }
 
 /**
- * Returns the device's unexpired maintenance holds, latest end first. Holds on a retired device are ignored, because
- * they would delay the removal of its containers.
+ * Returns the device's unexpired holds, latest end first. Holds on a retired device are ignored, because they would
+ * delay the removal of its containers.
  */
 export function activeHolds({ spec, status }: Holdable, nowMs: number): ActiveHold[] {
   if (spec.retired !== undefined || (spec.hold ?? status?.localHold) === undefined) return [];

@@ -2,8 +2,8 @@
  * Shows the health of a device's machine, and advises on it. The measurements come from the last heartbeat. The
  * warnings come from the device's status, which is kept even if the heartbeat is lost.
  *
- * The status stores facts that rarely change: which disk is full, and not how many bytes are free. These facts are
- * plain fields instead of conditions, because older operator versions remove conditions that they do not know.
+ * The status stores facts that rarely change: which disk is full, and not how many bytes are free. They are not in
+ * `status.conditions`, because older operators remove the conditions that they do not know.
  *
  * @module
  */
@@ -61,8 +61,8 @@ function machineOf({ device: { status }, heartbeat }: MachineDetails) {
 }
 
 /**
- * When the machine booted, by the broker's clock, because the device's may be wrong. Rounding down to a minute hides
- * the network delay.
+ * Computes when the machine booted: the heartbeat's arrival time minus the uptime. The arrival time comes from the
+ * broker's clock, because the device's might be wrong. Rounding down to a minute hides the network delay.
  */
 function bootedAt(heardAtMs: number, upS: number): string {
   return new Date(Math.max(0, Math.floor((heardAtMs - 1_000 * upS) / MINUTE_MS) * MINUTE_MS)).toISOString();

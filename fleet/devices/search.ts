@@ -26,7 +26,10 @@ function hasText({ metadata: { annotations = {}, labels = {}, name }, status }: 
     Object.values(labels).some(has) || Object.values(annotations).some(has);
 }
 
-/** Matches a word and the number after it as a pair, so that "till 7" does not find till-12 in shop 7. */
+/**
+ * Matches a word and the number after it as a pair. A search for "till 7" must not find the device `till-12` just
+ * because it is in shop 7.
+ */
 function pairMatcher(word: string, number = ""): Matcher[] {
   if (!/^[a-z]+$/i.test(word) || !/^\d{1,3}$/.test(number)) return [];
   const followedBy = (digits: string) => new RegExp(`${word}[-_ ]?0*${digits}(?![\\da-z])`, "i");

@@ -15,7 +15,7 @@ import { commandStep, rolloutAction } from "./suggestions.ts";
 export function windowFields({ spec, status }: FleetDeployment): Field[] {
   if (spec.window === undefined) return [];
   const { days, end, start, timeZone = "each device's time zone" } = spec.window;
-  // `skipWindowFor` lets a container change start outside the allowed hours. It has no effect on the rollout of an
+  // `skipWindowFor` lets a container change start outside the change window. It has no effect on the rollout of an
   // edited secret or label (`valueChange`), so do not mention it then.
   const isSkipped = status?.valueChange === undefined && spec.skipWindowFor === workloadVersion(spec.podmanV0);
   const skipped = isSkipped ? "; skipped for this workload" : "";
@@ -81,7 +81,7 @@ export function windowAdvice(status: WindowStatus | undefined): Advice[] {
   ];
 }
 
-/** Warns about canaries that are switched off during the hours when changes are allowed. They block the rollout. */
+/** Warns about canaries that are switched off during the change window. They block the rollout. */
 export function canaryAdvice(name: string, awaited: readonly Awaited[] = []): Advice[] {
   return awaited.filter(({ reason }) => reason === "CanariesOffInWindow").map((
     { devices = 0, names = [], reason },

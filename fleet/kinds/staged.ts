@@ -20,7 +20,7 @@ import type { Change } from "../rollout/change.ts";
 
 interface StagedDefinition {
   readonly noun: StagedNoun;
-  /** What messages call the thing that is rolled out. `attemptNoun` is what they call its installation on a device. */
+  /** The word in messages for what is rolled out. `attemptNoun` below is the word for installing it on one device. */
   readonly contentNoun: "version" | "workload";
   readonly attemptNoun: "upgrade" | "change";
   /** The resource name that examples in help texts use. */

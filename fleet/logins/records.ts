@@ -47,14 +47,14 @@ const tokenRecord = object({
   uses: integer(1, FLEET_SIZE_MAX),
   used: integer(0),
   /**
-   * The public key of the last device that used this token. That key's record is written separately, so it might not
-   * exist yet.
+   * The public key of the last device that used this token. A separate write adds that key to {@link KEYS}, so it might
+   * not be there yet.
    */
   lastKey: optional(publicKey),
   requiresApproval: flag,
   /**
-   * Set by a restore from backup, until a user confirms the token. The token might have been revoked or used after the
-   * backup was made.
+   * Set by a restore from backup, because the token might have been revoked or used after the backup was made. Until a
+   * user confirms the token, devices that join with it need approval.
    */
   unconfirmed: optional(flag),
   createdAt: instant,
@@ -72,8 +72,8 @@ const keyRecord = object({
    * - `waiting`: it is new and needs approval.
    * - `returning`: it joined earlier, but the server lost its key, so it needs approval.
    * - `joined`: it is allowed to log in.
-   * - `admitted`: its Device resource has been created. This state ensures that a Device that a user deletes later is
-   *   not created again with its groups.
+   * - `admitted`: its Device resource has been created. If a user later deletes the Device, this state keeps it from
+   *   coming back with its groups.
    */
   state: oneOf(["waiting", "returning", "joined", "admitted", "revoked"]),
   since: instant,
@@ -83,7 +83,7 @@ const keyRecord = object({
    */
   address: optional(shortText),
   /**
-   * The device's description of itself. It is dropped once the device is approved, because the login service keeps all
+   * The device's description of itself. It is dropped once the device is approved, because the auth callout keeps all
    * these records in memory.
    */
   inventory: optional(inventory),
@@ -92,12 +92,15 @@ const keyRecord = object({
    * receipt that it got when it joined, which names the old ID.
    */
   formerId: optional(deviceId),
-  /** The time at which another key took over this key's device ID. This key is revoked for good, but the ID is not. */
+  /**
+   * When another key took over this key's device ID. This key is revoked for good, but the ID stays valid for the other
+   * key.
+   */
   replacedAt: optional(instant),
 });
 export type KeyRecord = Decoded<typeof keyRecord>;
 
-/** Bars a device from logging in, with either its own key or an OpenID token. */
+/** Bars a device from logging in, with either its own key or an issuer's token. */
 const revocationRecord = object({
   revokedAt: instant,
   reason: optional(shortText),
@@ -216,12 +219,12 @@ export const REVOCATIONS = new Records("revoked", revocationRecord);
 export const REFUSALS = new Records("refused", refusalsRecord);
 
 /**
- * The key filter with which the login service (`fleet-callout`) watches all records. No other program uses it, so a
+ * The key filter with which the auth callout (`fleet-callout`) watches all records. No other program uses it, so a
  * watch with this filter shows that the service is running.
  */
 export const CALLOUT_FILTER = "*.*";
 
-/** The login service (`fleet-callout`) regularly writes `{}` to this key to show that it is working. */
+/** The auth callout (`fleet-callout`) regularly writes `{}` to this key to show that it is working. */
 export const CALLOUT_HEARTBEAT_KEY = "callout.heartbeat";
 export const CALLOUT_HEARTBEAT_MS = 15_000;
 

@@ -1,8 +1,8 @@
 /**
  * Computes the status conditions, such as `Ready`, and the overall state of releases and deployments.
  *
- * Installing a change everywhere is not enough for success. Its trial period may still be running, or devices may have
- * crashed or gone offline since.
+ * Installing a change everywhere is not enough for success. Its soak (the time for which the first devices must run it)
+ * may not be over, or devices may have crashed or gone offline since.
  *
  * @module
  */
@@ -21,7 +21,7 @@ import { waveText } from "./places.ts";
 
 /**
  * The `reason` strings in the status conditions of releases and deployments. `behindSoak` is used while devices wait
- * for an earlier wave to finish its trial period.
+ * for an earlier wave to finish its soak, the time for which that wave must run the change.
  */
 const REASONS = {
   release: { done: "AllCurrent", notDone: "NotAllCurrent", busy: "Upgrading", behindSoak: "Waiting" },
@@ -47,7 +47,7 @@ export interface ConditionFacts {
   readonly texts: Readonly<Record<"ready" | "progress", string>>;
 }
 
-/** Whether the rollout has succeeded for good. Later trouble is blamed on the devices and no longer on the change. */
+/** Whether the rollout has succeeded for good. A later failure is blamed on the device, and not on the change. */
 export function hasSucceeded(rollout: Pick<RolloutStatus, "phase"> | undefined): boolean {
   return rollout?.phase === "Succeeded";
 }
@@ -55,7 +55,7 @@ export function hasSucceeded(rollout: Pick<RolloutStatus, "phase"> | undefined):
 /**
  * Why a change does not count as a success yet, even if every target has installed it. `Held` means that the rollout
  * has stopped itself. `Dying` means that devices fell silent or began to fail soon after the change. `Soaking` means
- * that the trial period is not over.
+ * that the first devices have not yet run the change for long enough.
  */
 export function unprovenState(rollout: RolloutStatus | undefined): "Held" | "Dying" | "Soaking" | undefined {
   if (rollout === undefined || hasSucceeded(rollout)) return undefined;
@@ -71,8 +71,8 @@ export function isWithCanaries(rollout: RolloutStatus | undefined): boolean {
 
 /**
  * Returns the rollout's automatic stop (its hold), if that still deserves an alert. A hold matters while some targets
- * lack the change. Once all have the change, it matters only if it is about trouble on those devices, such as crashes.
- * It never matters if there are no targets, as when a newer release has taken them over.
+ * lack the change. Once all have the change, it matters only if its cause outlasts the installation, as crashes do. It
+ * never matters if there are no targets, as when a newer release has taken them over.
  */
 export function holdInForce(
   rollout: RolloutStatus | undefined,
@@ -170,8 +170,9 @@ function progressingCondition({ counts, isPlacing, noun, rollout, spec, texts }:
  */
 function isFinal(hold: RolloutHold, { counts, isPlacing, isUnderWay }: ConditionFacts): boolean {
   const ends = holdRule(hold)?.ends;
-  // `results` means that the rollout can continue if the devices that are still installing succeed. Once they finish,
-  // the stop is final if a device has failed. If none has, the rollout is waiting for silent devices, which may come
-  // back.
+  // `ends` says what is likely to end the hold. `action` means that a person must act, so the hold is final.
+  //
+  // `results` means that the devices that are still installing must succeed. Once they finish, the hold is final if a
+  // device has failed. If none has, the rollout is waiting for silent devices, which might come back.
   return !isPlacing && (ends === "action" || (ends === "results" && counts.failed > 0 && !isUnderWay));
 }

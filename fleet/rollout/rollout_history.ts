@@ -2,8 +2,8 @@
  * Records how far each rollout got.
  *
  * Live device counts cannot serve as history: they drop to zero when the devices move to another release or deployment.
- * So a record keeps the furthest progress ever seen. That also stops a process with stale data from changing the
- * outcome.
+ * So a record keeps the furthest progress ever seen. This rule also keeps an operator with outdated counts from
+ * overwriting the outcome.
  *
  * @module
  */
@@ -66,8 +66,8 @@ export function outcomeOf(record: RolloutRecord, facts: RolloutFacts): RolloutOu
 
 /**
  * Updates `died`, the list of devices that stopped a rollout by crashing or going silent. The list is cleared only when
- * a person accepts those failures. It is not cleared when the rollout's stop (its hold) ends, because a hold also ends
- * when the devices merely move to another release or deployment.
+ * a person accepts those failures. It is not enough that the rollout is no longer held, because that also happens when
+ * the devices merely move to another release or deployment.
  */
 function withDeaths(record: RolloutHistoryRecord, { died = record.died, acceptedAt }: Partial<RolloutOutcome>) {
   const isAccepted = died !== undefined && Date.parse(died.at) <= Date.parse(acceptedAt ?? "");
@@ -113,8 +113,8 @@ export function shouldReplaceCounts(snapshot: RolloutCount, known: RolloutCount 
   const [now, before] = [countsOf(snapshot), "tally" in known ? countsOf(known) : known];
   // Devices that are unreachable or awaiting repair do not count as finished, because their outcome can still change.
   const countFinished = ({ current, failed, rolledBack }: RolloutCounts) => current + failed + rolledBack;
-  // Prefer the counts with more finished devices, then more targets, then fewer `failed` devices. Fewer is more exact:
-  // after a later upgrade, a device that rolled this version back may be counted as merely `failed`.
+  // Prefer the counts with more finished devices, then more targets, then fewer `failed` devices. The last rule
+  // preserves detail: after a later upgrade, a device that counted as `rolledBack` can count as merely `failed`.
   const lead = countFinished(now) - countFinished(before) || now.targets - before.targets || before.failed - now.failed;
   return lead === 0 ? COUNTS.some((name) => now[name] !== before[name]) : lead > 0;
 }
@@ -189,7 +189,7 @@ export function reasonsText(reasons: readonly FailureReason[] = []): string | un
 }
 
 export function rolloutsSection(records: readonly RolloutHistoryRecord[], nowMs: number): Block {
-  // A workload's version is a digest, which does not help a person to choose a rollback target. Its images do.
+  // Show each workload's images, to help a person choose which one to go back to. Its version is only a digest.
   const images = ({ podmanV0 }: RolloutHistoryRecord) => imagesCell(podmanV0 ? imagesOf(podmanV0) : [], ", ");
   return section(
     "Rollouts",

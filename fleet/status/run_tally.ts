@@ -14,7 +14,7 @@ import { workloadOf } from "../tasks/registry.ts";
 import { type Absence, absenceOf } from "../tasks/targets.ts";
 import type { TaskWorkload } from "../tasks/workload.ts";
 
-/** How long a device may report `rebooting` before it counts as not back, in ms: enough for a file system check. */
+/** A device that stays `rebooting` for longer than this is overdue, in ms. This leaves time for a file system check. */
 export const REBOOT_OVERDUE_MS = 20 * 60_000;
 
 /** Why a target gave no result in time. */
@@ -30,8 +30,8 @@ export class RunTally extends Tally {
   readonly #workload: TaskWorkload;
   readonly #lateFromMs: number;
   /**
-   * The targets that have no result yet, by id. Each value is the Device that was added to the totals. When a result
-   * arrives, that same Device is subtracted again.
+   * The targets that have no result yet, by id. The totals already count each of these Devices. When a result arrives,
+   * `report` subtracts the same Device and adds it with its result, so that it is not counted twice.
    */
   readonly #unfinished = new Map<string, Device | undefined>();
   readonly #openCanaries: Set<string>;
@@ -98,7 +98,8 @@ export class RunTally extends Tally {
       if (this.#isRevoked(id)) return [[id, "retired"]];
       if (!this.#unfinished.has(id) || this.#rebootingSinceMs.has(id)) return [];
       const why = absenceOf(this.#unfinished.get(id), nowMs);
-      // Putting a device on hold does not stop an upgrade that has begun.
+      // A canary that has begun its upgrade can still answer unless it is offline. Putting it on hold does not stop the
+      // upgrade.
       return why === undefined || (why !== "offline" && this.#accepted.has(id)) ? [] : [[id, why]];
     });
   }
@@ -113,8 +114,8 @@ export class RunTally extends Tally {
       if (this.#accepted.has(id)) return "unfinished";
       const { status } = this.#unfinished.get(id) ?? {};
       const isOnline = status?.liveness === "Online";
-      // Work out whether the device was online at the deadline. If it came online afterwards, it was offline then, and
-      // vice versa.
+      // Work out whether the device was online at the deadline. If its liveness has changed since the deadline, assume
+      // that it was then the opposite of what it is now.
       const changedAtMs = Date.parse(status?.livenessSince ?? "") - (isOnline ? 0 : extraSilenceMs(status));
       const hasChanged = changedAtMs > this.#lateFromMs;
       return isOnline === hasChanged ? "offline" : "unanswered";
@@ -142,8 +143,8 @@ export class RunTally extends Tally {
   }
 
   /**
-   * Finds the device property that best separates failures from successes. The kernel version is ignored: a successful
-   * upgrade replaces the kernel, so the old one would always seem to cause the failures.
+   * Finds the property that best distinguishes the devices that failed from those that succeeded. The kernel version is
+   * ignored: a successful upgrade replaces the kernel, so the old one would always seem to cause the failures.
    */
   override commonTrait(): CommonTrait | undefined {
     return super.commonTrait(/^kernel /);

@@ -23,8 +23,8 @@ import { patchFindings } from "./patch_findings.ts";
 import type { MissReason, RunTally } from "./run_tally.ts";
 
 /**
- * The minimum number of a run's devices that must be late returning from their reboot for the finding to be urgent.
- * With that many, the upgrade itself is the likely cause.
+ * If at least this many of a run's devices are overdue after their reboot, the finding is urgent. With that many, the
+ * upgrade itself is the likely cause.
  */
 export const REBOOTS_OVERDUE_URGENT_MIN = 5;
 /**
@@ -33,7 +33,7 @@ export const REBOOTS_OVERDUE_URGENT_MIN = 5;
  */
 const RUN_FAILED_SHOWN_MS = 3 * 24 * 3_600_000;
 /**
- * How overdue a scheduled run must be before it is reported as late, in ms. This leaves time for the control plane to
+ * How overdue a scheduled run must be before it is reported as late, in ms. This leaves time for the operator to
  * restart.
  */
 export const SCHEDULE_LATE_AFTER_MS = 15 * 60_000;
@@ -67,8 +67,8 @@ function oldOperatorFinding(resource: TaskRun | TaskSchedule): Finding {
  */
 export function reportedRuns(view: { readonly runs: ReadonlyMap<string, TaskRun> }, nowMs: number): TaskRun[] {
   const placement = ({ spec }: TaskRun) => [spec.allowedGroups, spec.targetSelector, workloadOf(spec).specMember];
-  // Restoring a backup can re-create many old runs, and the control plane refuses to start those copies. Keep only the
-  // first copy, because its finding also mentions the others.
+  // Restoring a backup can re-create many old runs, and the operator refuses to start those copies. Keep only the first
+  // copy, because its finding also mentions the others.
   const copies = new Set(refusedCopies(view.runs, nowMs).slice(1));
   const recent = [...view.runs.values()].filter((run) => nowMs - endMs(run) <= RUN_FAILED_SHOWN_MS && !copies.has(run));
   const complete = recent.filter(({ status }) => status?.phase === "Complete");
@@ -160,8 +160,8 @@ function* runFindings(run: TaskRun, view: FleetView, nowMs: number): Iterable<Fi
 }
 
 /**
- * Describes the devices that have not finished their reboot. Online devices are listed separately, because they have
- * power: their shutdown is blocked, or their agent or updater has not recovered.
+ * Describes the devices that have not finished their reboot. The advice to check the power applies only to offline
+ * devices. On an online device, the shutdown is blocked, or the agent or updater has not recovered.
  */
 function overdueRebootsText(deviceIds: readonly string[], tally: RunTally | undefined): Pick<Finding, "what" | "why"> {
   const online = deviceIds.filter((id) => tally?.isOnline(id));

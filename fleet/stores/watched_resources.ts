@@ -41,8 +41,9 @@ export class WatchedResources {
     }
     this.forget(key);
     const { parts, resource } = decodeDocument(kind, key, value, revision);
-    // Cache the resource only if decoding dropped no fields, such as those added by a newer version. A write based on
-    // the cache would lose those fields, so it has to read the stored document instead.
+    // Decoding drops unknown fields, such as those that a newer Harmony Fleet has added. Do not cache a resource that
+    // lost fields, because a status write from the cache would erase them. The write then reads the stored document
+    // instead.
     const { metadata, spec } = partsOf(resource);
     if (sameJson(parts.metadata, metadata) && sameJson(parts.spec, spec)) this.#resources.set(key, resource);
     return resource;

@@ -82,7 +82,7 @@ function phaseCell({ status }: TaskRun): Cell {
   return { text: phase, tone: PHASE_TONES[phase] };
 }
 
-/** The reason for a task's phase. Intermediate steps are recorded only in the `Complete` condition. */
+/** The reason for a task's phase. Some reasons, such as `Releasing`, appear only in the `Complete` condition. */
 function reasonOf(task: TaskRun): string | undefined {
   return task.status?.reason ?? conditionOf(task, "Complete")?.reason;
 }

@@ -20,8 +20,8 @@ import { SCHEDULE_UID_LABEL } from "../../contracts/tasks/task_schedule.ts";
 const RESTORE_LABEL = "velero.io/restore-name";
 
 /**
- * How long a cluster's restore is assumed to take, in ms. A run might have been restored with the devices if it was
- * created less than this long after the oldest Device.
+ * How long restoring a Kubernetes cluster is assumed to take, in ms. A restore creates Devices and runs anew. So a run
+ * that was created within this time of the oldest Device might come from the same restore.
  */
 const REBUILD_MS = 3_600_000;
 
@@ -31,7 +31,10 @@ const REBUILD_MS = 3_600_000;
  */
 const REFUSAL = "not started: ";
 
-/** Whether the operator refused to start a task run because it is a copy of an old run, such as one from a backup. */
+/**
+ * Whether the operator refused to start a task run to avoid repeating it. That happens to a copy of an old run, such as
+ * one from a backup.
+ */
 export function isRefusedCopy({ lastError, reason, refusedCopy }: TaskRunStatus): boolean {
   if (refusedCopy !== undefined) return refusedCopy;
   // Older operator versions do not set `refusedCopy`, so check the error message instead.
@@ -46,7 +49,7 @@ export interface RunOrigins {
   openRunOf(scheduleUid: string): Promise<string | undefined>;
   /**
    * When the oldest Device was created. In a cluster that was rebuilt from a backup, that is the time of the restore.
-   * Undefined outside Kubernetes, since other stores keep their UIDs in a restore and need no such check.
+   * Undefined outside Kubernetes, where a restored run keeps its UID and so does not look new.
    */
   storeFilledAt(): string | undefined;
   /** When the latest other run of this name was created. */
@@ -62,8 +65,8 @@ export async function whyNotToStart({ metadata, status }: TaskRun, origins: RunO
   if (labels[RESTORE_LABEL] !== undefined) {
     return `${REFUSAL}it was restored from a backup, as its label ${RESTORE_LABEL} shows`;
   }
-  // Any status except `PlanNotWritten` shows that the run has already passed the checks below. Do not repeat them: they
-  // would wrongly reject a run whose schedule has since been deleted.
+  // A run with a status has already passed the checks below. Repeating them would wrongly reject a run whose schedule
+  // has since been deleted. The exception is `PlanNotWritten`: planning failed, perhaps before the checks had finished.
   if (status !== undefined && status.reason !== "PlanNotWritten") return undefined;
   const scheduleUid = labels[SCHEDULE_UID_LABEL];
   if (scheduleUid !== undefined) {

@@ -58,7 +58,8 @@ type RunDecision =
   | { readonly kind: "wait"; readonly untilMs: number };
 
 export function decideRun({ canaries, expiresAtMs, nowMs, others, recoverByMs }: RunFacts): RunDecision {
-  // The first canary that fails stops the run, whatever else is under way.
+  // One failed canary stops the run, whatever else is under way. Canaries that only skipped some apt sources and are
+  // back online (`partial`) do not count.
   if (canaries.failed > canaries.partial) return { kind: "fail", reason: "CanaryFailed" };
   if (recoverByMs !== undefined) {
     const untilMs = Math.min(recoverByMs, expiresAtMs);
@@ -162,7 +163,7 @@ export function nextRunStatus(previous: TaskRunStatus | undefined, facts: RunSta
   const targets = canaries.targets + others.targets;
   const succeeded = canaries.succeeded + others.succeeded;
   const released = canaries.released + others.released;
-  // If the run has timed out, the devices that were told to start but never finished count as failed too.
+  // After a timeout, a device counts as failed if it was told to start (`released`) and has not succeeded.
   const failed = isTimeout(reason) ? released - succeeded : canaries.failed + others.failed;
   return defined({
     phase,

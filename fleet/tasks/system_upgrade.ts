@@ -51,12 +51,13 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
     if (status.phase === "failed") {
       const failure = { kind: "failed", ...ended, reason: status.reason, error: failureLine(status) } as const;
       // A partial upgrade, which skipped some apt sources, is tolerated only if the device still works afterwards.
-      // `firstHeartbeat`, its first heartbeat after the upgrade, shows that. Older agents never set it on a failure.
+      // `firstHeartbeat`, its first heartbeat after the upgrade, shows that. Older agents never set that field on a
+      // failure, so their partial upgrades count as plain failures.
       const isPartial = isPartialUpgrade(status) && status.firstHeartbeat !== undefined;
       return isPartial ? { ...failure, isPartial } : failure;
     }
-    // Exclude plain reboot tasks explicitly. If the agent is downgraded after one, the older agent mistakes it for an
-    // upgrade and adds `firstHeartbeat`, so the reboot would look like a successful upgrade.
+    // A task that only reboots must not count as a successful upgrade. Checking `firstHeartbeat` is not enough: if the
+    // agent is downgraded after the reboot, the older agent mistakes the task for an upgrade and sets that field.
     const isUpgraded = status.phase === "succeeded" && !isReboot(status);
     if (isUpgraded && isBackOnline(status)) return { kind: "succeeded", ...ended };
     return { kind: "accepted", isRebooting: status.phase === "rebooting" };
@@ -74,7 +75,10 @@ export const systemUpgrade: TaskWorkload<SystemUpgradeStatus> = {
   },
 };
 
-/** Whether the device has sent a heartbeat after its upgrade, from a new boot if anything was upgraded. */
+/**
+ * Whether the device has sent a heartbeat after its upgrade. If packages were upgraded, the device must have rebooted
+ * before it sent that heartbeat.
+ */
 function isBackOnline({ firstHeartbeat, reason, summary }: SystemUpgradeStatus): boolean {
   return firstHeartbeat !== undefined && (reason === "NothingToDo" || firstHeartbeat.bootId !== summary?.bootIdBefore);
 }

@@ -38,7 +38,7 @@ export type TaskResult =
     readonly reason?: string | undefined;
     readonly error: string;
     /**
-     * Set if the device upgraded and is back online, but skipped apt sources that are gone, refuse it or cannot be
+     * Set if the device upgraded and is back online, but skipped apt sources that are gone, deny access or cannot be
      * trusted. This kind of failure on a canary does not stop the other devices from upgrading.
      */
     readonly isPartial?: true;
@@ -79,7 +79,7 @@ export interface TaskWorkload<Status = unknown> {
    * `operation` in the task's plan.
    */
   readonly capability: string;
-  /** The reason to report when a device is excluded because its updater lacks `capability`. */
+  /** The reason to report for a device that is left out because its updater does not support this type of task. */
   readonly incapable: LeftOutReason;
   /** Set if the caller must read the device's current Linux boot id, and pass it to {@link attempt}. */
   readonly needsBootId?: true;

@@ -74,8 +74,8 @@ function workloadEffect(
   if (runsWorkload(running, wanted)) return [];
   const { metadata: { name }, spec, status } = wanted;
   const images = imageChangeText(running.images ?? [], imagesOf(spec.podmanV0));
-  // Find out whether the wanted workload came from the backup or from a later edit. The status still describes the
-  // backup's workload, because fleet-operator writes nothing between a restore and `fleetctl nats resume`.
+  // Find out whether the containers in the spec came from the backup or from a later edit. If they match the status,
+  // they came from the backup, because the operator writes no status between a restore and `fleetctl nats resume`.
   const isFromBackup = restoredAt !== undefined && status?.rollout?.identity === deploymentChange(wanted).identity;
   if (isFromBackup && (running.generation ?? 0) > workloadGenerationOf(wanted)) {
     return [{ verb: "revert", object: `deployment/${name} to the backup's older version${images}` }];
@@ -113,8 +113,9 @@ function valuesEffect(
   const hasNewerValues = running.values !== undefined && (running.receivedAtMs ?? 0) >= Date.parse(restoredAt);
   const isSameWorkload = runsWorkload(running, wanted);
   if (hasNewerValues && restored !== "") {
-    // The device's digest differs from the wanted one, but that does not prove that the backup reverts a value. The
-    // running containers might use other secrets, or someone might have set a secret after the restore.
+    // The device reports a different digest of its secrets and labels than it should have. The backup is not
+    // necessarily the cause: the running containers might use other secrets, or someone might have set a secret after
+    // the restore.
     const isCertain = isSameWorkload && secrets.every(isFromBackup);
     const condition = isCertain ? "" : ", if it has changed since,";
     return [{ verb: "revert", object: `${restored} of deployment/${name} to the backup's value${condition}` }];

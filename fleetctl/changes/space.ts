@@ -83,8 +83,8 @@ async function readUsage({ fleet, terminal }: CommandContext): Promise<ReadonlyM
 }
 
 /**
- * Forecasts how much space each bucket will need. This adds up all deployments, not only the edited ones, because a
- * bucket's current size omits what unfinished rollouts have yet to write.
+ * Forecasts how much space each bucket will need. Adding the edits to a bucket's current size would miss the data that
+ * unfinished rollouts have yet to write. So this adds up the needs of all deployments, edited or not.
  */
 function forecastBuckets({ after, before }: Change, usage: ReadonlyMap<BucketName, BucketUsage>): Forecast[] {
   const targetsOf = targetCounter(after);
@@ -134,11 +134,12 @@ async function findDeploymentsToRefuse(
     const former = stored.get(deployment.metadata.name);
     const [targets, formerTargets] = [targetsOf(deployment), former === undefined ? 0 : targetsOf(former)];
     if (bucket === BUCKETS.desiredState && targets === 0) continue;
-    // More target devices normally need more space. The exception is a deployment that awaits removal from former
-    // targets (`retained`): their data is still in the bucket, so targeting them again must not be refused.
+    // More targets normally need more space. But if `retained` is set, the deployment has yet to be removed from former
+    // targets. Their desired state is still in the bucket, so an edit that targets them again must not be refused.
     const isWider = bucket === BUCKETS.desiredState && targets > formerTargets && !former?.status?.retained;
     if (former !== undefined && !isWider && !isLarger(deployment.spec.podmanV0, former.spec.podmanV0)) continue;
-    // An edit that adds target devices cannot be an undo, unless the deployment currently targets no device at all.
+    // An undo to a stable version is not refused. An edit that adds targets does not count as an undo, unless the
+    // deployment currently targets no device at all.
     const mayBeUndo = former !== undefined && (!isWider || formerTargets === 0);
     if (!mayBeUndo || !await isStable(deployment, fleet)) names.push(keyOf(deployment));
   }

@@ -57,7 +57,7 @@ export interface DeviceEffects {
    * Whether restoring a backup left the device without its groups. It keeps its containers until it gets groups again.
    */
   readonly awaitsGroups: boolean;
-  /** Whether the device is on a maintenance hold, which delays the effects. */
+  /** Whether the device is on hold, which delays the effects. */
   readonly isOnHold: boolean;
   readonly effects: readonly Effect[];
 }
@@ -65,11 +65,11 @@ export interface DeviceEffects {
 /** Predicts the effects on each device. Each returned device has the status that the operator is about to give it. */
 export function takeoverEffects(takeover: Takeover): DeviceEffects[] {
   const { after, before, catalog, deleted, deletedDevices, nowMs, reports, restoredAt, unconfirmed } = takeover;
-  // Predicting for the time `Infinity` ignores devices' maintenance holds, which only delay an effect.
+  // Predicting for the time `Infinity` ignores devices' holds, which only delay an effect.
   const [outlookBefore, outlookAfter] = [outlookIn(before, Infinity), outlookIn(after, Infinity)];
   const [former, listed] = [byName(ofKind(before, "Device")), byName(ofKind(after, "Device"))];
-  // Keep only the deployments whose spec shows where they run. A deployment with `status.retained` still runs on
-  // devices that it no longer targets, and only the devices' reports show which ones.
+  // A deployment's spec normally shows which devices run it. With `status.retained` it does not, because the deployment
+  // still runs on former targets. Leave such deployments out here, so that the devices' reports are used for them.
   const placing = ofKind(before, "FleetDeployment").filter(({ status }) => status?.retained === undefined);
   const formerUids = new Set(placing.map(({ metadata }) => resourceIdentity(metadata).uid));
   const refused = byName(ofKind(after, "FleetDeployment").filter(({ spec }) => !isAccepted(spec)));

@@ -71,8 +71,8 @@ export function lifecycleOf(service: Field) {
 }
 
 /**
- * Maps Compose's restart policies to the manifest's. Undefined is the default, `always`. That also serves for
- * `unless-stopped`, because no person stops a container on a device.
+ * Maps Compose's restart policies to the manifest's. Undefined selects the manifest's default, `always`.
+ * `unless-stopped` becomes `always` too, because no person stops a container on a device.
  */
 const RESTART_POLICIES = new Map([
   ...["always", "unless-stopped", "any"].map((name) => [name, undefined] as const),

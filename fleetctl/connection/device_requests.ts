@@ -79,7 +79,8 @@ export class DeviceRequests {
     // to that device would just time out.
     const heartbeats = new NatsBucket(this.#core, BUCKETS.deviceHeartbeat);
     const heartbeat = await getHeartbeat(heartbeats, deviceKey(this.#device)).catch(ignoreNoResponder);
-    // After a restart of the server, even an online device may have no heartbeat on record.
+    // Without a heartbeat, assume that the device is reachable. A restart of NATS can erase the heartbeat of an online
+    // device.
     if (heartbeat === null) return;
     const nowMs = await this.brokerNowMs();
     if (nowMs <= staleAtMs(decodeHeartbeatTime(heartbeat, await getHeartbeat(heartbeats, CLOCK_STEP_KEY)))) return;

@@ -27,8 +27,9 @@ import { decodeWrittenText } from "../../lib/config/written_text.ts";
 export const IMPORT_MAX_BYTES = 400 * 1_024 * 1_024;
 
 /**
- * The kinds that are exported and imported. Devices come before releases, so that a release is not tried again on a
- * device where it has failed. Tasks are left out, because an imported task would get a new UID and run again.
+ * The kinds that are exported and imported. Devices come before releases, because a Device's status records which
+ * releases have failed on it and must not be tried again. Tasks are left out, because an imported task would get a new
+ * UID and run again.
  */
 export const MOVED_KINDS = RESOURCE_KINDS.filter((kind) => kind !== "TaskRun");
 
@@ -36,8 +37,8 @@ export const MOVED_KINDS = RESOURCE_KINDS.filter((kind) => kind !== "TaskRun");
 const IDENTIFIED_KINDS: readonly ResourceKind[] = ["AgentRelease", "FleetDeployment"];
 
 /**
- * The kinds of resources that an import can safely skip if they are unreadable. Skipping a Device would remove its
- * containers, and skipping an AgentRelease would downgrade agents.
+ * The kinds of resources that an import can safely skip if they are unreadable. A skipped Device would lose its groups,
+ * and so its containers. Skipping an AgentRelease would downgrade the agents that it targets.
  */
 const DISPENSABLE_KINDS: readonly ResourceKind[] = ["FleetDeployment", "TaskSchedule"];
 

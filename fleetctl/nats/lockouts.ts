@@ -1,6 +1,6 @@
 /**
- * Finds the changes to the control plane's configuration that would lock out enrolled devices. Nobody can repair a
- * locked-out device remotely.
+ * Finds the changes to the control plane's configuration that would lock out devices that are already in the fleet.
+ * Nobody can repair a locked-out device remotely.
  *
  * @module
  */
@@ -92,8 +92,9 @@ async function trustLoss(before: ServedSettings, after: ServedSettings, readTrus
     return [`enrolled devices trust another CA than ${AUTHORITY.cert} (restore the folder ca)`];
   }
   if (before.chain === "") return [];
-  // Find the host names that the old certificate covers and the new one does not. All of `after.hosts` count as covered
-  // even if `after.chain` lacks some, because each server of a cluster has a generated certificate for its own host.
+  // Find the host names that the old certificate covers and the new one does not. In a cluster, each server has a
+  // generated certificate for its own host. So count all configured hosts as covered, even those that `after.chain`
+  // lacks.
   const names = await coveredHosts(before.chain, [...before.hosts, ...before.earlierHosts]);
   const covered = [...after.hosts, ...await coveredHosts(after.chain, names)];
   const lost = names.filter((name) => !covered.includes(name));
@@ -105,7 +106,8 @@ async function trustLoss(before: ServedSettings, after: ServedSettings, readTrus
 
 /**
  * Reports a new certificate that devices or fleet-operator would not trust. Every device trusts the public CAs and the
- * CA of the current certificate, so the devices' own CA lists matter only for any other CA.
+ * CA of the current certificate. So the devices' own CA lists are read only if the new certificate comes from some
+ * other CA.
  */
 async function authorityLoss(before: ServedSettings, after: ServedSettings, readTrust: ReadTrust): Promise<string[]> {
   if (before.chain === after.chain && before.trusted === after.trusted) return [];
@@ -152,8 +154,8 @@ async function findDistrustReason(
   const known = [...fleet.offered, ...certificatesIn(before.trusted + after.trusted)];
   const rejectionWith = ({ authorities, caFile }: ServerTrust) => {
     const adopted = known.filter((pem) => authorities.includes(authorityDigest(pem)));
-    // A device's CA file can date from the fleet's first day, and so lack any CA that was added later. Count only on
-    // the CA that `nats init` generated.
+    // Assume that a device's CA file contains only the CA that `fleetctl nats init` generated. The file can date from
+    // the fleet's first day, and then lacks any CA that was added later.
     return rejectionOf(after, [...adopted, caFile ? before.authority : ""].join("\n"));
   };
   const refusal = (who: string, problem: string) => {

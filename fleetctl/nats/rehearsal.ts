@@ -107,7 +107,7 @@ async function remove(core: BusCore, stream: string): Promise<void> {
 async function removeLeftovers(core: BusCore): Promise<void> {
   const { streams } = await core.apiCall(`${API_PREFIX}.STREAM.NAMES`, null, "list the streams");
   for (const name of Array.isArray(streams) ? streams : []) {
-    // A failure to delete is ignored, because the server may already be removing the stream.
+    // Ignore a failed deletion, because the server might already be removing the stream.
     if (String(name).startsWith(TRIAL_PREFIX)) await remove(core, name).catch(() => {});
   }
 }
@@ -135,8 +135,8 @@ async function tryRoom(
   for (const storage of ["file", "memory"]) {
     const reserved = (some: readonly StreamFacts[]) =>
       sum(some.filter(({ config }) => config.storage === storage).map(({ config }) => Number(config.max_bytes)));
-    // Allow extra room for the largest archive. Each bucket reserves its `max_bytes` of the server's storage limit.
-    // While NATS unpacks an archive, it counts the archive's data on top of that reservation.
+    // Each bucket reserves its `max_bytes` out of the server's storage limit. While NATS unpacks an archive, it counts
+    // the archive's data on top of that reservation. So add room for the largest archive.
     const more = reserved(streams) - reserved(freed) + (storage === "file" ? Math.max(0, ...filled) : 0);
     const what = `reserve ${mib(Math.max(1, more))} more of ${storage} storage${where(replicas)} for the backup`;
     await remove(core, await create(core, { storage, num_replicas: replicas, max_bytes: Math.max(1, more) }, what));
@@ -170,8 +170,9 @@ async function tryStream(core: BusCore, stream: RestoredStream): Promise<void> {
     else await writeArchive(core, name, { config, state }, archive(), what);
   } catch (error) {
     if (!isFleetError(error, "E_BUS_REJECTED") || archive === undefined) throw error;
-    // An archive from before nats-server 2.15 contains its stream's name, which differs from the temporary name. The
-    // server notices only after unpacking everything, so this error means that the archive is intact.
+    // Treat a name mismatch as success. An archive from before nats-server 2.15 contains its stream's name, which
+    // differs from the temporary name. The server compares the names only after unpacking everything, so the archive is
+    // intact.
     if (error.message.includes("stream names do not match")) return;
     await requireKnownFormat(core, stream);
     throw error;

@@ -2,8 +2,8 @@
  * `fleet-operator auth-callout`: the service that checks device logins. NATS asks it about each login, and it answers
  * with the device's permissions or a refusal. Its shared state is all in NATS, so any number of instances can run.
  *
- * A device logs in with its own key, or with a token from an identity provider. The two ways are independent: for
- * example, logins by key still work while the provider is down.
+ * A device logs in with its own key, or with a token from an OpenID issuer. The two ways are independent: for example,
+ * logins by key still work while the issuer is down.
  *
  * @module
  */
@@ -44,8 +44,8 @@ interface Login extends QueuedLogin {
    */
   readonly isRetry: boolean;
   /**
-   * Whether the request arrived through {@link KEYS_ONLY_GROUP}. NATS gives each queue group its own copy of a request,
-   * so another instance might be answering it too.
+   * Whether the request arrived through {@link KEYS_ONLY_GROUP}, the queue group for instances that cannot verify
+   * tokens. NATS gives each queue group its own copy of a request, so another instance might be answering it too.
    */
   readonly isCopy: boolean;
 }
@@ -62,9 +62,9 @@ const DROPS_LOG_GAP_MS = 10_000;
 const REGISTRY_WAIT_MS = 2_000;
 
 /**
- * The NATS queue group that this process joins while it cannot verify tokens. In the usual group, it would take token
- * logins away from instances that can verify them. In this group it gets copies of the login requests, and answers only
- * the devices that log in with their own key.
+ * The NATS queue group that this process joins while it cannot verify an issuer's tokens. In the usual group, it would
+ * take token logins away from instances that can verify them. In this group it gets copies of the login requests, and
+ * answers only the devices that log in with their own key.
  */
 const KEYS_ONLY_GROUP = "auth-callout-keys";
 

@@ -141,7 +141,7 @@ function answerClaims({ answer, key }: KeyAnswer, nowS: number): object {
 /**
  * Signs the answer to a request, and encrypts it for the server.
  *
- * @param random A number in [0, 1), which decides how early the login expires
+ * @param random A number in [0, 1). It shortens the login's lifetime, so that devices are not all logged out at once
  */
 export function sealAnswer(
   { encryption, signing }: CalloutKeys,

@@ -18,8 +18,8 @@ import { type ListedEntry, listEntries, purgeEntries } from "./entries.ts";
 export const HISTORY_TRIMMED_PERCENT = 60;
 
 /**
- * Matches the keys that trimming never deletes: the operators' heartbeat, their disk test, and the time of the last
- * restore. They take up very little space.
+ * Matches the keys that trimming never deletes. Operators use these keys for their heartbeat, to test the disk, and to
+ * find the time of the last restore. The keys take up very little space.
  */
 const NEVER_DROPPED = /^(operator|restore)\./;
 /** Matches the history keys that belong to tasks: runs (no dot in the key) and schedule firings (`tick.…`). */

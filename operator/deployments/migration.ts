@@ -1,5 +1,5 @@
 /**
- * Migrates a deployment's rollout data from the format of older operator versions. That data lists the proven versions
+ * Migrates a deployment's rollout data from the format of older operator versions. That data lists the stable versions
  * of its containers, and tracks the latest edit of its secrets and labels.
  *
  * An interrupted migration can run again: every write is safe to repeat, and the old document is deleted last.
@@ -27,7 +27,7 @@ import type { Rollouts } from "../rollout/rollouts.ts";
 type Stores = Readonly<Record<Part, Rollouts<FleetDeployment>>>;
 
 /**
- * Converts a deployment's old document, if it has one.
+ * Converts the rollout data that an older operator stored for a deployment, if there is any.
  *
  * @returns false if a write failed because another operator process had written the same record first
  */
@@ -60,16 +60,18 @@ async function migrateRound(
   const { value: known } = await rollouts.values.records.load(name);
   const isOnlyValues = over === workload.identity && !isGood;
   const hasValues = isOnlyValues && shared !== undefined && shared.phase === undefined && isRolloutOf(workload, shared);
-  // Each edit of secrets or labels has an `id`. A device whose desired state carries that id counts towards the edit's
-  // rollout. But if the edit went out together with new containers, the device should count only towards the
-  // containers' rollout. So add 1, which gives an id that no device carries.
+  // `id` identifies an edit of secrets or labels. A device counts towards that edit's rollout if its desired state has
+  // the same `id`.
+  //
+  // If the edit went out together with new containers, devices should count only towards the containers' rollout.
+  // Adding 1 achieves that, because no device has the resulting `id`.
   const numbers = isOnlyValues ? { id, since } : { id: id + 1, since: id + 1 };
   const round = { ...numbers, revision: resource.spec.revision ?? 1, change, versions, earlier };
   const values = valuesChange({ resource, workloadGeneration: 0, stable: [], records: {} }, round);
   const fresh = newRollout(undefined, { change: values, targets: new Map(), nowMs });
 
-  // Reuse the stored rollout record only if it started no earlier than this edit of secrets or labels (`id` is the
-  // edit's timestamp). An older record describes the previous rollout.
+  // `id` is the time at which the secrets or labels were edited. If the stored rollout (`shared`) started before then,
+  // it belongs to an earlier change, and must not be reused.
   const isBegun = hasValues && Date.parse(shared.startedAt) >= id;
   const content = defined({ name: values.content, since: shared?.content?.since });
   const continued = isBegun
@@ -85,7 +87,7 @@ async function migrateRound(
   return await rollouts.version.records.write(resource, ended);
 }
 
-/** Marks a rollout as succeeded. The record needs no waves, because they are derived again from the devices. */
+/** Marks a rollout as succeeded. It stores no waves, because the operator works them out again from the devices. */
 function markSucceeded(record: RolloutRecord): RolloutRecord {
   return { ...record, phase: "Succeeded", rule: "AllAtOnce", openedAt: record.startedAt };
 }

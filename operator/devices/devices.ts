@@ -52,8 +52,8 @@ export interface DevicesContext extends OperatorContext {
   readonly bounds: LivenessBounds;
   readonly releases: Pick<Releases, "enqueue" | "matchesStore" | "onDevice" | "rollouts">;
   /**
-   * Called when a device is added or removed, or its spec or labels change. Also called when updates are blocked or
-   * unblocked on the device itself (`localHold`).
+   * Called when a device is added or removed, or its spec or labels change. Also called when a hold is set or ended on
+   * the device itself (`localHold`).
    */
   readonly onPlacement: (id: string) => void;
   /**
@@ -226,8 +226,8 @@ export class Devices implements DeviceAccess {
     if (id === undefined) return;
     fleet.putDocument(bucket, id, null);
     this.enqueue(id);
-    // A deleted device counts as gone only once its `device-info` document is gone too. That document has just
-    // disappeared, so recheck which deployments the device should have.
+    // The operator treats a device as removed from the fleet only when both its Device and its `device-info` document
+    // are gone. So when that document disappears, recheck which deployments the device should have.
     if (bucket === BUCKETS.deviceInfo) onPlacement(id);
   }
 
@@ -252,8 +252,8 @@ export class Devices implements DeviceAccess {
       if (!await this.#changeIntent(record, device, groups, first.observed === true)) return LOST_RACE_PAUSE_MS;
       plan = this.#plan(record.documents, device, groups);
       this.#context.releases.onDevice(id);
-      // Delay a status write that would only announce the upgrade attempt. An online device responds within a moment,
-      // and one write then covers both the attempt and the response.
+      // If the only news in the status is that an upgrade was requested, delay the write. An online device responds
+      // within a moment, and one write then covers both the request and the response.
       if (onlyAnnouncesAttempt(device.status, plan)) this.#throttle.mark(id);
     }
     const isChanged = !sameJson(device.status, plan.status);
@@ -282,8 +282,8 @@ export class Devices implements DeviceAccess {
     const wasKnown = fleet.isDeleted(id) || fleet.lost.has(id);
     if (wasKnown && !await this.#documents.hasInfo(id)) return null;
     if (await joins?.isJoining(id)) return null;
-    // Detect a lost Device resource. An upgrade request proves that the resource once existed, because only devices
-    // with groups get one. If nobody deleted the resource, it was lost, perhaps before this process started.
+    // Only a device with groups gets an upgrade intent, so an intent proves that this Device resource once existed. If
+    // nobody deleted the resource, mark it as lost. The loss might have happened before this process started.
     if (documents[BUCKETS.upgradeIntent] && groups === deviceSpecGroups && !fleet.isDeleted(id)) {
       fleet.lost.set(id, true);
     }
@@ -348,7 +348,8 @@ export class Devices implements DeviceAccess {
 
   /**
    * Writes or withdraws the intent, which is the request that tells a device to upgrade its agent. It first plans again
-   * from fresh data. Each bucket has its own watch, so the cache could pair a new upgrade status with old device info.
+   * from fresh data, because the cache can be inconsistent. Each bucket has its own watch, so a new upgrade status can
+   * arrive while the cached device info is still old.
    *
    * @param statusObserved True if the operator is read-only, and has printed the device's status instead of storing it
    * @returns false if the device must be reconciled again first
@@ -380,8 +381,8 @@ export class Devices implements DeviceAccess {
   /**
    * Writes a device's status, and caches the result.
    *
-   * @param watchedSinceMs Since when the operator had been in contact with NATS when it planned the status. If contact
-   * has broken since, an online device is not marked as silent, because its heartbeats might have been missed
+   * @param watchedSinceMs The start of the operator's unbroken contact with NATS, read before it planned the status. If
+   * that contact has broken, the operator might have missed heartbeats, so it does not mark an online device as silent
    * @returns `retryMs` if the write was throttled or lost a race
    */
   async #writeStatus(

@@ -1,6 +1,6 @@
 /**
- * Writes and withdraws the requests that tell devices to upgrade their agent. Each write is a compare-and-set, and also
- * updates the local cache.
+ * Writes and withdraws intents, the requests that tell devices to upgrade their agent. Each write is a compare-and-set,
+ * and also updates the local cache.
  *
  * @module
  */
@@ -25,8 +25,9 @@ export class IntentWriter {
   }
 
   /**
-   * Returns and clears the flag that says a write for this device hit a revision conflict. After a conflict the cache
-   * cannot be trusted, because NATS does not announce every change (a purge, for example).
+   * Returns whether a write for this device hit a revision conflict, and clears that flag. After a conflict, the caller
+   * must read from NATS. The cache might never catch up, because NATS does not announce every change (a purge, for
+   * example).
    */
   takeLostRace(id: string): boolean {
     return this.#outrun.delete(id);

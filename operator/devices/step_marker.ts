@@ -82,7 +82,7 @@ export class StepMarker {
   async #write(): Promise<null> {
     const { bucket, fleet } = this.#context;
     const revision = await (await bucket(BUCKETS.deviceHeartbeat)).put(CLOCK_STEP_KEY, documentBytes({}));
-    // An operator that only observes has written nothing, and gets revision 0.
+    // A read-only operator writes nothing, so `put` returns 0 and there is no revision to cache.
     if (revision === 0) return null;
     // Cache this revision even if it is lower than the cached one. A NATS restart can have replaced the heartbeat
     // bucket, and a new bucket counts from 1 again.

@@ -45,8 +45,8 @@ export class Removals {
     const isUnchanged = before?.seen?.resourceVersion === metadata.resourceVersion;
     if (pauseMs > 0 && isUnchanged && before.reason !== undefined) return pauseMs;
     this.#recountAtMs.set(name, clock.monotonicMs() + statusWriteIntervalMs);
-    // The status can lag behind the cache, for example after two quick edits of the spec. In that case, continue from
-    // the cached verdict instead of the one in the status.
+    // The previous decision about removal is kept in both the cache and the deployment's status. The status can lag,
+    // for example after two quick edits of the spec. In that case, continue from the cached decision.
     const isAhead = before?.seen?.uid === metadata.uid && before.seen.generation > (status?.observedGeneration ?? 0);
     const nowMs = time.nowMs();
     const passes = (id: string, test: (subject: PlacementSubject) => boolean) => {
@@ -63,9 +63,10 @@ export class Removals {
       countRunning: (isCounted) => this.#devicesRunning(uid).filter((id) => passes(id, isCounted)).length,
     });
     this.#cache.removals.set(name, { ...verdict, seen: metadata });
-    // Recheck the devices that run the deployment if some might now have to remove it. That happens when a postponed
-    // removal goes ahead. It also happens when an invalid spec is fixed, because devices keep an invalid deployment
-    // even if their labels stop matching.
+    // Queue the devices that run the deployment if some might now have to remove it. There are two cases:
+    // - A postponed removal goes ahead.
+    // - An invalid spec is fixed. While it was invalid, devices kept the deployment even if their labels stopped
+    //   matching.
     const mayRetainFewer = verdict.reason === undefined || before?.reason === "notAccepted";
     if (before?.reason !== undefined && before.reason !== verdict.reason && mayRetainFewer) {
       for (const id of this.#devicesRunning(uid)) enqueueDevice(id);

@@ -25,7 +25,9 @@ export const RECONCILE_RETRY_MIN_MS = 500;
 /** Maximum delay before a failed reconciliation is retried, in ms. After an outage, work resumes within this time. */
 export const RECONCILE_RETRY_MAX_MS = 30_000;
 
-/** How the operator's queues and informers back off and share the event loop. */
+/**
+ * The retry delays and event-loop time limit of the operator's queues and informers (the watches that fill its cache).
+ */
 export const PACING = {
   retry: { minMs: RECONCILE_RETRY_MIN_MS, maxMs: RECONCILE_RETRY_MAX_MS },
   sliceMs: RECONCILE_SLICE_MS,

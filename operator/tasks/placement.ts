@@ -5,8 +5,8 @@
  * Both steps also read fresh data, because the caches can lag. For example, a user might label a canary just before
  * starting the run. If the run missed that label, it would have no canary, and would upgrade every device at once.
  *
- * A malformed Device blocks planning, unless the run selects another device by `device-id`. The malformed device might
- * be a canary, and different versions of `fleet-operator` could disagree on whether it is malformed.
+ * A malformed Device blocks planning. Skipping it is unsafe: it might be a canary, and another version of the operator
+ * might be able to decode it. The exception is a run that selects a different device by `device-id`.
  *
  * @module
  */
@@ -34,12 +34,15 @@ import { RECONCILE_SLICE_MS } from "../runtime/work_queue.ts";
 import type { TaskContext } from "./context.ts";
 
 /**
- * The operator sends a task to this many devices, then checks that the run is still active. If another operator has
- * ended the run, at most this many devices are sent the task by mistake, and it is withdrawn again.
+ * The operator sends a task to this many devices, then checks that the run is still active. Another operator might have
+ * ended the run meanwhile. In that case at most one batch gets the task by mistake, and the operator withdraws it.
  */
 export const RELEASE_BATCH = 64;
 
-/** The error code for a device whose groups cannot be determined. Planning the run, or sending its task, is retried. */
+/**
+ * The error code for a device whose groups cannot be determined. The operator then tries again to plan the run, or to
+ * send the task to that device.
+ */
 export const GROUPS_UNKNOWN = "E_TASK_GROUPS_UNKNOWN";
 
 type PlacementContext = Pick<TaskContext, "fleet" | "groups" | "store" | "bucket" | "time">;
@@ -85,8 +88,8 @@ export async function gatherTargets(context: PlacementContext, run: TaskRun): Pr
     } catch (error) {
       throw groupsUnknownError(id, error);
     }
-    // The cached capabilities can be stale. If they say that a target cannot run this task, put the target into
-    // `unsure`, so that they are read again before it is left out.
+    // Do not leave a target out just because the cache says that it cannot run this task. The cache can be stale, so
+    // the loop below reads the capabilities of each `unsure` target again.
     if (isCapable(workload, capabilities) || !place(spec, found).placed) collector.add(found);
     else unsure.push(found);
   }
@@ -151,9 +154,9 @@ export function hasReportedCapabilities({ fleet }: PlacementContext, deviceId: s
 }
 
 /**
- * Checks authorization against the caches, without a request.
+ * Whether the device is in one of the run's allowed groups. It uses cached data, which can be out of date.
  *
- * @throws {FleetError} {@link GROUPS_UNKNOWN}
+ * @throws {FleetError} {@link GROUPS_UNKNOWN} if the Device is malformed, or its groups cannot be determined
  */
 export async function seemsAuthorized(
   { fleet, groups }: PlacementContext,
@@ -170,7 +173,7 @@ export async function seemsAuthorized(
  * Checks against fresh data that a run is allowed to use a device. Call this before sending a task or ending a run.
  *
  * @throws {FleetError} {@link GROUPS_UNKNOWN} if the device's groups cannot be read. Also thrown while the cache is out
- * of date about those groups, or about whether the device's updates are suspended
+ * of date about those groups, or about whether the device is on hold
  */
 export async function isAuthorizedNow(
   context: PlacementContext,

@@ -25,7 +25,7 @@ export class Downloads {
   /**
    * Allows more devices to download images in advance. Call it after each step of the deployment's rollout.
    *
-   * @returns a summary of the devices that are waiting for the hours in which changes are allowed
+   * @returns a summary of the devices that are waiting for their change window
    */
   review(
     { metadata: { name }, spec }: FleetDeployment,

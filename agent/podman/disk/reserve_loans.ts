@@ -2,8 +2,8 @@
  * Lends the agent's reserved disk space to Podman for one operation (step) at a time, while the disk is full.
  *
  * A loan freezes the containers, because an application that keeps writing would use up the freed space. It frees only
- * what one step needs, and takes back the unused space before the containers resume. That saves the reserve for later
- * tries, in case the administrator's first fix does not work.
+ * what one step needs, and takes back the unused space before the containers resume. If an administrator's first try to
+ * free the disk fails, some reserve is thus left for the next try.
  *
  * @module
  */
@@ -16,9 +16,9 @@ import { isFull, type Room, STEP_ROOM } from "./disk_space.ts";
 import { isOtherRefusal } from "../engine_error.ts";
 
 /**
- * The longest time that containers stay frozen while a Podman operation uses reserved disk space, in ms. Retries get
- * longer. The limit breaks a deadlock: a health check in a frozen container holds Podman's lock on that container, and
- * the operation could be waiting for that lock.
+ * The longest time that containers stay frozen while a Podman operation uses reserved disk space, in ms. The second try
+ * gets twice this time, and so on. The limit breaks a deadlock: a health check in a frozen container holds Podman's
+ * lock on that container, and the operation could be waiting for that lock.
  */
 export const FREEZE_MAX_MS = 5_000;
 /**
@@ -34,8 +34,8 @@ const HALF_RESERVE: Room = { bytes: RESERVE.bytes / 2, inodes: RESERVE.inodes / 
 
 export interface LoanTerms {
   /**
-   * Set for an operation that may repeat without end, such as starting a container that keeps crashing. It may use only
-   * half of the reserved disk space, so that the rest remains for a deployment change that frees the disk.
+   * Set for an operation that could repeat without end, such as starting a container that keeps crashing. Such
+   * operations get only half of the reserved disk space. The rest is saved for a deployment change that frees the disk.
    */
   readonly isRoutine?: boolean;
   /**
@@ -104,8 +104,8 @@ export class ReserveLoans implements AsyncDisposable {
   }
 
   /**
-   * Unfreezes the containers, and stops freeing reserved space from now on. Otherwise an agent that exits during an
-   * operation would leave them frozen. After a rollback, the next agent could be too old to unfreeze them.
+   * Unfreezes the containers, and stops freeing reserved space from now on. An agent that exits during an operation
+   * must not leave the containers frozen. If it is being rolled back, the next agent could be too old to unfreeze them.
    */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#isDisposed = true;

@@ -59,11 +59,11 @@ export function headingFor(device: ResolvConf): string {
   return `${HEADING} ${device.servers.join(" ")}\n`;
 }
 
-/** Whether Podman wrote a container's file before the device had a name server for IPv4. */
+/** Whether Podman wrote a container's `resolv.conf` before the device had a name server for IPv4. */
 export function predatesNameServers({ servers, text, writtenMs }: ResolvConf, device: ResolvConf): boolean {
   if (text.startsWith(HEADING) || device.servers.some((server) => servers.includes(server))) return false;
-  // Restarting the container helps only if the device's file has changed since Podman wrote the container's. A
-  // container's file that is dated in the future counts as older, because the clock was set back after it was written.
+  // Restarting the container helps only if its `resolv.conf` is older than the device's. A date in the future also
+  // counts as older: it means that the clock was set back after Podman wrote the container's file.
   const isOlder = writtenMs <= device.writtenMs || Math.floor(writtenMs) > Date.now();
   return isOlder && (servers.length === 0 || servers.includes(FALLBACK_NAME_SERVER));
 }
@@ -94,8 +94,8 @@ function isStale({ text }: ResolvConf, copied: readonly string[] | undefined, de
 }
 
 /**
- * Builds the `resolv.conf` for a container that pasta connects. It has the device's name servers, search domains and
- * options.
+ * Builds the `resolv.conf` for a container that uses pasta, Podman 5's network helper. It has the device's name
+ * servers, search domains and options.
  */
 export function textBehindPasta(device: ResolvConf): string {
   const settings = device.text.match(/^(?:domain|search|options)[ \t].*/gm) ?? [];

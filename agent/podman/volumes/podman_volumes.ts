@@ -1,5 +1,6 @@
 /**
- * Prepares a container's volumes before it starts, and tidies them before it is removed. `mount_points.ts` decides how.
+ * Prepares a container's volumes before it starts, and tidies them before it is removed. `mount_points.ts` decides
+ * which owners to change and which leftover mount points to remove.
  *
  * Podman's mount option `U` could set a volume's owner too. But it would change the owner of all data, and would do so
  * before the mount points exist.

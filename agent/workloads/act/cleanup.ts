@@ -71,10 +71,11 @@ export class Cleanup {
       if (this.#mustPrune) {
         this.#mustPrune = false;
         await images.prune(containers);
-        // Unused networks can be removed, because a workload that comes back gets a new network.
+        // Removing unused networks is safe. If a workload is deployed again, the agent creates a new network for it.
         for (const id of [deviceId, ...formerIds?.ids ?? []]) await engine.networking.prune({ [LABELS.device]: id });
       }
-      // These steps come last, so that their failure does not prevent the pruning of images.
+      // Downloads, volumes and the disk reserve come last, so that an error there does not keep images from being
+      // pruned.
       if (puller.isIdle) await images.discardDownloads();
       await volumes.prune();
       await engine.reserveSpace();

@@ -50,8 +50,8 @@ function plainWorkload(
 ): DesiredStateEntry["workload"] {
   if (workload.kind !== "containers") return workload;
   const podmanV0 = { containers: [...workload.containers] };
-  // Skip the check for privileged ports if the workload needs only features that older agents had. Those agents did not
-  // check ports, so the workload might already be running: root can allow Podman's helpers to bind low ports.
+  // Skip the check for privileged ports if older agents could run this workload too. They did not check ports, and root
+  // can allow Podman's helpers to bind low ports. So the check could reject a workload that is already running.
   const isEarlier = entrySchemaOf(podmanV0) < VALUES_ENTRY_SCHEMA;
   const unfit = whyUnfit(support && isEarlier ? { ...support, lowestPort: 1 } : support, podmanV0) ??
     missingLabel(values.labels, podmanV0);
@@ -87,7 +87,7 @@ export function deliveredVersion(name: string, deviceId: string): string | undef
   return mark === markOf(deviceId) ? version : undefined;
 }
 
-/** Whether the container uses a secret that was created when this device had a different ID. */
+/** Whether the container uses a Podman secret that the agent created under an earlier ID of this device. */
 export function hasFormerSecret({ secrets = [] }: WorkloadContainer, deviceId: string): boolean {
   return secrets.some(({ name }) => DELIVERED.test(name) && deliveredVersion(name, deviceId) === undefined);
 }

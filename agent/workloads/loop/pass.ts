@@ -1,6 +1,6 @@
 /**
  * One pass of the container loop: observe, plan, act, report. This file holds the order of the steps, with the reason
- * wherever the order matters. Each step's work is in the folder of its name, and the terms are explained in
+ * wherever the order matters. Each step has its own folder, such as `../plan/`. The terms are explained in
  * `docs/development/architecture.md`.
  *
  * One rule shapes the rest: a plan is valid only for the list of containers from which it was made. So a pass ends once
@@ -48,8 +48,10 @@ export async function runPass(parts: LoopParts, signal: AbortSignal): Promise<Ne
 async function observe(parts: LoopParts, signal: AbortSignal): Promise<Observed | null> {
   const { changes, desiredState, save, secrets, upkeepAttempts } = parts;
   // A trial is a background task that starts and tests a deployment's new containers. The plan must leave those
-  // containers alone. Note the trials before listing containers, because a trial could end while the list is being
-  // read. The list would then show its work half done.
+  // containers alone.
+  //
+  // Copy the trials before listing the containers. Otherwise a trial that ends during the listing would be missed, and
+  // the plan would act on a list that shows the trial's work half done.
   const trials = new Map(changes.trials);
   const containers = await listContainers(parts, signal);
   if (containers === null) return null;
@@ -101,12 +103,12 @@ async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promi
   // room.
   await steerPulls(plan, parts);
   releaseUnwanted(plan, parts);
-  // Disk space is freed before the status is reported, so that a shortage that the agent can fix does not stop a
-  // rollout.
+  // Free disk space before reporting the status. Otherwise the agent would report a full disk that it can fix by
+  // itself, and that report could stop a rollout.
   if (await parts.fullLayers.tend(plan, parts)) return "changed";
-  // Report the status before changing any container. The steps below can take minutes, and a device that keeps changing
-  // containers would otherwise never report. A restart below also needs this status, to know whether the deployment was
-  // ready beforehand.
+  // Report the status before changing any container, for two reasons:
+  // - The steps below can take minutes. A device that keeps changing containers would otherwise never report.
+  // - A restart below reads this status to learn whether the deployment was ready before the restart.
   report(plan, parts);
   // Restart containers that misbehave, or that a user asked to restart, before running the plan's steps. Those steps
   // could otherwise delay a restart for many passes.
@@ -122,7 +124,7 @@ async function act(plan: PassPlan, parts: LoopParts, signal: AbortSignal): Promi
 
 /**
  * Tells the background downloads which images are still wanted. Also starts downloading images for changes that are
- * waiting for their time window.
+ * waiting for their change window.
  */
 async function steerPulls(plan: PassPlan, parts: LoopParts): Promise<void> {
   const { changes, images, prefetch, puller, pullReports, upkeepAttempts } = parts;
@@ -150,8 +152,8 @@ function releaseUnwanted(plan: PassPlan, { survey, volumes }: LoopParts): void {
 }
 
 /**
- * Restarts containers that already match their spec, but misbehave or were asked to restart by a user. Returns as soon
- * as one of the checks acts. User requests are checked first, because they expire if they wait too long.
+ * Restarts containers that already match their spec, if they misbehave or a user has requested a restart. Stops after
+ * the first check that acts on a container. User requests are checked first, because they expire if they wait too long.
  *
  * @returns whether a container may have changed
  */
@@ -164,8 +166,8 @@ async function applyRemedy(plan: PassPlan, parts: LoopParts): Promise<boolean> {
 }
 
 /**
- * Plans again in the middle of a change, from a fresh list of containers. The steps make those containers match the
- * version that each deployment currently has in service.
+ * Plans again in the middle of a change, from a fresh list of containers. The returned steps make the containers match
+ * the workload that each deployment currently has in service.
  *
  * Damaged containers are not repaired here. A repair removes the container, which would lose the names of its volumes
  * if the agent has not saved them yet.

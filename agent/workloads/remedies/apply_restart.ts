@@ -77,7 +77,7 @@ export async function applyRestart(plan: RestartPlan, options: RestartOptions): 
 }
 
 /**
- * Throws unless a container could be recreated after its removal. That fails if its secret or hardware is gone, or if
+ * Throws unless a container could be recreated after its removal. It could not if its secret or hardware is gone, or if
  * the disk is full and has no reserve left. A full disk is accepted if one of the restarted containers has a large
  * writable layer, because removing it frees space.
  */

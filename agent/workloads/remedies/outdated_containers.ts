@@ -2,7 +2,7 @@
  * Restarts or recreates the containers that no longer work because something on the device has changed:
  *
  * - Hardware was unplugged and is back. The kernel makes a new device node, and a container keeps the old, dead one.
- * - Podman was upgraded, and cannot start what its earlier version has created.
+ * - Podman was upgraded, and cannot start the containers that its earlier version created.
  * - Podman was upgraded, and the address that its earlier version gave `host-gateway` no longer leads to the device.
  *
  * A udev rule would notice replugged hardware sooner, but an agent release cannot install one.
@@ -116,8 +116,8 @@ export class OutdatedContainers {
   }
 
   /**
-   * Returns the remedy for a container that fails to start and was created by another version of Podman. The current
-   * version creates the replacement, so this happens once per upgrade of Podman.
+   * Returns the remedy for a container that fails to start and was created by another version of Podman. The remedy
+   * recreates the container with the current version, so it applies once per upgrade of Podman.
    */
   async #remedyWhileDown(container: EngineContainer, slot: SlotPlan, { engine }: ApplyOptions) {
     const failure = this.#attempts.failureOf(slot);
@@ -127,8 +127,8 @@ export class OutdatedContainers {
   }
 
   /**
-   * Whether it is time to restart or recreate a container. A container that does not start is due at most once per
-   * failed start. So the backoff between starts also limits how often it is recreated.
+   * Whether it is time to restart or recreate a container. For a container that fails to start, this returns true at
+   * most once per failed start. The agent backs off between starts, so it also backs off between recreations.
    */
   #isDue(remedy: Remedy, trouble: Trouble, slot: SlotPlan): boolean {
     const nowMs = this.#clock.monotonicMs();
@@ -147,7 +147,8 @@ async function remedyWhileRunning(
   slots: readonly SlotPlan[],
   { engine }: ApplyOptions,
 ): Promise<Remedy | undefined> {
-  // Never restart a job, because it must not run twice. Also, a job that flashes firmware replugs hardware on purpose.
+  // Never restart a job (a container that runs to completion), because it must not run twice. Also, a job that flashes
+  // firmware makes its hardware disappear and come back on purpose.
   if (isJob(slot, slots)) return undefined;
   const { devices = [], extraHosts = [] } = slot.wanted ?? {};
   const gateway = extraHosts.find(({ address }) => address === HOST_GATEWAY);

@@ -106,7 +106,7 @@ export function identityOf({ deploymentId, generation, name, revision, values, v
   return defined({ deploymentId, name, generation, ...named, values: valuesDigest(values) });
 }
 
-/** Lists a deployment's images that have failed to download, including those fetched early for a scheduled change. */
+/** Lists a deployment's images that have failed to download, including those fetched ahead of a change window. */
 export function missingImages(
   { containers, download }: DeploymentView,
   entry: DesiredStateEntry | undefined,
@@ -252,8 +252,8 @@ export function viewsWithoutEngine(desiredState: DesiredState): DeploymentView[]
 }
 
 /**
- * Marks a deployment's status as `WaitingForWindow` if a change has missed the time window in which it was allowed. A
- * failed status is returned unchanged, so that the failure stays visible.
+ * Marks a deployment's status as `WaitingForWindow` if a change has missed its change window. A failed status is
+ * returned unchanged, so that the failure stays visible.
  */
 export function missedView(view: DeploymentView, missed: string | undefined): DeploymentView {
   if (missed === undefined || view.phase === "failed") return view;

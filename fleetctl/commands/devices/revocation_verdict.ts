@@ -17,7 +17,7 @@ interface RevocationFacts {
   readonly name: string;
   readonly hasKey: boolean;
   readonly password: PasswordState;
-  /** The result of disconnecting the device from NATS. Undefined if the login service did not report one in time. */
+  /** The result of disconnecting the device from NATS. Undefined if the auth callout did not report one in time. */
   readonly eviction: Eviction | "unsupported" | undefined;
 }
 

@@ -157,16 +157,16 @@ interface Choice {
 }
 
 /**
- * Returns a deployment's earlier groups and labels, if an edit has changed them but is not in force yet. That happens
- * while the removal of containers from dropped devices is delayed, or while the new selector is not accepted.
+ * Returns a deployment's earlier groups and labels, if an edit of them has not taken full effect yet. Either the
+ * operator is delaying the removal of containers from deselected devices, or it has not accepted the new selector.
  */
 async function placementToRestore(resource: StagedResource, context: CommandContext) {
   if (resource.kind !== "FleetDeployment") return undefined;
   const { metadata, spec, status: { observedGeneration, placement } = {} } = resource;
   if (placement === undefined || isSamePlacement(ruleOf(placement), spec)) return undefined;
   if (observedGeneration === metadata.generation) return placement;
-  // The operator process has not seen the edit yet. Restore the earlier targets only if that process is predicted to
-  // delay the removal of the containers.
+  // The operator has not seen the edit yet, so predict its decision. If it will remove the containers from deselected
+  // devices without delay, treat the edit as already applied, and do not restore the earlier targets.
   const devices = ofKind(await readFleet(["Device"], context), "Device");
   return predictRemoval(resource, devices, context.fleet.nowMs()).reason === undefined ? undefined : placement;
 }
@@ -186,7 +186,8 @@ async function lostTargets(resource: StagedResource, context: CommandContext): P
   if (status?.targets === 0 && status.observedGeneration === metadata.generation) return "targets no device";
   const { uid } = resourceIdentity(metadata);
   const { found } = await context.fleet.deploymentChanges(metadata.name);
-  // The last edit of the containers could have dropped devices too. To see that, start with the spec before that edit.
+  // One edit can change the containers and also deselect devices. To find those devices too, start with the spec from
+  // before the last edit of the containers.
   const since = workloadGenerationOf(resource) - 1;
   const earlier = found
     .filter((change) => change.uid === uid && change.generation >= since)
@@ -221,8 +222,8 @@ async function choose(
     return await chooseLastStable(resource, hasLostTargets, fleet);
   }
   if (!hasNewerWorkload(resource)) return undefined;
-  // Both the targets and the containers were edited, so go back to a version from before that edit. The new containers
-  // must be undone even if they have since passed their trial on the remaining devices.
+  // The user edited both the targets and the containers. Go back to a stable version from before the targets changed.
+  // The new containers must be undone even if they have since become stable on the remaining devices.
   const { stable } = await readRollbackTargets(resource, fleet);
   const newest = stable.find(({ generation }) => generation <= placement.generation);
   if (newest !== undefined) return { ...await withContent(newest, resource, fleet), isGood: true };
@@ -261,8 +262,8 @@ async function chooseLastStable(
     const advice = `choose one from ${historyCommand(resource)} with --to`;
     throw refusal(resource, `no stable ${contentNoun} is left to go back to; ${advice}`);
   }
-  // The usual error below suggests deleting the deployment. That is bad advice if an edit has dropped some of its
-  // devices, because the user probably wants them back.
+  // The usual error below suggests deleting the deployment. Omit that advice if an edit has deselected devices. The
+  // user probably ran `undo` to get the deployment back onto those devices.
   if (hasLostTargets) throw refusal(resource, `no earlier ${contentNoun} is on record`);
   const deletion = kind === "AgentRelease"
     ? "hands its devices to the next release by priority"
@@ -314,8 +315,8 @@ async function withContent(
     ...changes.flatMap(({ previous, spec }) => [spec, previous]),
     ...stable.map(({ content }) => content),
     own,
-    // Search the stored stable workloads too, because older Harmony Fleet releases left very large specs out of the
-    // history.
+    // Older versions of Harmony Fleet left very large specs out of the history. So also search the stable workloads,
+    // which are stored separately.
     ...kind === "FleetDeployment" ? (await fleet.goodWorkloads(name, resourceIdentity(metadata).uid)).found : [],
   ].find(isWanted);
   if (content !== undefined) return { generation, content: contentOf(content) };
