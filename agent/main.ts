@@ -86,7 +86,7 @@ function connector(config: Settings, name: string, auth: BusAuth, changes: Parti
     connectBusWithin({ ...busOptions(config, `${name} ${config.deviceId}`, auth), ...changes }, window);
 }
 
-/** The NATS credentials from the configuration, for a device that was not enrolled with a join token. */
+/** The NATS credentials from the configuration, for a device that does not use a join token. */
 function configuredAuth({ nats }: AgentConfig, tokens: TokenKeeper | null): BusAuth {
   return tokens === null ? natsAuth(nats) : { kind: "token-source", source: tokens };
 }
@@ -149,8 +149,8 @@ function loansOf(config: AgentConfig, log: Logger): ReserveLoans {
 /**
  * Creates the client for Podman. Returns null if this agent manages no containers.
  *
- * @param parts Access to saved container logs and to reserved disk space. The self-test of a new agent omits this,
- * because the running agent is still using both
+ * @param parts Access to saved container logs (`lastWords`) and to reserved disk space (`loans`). The self-test of a
+ * new agent omits it, because the running agent is still using those logs and that space
  */
 function engineOf(
   config: AgentConfig,
@@ -203,8 +203,8 @@ async function runSelfTest(
     // token would pass the test, and the device would be locked out hours later, when the stored token expires.
     connector: () => {
       const auth = member ? memberAuth(member) : configuredAuth(config, tokensOf(config, silentLogger, null));
-      // `storedRoute()` has a setter that saves on disk how NATS was reached. The self-test must write nothing, so it
-      // copies the object, which drops the setter.
+      // The self-test must write nothing to disk. The object from `storedRoute()` has a setter that saves whether the
+      // agent reached NATS over WebSocket. Spreading the object keeps its value, and drops that setter.
       const lastRoute = { ...storedRoute(config.paths.agentStateDirectory) };
       return connector(config, "fleet-agent self-test", auth, { lastRoute });
     },
@@ -281,7 +281,8 @@ async function runWithId(
     connect: connector(config, "fleet-agent", auth),
     moves: {
       book: config.book,
-      // New addresses are tried on a separate connection. A refusal there must not delay the main connection's logins.
+      // Try new server addresses on a separate connection. Prefer `login`, because `auth` pauses after refused logins:
+      // a refusal at a new address would then delay the main connection's logins too.
       connect: (endpoints, signal) =>
         connectBus(busOptions(config, "fleet-agent trying a move", login ?? auth, endpoints), signal),
     },

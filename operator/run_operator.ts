@@ -44,7 +44,7 @@ import { PACING } from "./runtime/work_queue.ts";
 
 /**
  * How often the operator checks whether the fleet has moved its resources between NATS and Kubernetes, in ms. After a
- * move, the old and the new operator can both be active for this long.
+ * move, the operators of the old store and of the new store can both be active for this long.
  */
 const ACTIVE_STORE_POLL_MS = 2_000;
 

@@ -19,7 +19,7 @@ import { shell } from "../../lib/shell_command.ts";
 import type { AgentBounds } from "../config.ts";
 import type { JoiningFiles, LoginPause, Member } from "./joining_files.ts";
 
-/** The first pause between requests is `natsReconnectMinMs` times this factor, which is 5 s by default. */
+/** The first pause between requests to join is `natsReconnectMinMs` times this factor. By default it lasts 5 s. */
 const FIRST_PAUSE_FACTOR = 10;
 const PAUSE_GROWTH = 1.5;
 /**
@@ -101,7 +101,7 @@ export class Joining implements LoginHooks, Disposable {
   #member: Member | null = null;
   #refusalsLeft = REFUSALS_BEFORE_ASKING;
   #asking: Promise<void> | null = null;
-  /** The last pause, before jitter. */
+  /** The length of the last pause between requests to the server, before random jitter was applied. */
   #pauseMs = 0;
   /** The current pause: no login is tried before the monotonic time `untilMs`, and `problem` says why. */
   #quiet = { untilMs: -Infinity, problem: "" };
@@ -174,8 +174,8 @@ export class Joining implements LoginHooks, Disposable {
   }
 
   /**
-   * Sends a request to join. Without a token, the device asks whether the server already knows its key. This lets a
-   * device recover a lost id, although it deleted its token when it first joined.
+   * Sends a request to join. Without a join token, it asks instead whether the server already knows the device's key. A
+   * device deletes its token once it has joined, so this is how it recovers a lost id.
    */
   async #askToJoin(key: DeviceKey, token: string | null, signal: AbortSignal): Promise<JoinAnswer> {
     const { ask, fleetId } = this.#options;
@@ -211,8 +211,8 @@ export class Joining implements LoginHooks, Disposable {
       this.#pauseMs = 0;
       if (answer.deviceId !== member.deviceId) await this.#rename({ ...member, ...answer });
     } catch (error) {
-      // The authentication service may be down or overloaded. Go back to ordinary login retries, and ask for the reason
-      // again only after several more refusals.
+      // The auth callout might be down or overloaded. Go back to ordinary login retries. After several more refusals,
+      // ask again why the login is refused.
       this.#refusalsLeft = REFUSALS_BEFORE_ASKING;
       if (!this.#closing.signal.aborted) this.#warn("cannot learn why the login is refused", error);
     }

@@ -63,8 +63,8 @@ export async function runStartup(options: StartupOptions, signal: AbortSignal): 
   // An agent that keeps crashing passes any pending agent upgrade to the updater now, before it can crash again. This
   // step is skipped if Podman is down: the new agent would fail to start too, and its release would be blamed.
   //
-  // An administrator must repair the device by hand if Podman breaks in the middle of an agent upgrade. The rollback
-  // then waits for Podman, and blocks the system upgrades that could fix Podman.
+  // Known limitation: if Podman breaks in the middle of an agent upgrade, the rollback waits for Podman. That blocks
+  // the system upgrades that could fix Podman, so an administrator must repair the device by hand.
   if (options.starts.mayBeCrashing && podmanError === null) await session.forwardIntentFirst(signal);
   onVisible(session);
   if (podmanError !== null) await awaitPodman(options, window, session, podmanError, signal);
@@ -187,7 +187,7 @@ async function awaitUpdater(
 
 type VersionVerdict =
   | { readonly kind: "fits" }
-  /** The updater's record of the last upgrade implies another agent version, but this agent may run anyway. */
+  /** The updater's record of the last upgrade expects another agent version. This agent is still allowed to run. */
   | { readonly kind: "differs"; readonly message: string }
   /** The updater meant to start another version during an upgrade, so this agent must not become READY. */
   | { readonly kind: "wrong"; readonly message: string };
@@ -226,7 +226,8 @@ const STATE_DIRECTORY_MODE = 0o750;
 /**
  * Takes the lock that allows only one agent per device. Call this before changing anything else on the device.
  *
- * @throws {StartupError} if another agent holds the lock. Its class is `environment`, so this release is not blamed
+ * @throws {StartupError} if another agent holds the lock. The error blames the device (`environment`), and not this
+ * agent release
  */
 export async function takeLock(
   ports: Pick<AgentPorts, "fileSystem" | "lock">,

@@ -35,7 +35,7 @@ interface SelfTestPorts {
   readonly engine: (config: AgentConfig) => ContainerEngine | null;
 }
 
-/** What a check passes on to later ones. */
+/** The values that one check of the self-test produces and later checks need, such as the configuration. */
 interface Context {
   config?: AgentConfig;
   window?: RetryWindow;
@@ -116,7 +116,7 @@ async function checkNats(context: Context, ports: SelfTestPorts, signal: AbortSi
   context.bus = await connectNats({ connect, window, reporter, clock: ports.clock }, signal);
 }
 
-/** Checks that the device may read its own keys, whether or not they exist. */
+/** Checks that NATS allows the device to read its own documents, whether or not they exist. */
 async function readKeys(context: Context, _ports: SelfTestPorts, signal: AbortSignal): Promise<void> {
   const { deviceId } = need(context.config);
   const { desiredState, deviceInfo, upgradeIntent, upgradeStatus } = need(context.buckets);
@@ -133,11 +133,12 @@ async function readKeys(context: Context, _ports: SelfTestPorts, signal: AbortSi
 /** Temporary errors that the self-test retries. Failing on one would reject a good release and waste its download. */
 const RETRY_CODES = [
   "E_BUS_CONSUMER_LIMIT",
-  // These two occur while a NATS cluster elects a leader, or if it has put our consumer on a server that is down.
+  // The next two errors occur while a NATS cluster elects a leader, or if it has put our consumer on a server that is
+  // down.
   "E_BUS_NO_LEADER",
   "E_BUS_TIMEOUT",
-  // These two occur when the connection breaks. For example, NATS disconnects a device that receives a large key
-  // listing too slowly. The retry avoids that by using flow control.
+  // The next two errors occur when the connection breaks. For example, NATS disconnects a device that receives a large
+  // key listing too slowly. The retry avoids that by using flow control.
   "E_BUS_SNAPSHOT_INCOMPLETE",
   "E_BUS_UNREACHABLE",
 ];

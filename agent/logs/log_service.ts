@@ -1,8 +1,9 @@
 /**
  * Answers requests for logs. Between requests it does nothing, and it remembers nothing about whoever follows a log.
  *
- * `--follow` repeats its request with a cursor, at the price of a second's delay. So a killed `fleetctl` leaves nothing
- * behind, and following survives a reconnect or a replaced container.
+ * With `--follow`, `fleetctl` asks again every second, and sends a cursor that says where it left off. New lines arrive
+ * up to a second late. In return, a killed `fleetctl` leaves nothing behind, and following survives a reconnect or a
+ * replaced container.
  *
  * @module
  */
@@ -80,8 +81,9 @@ export class LogService {
 
   #handleRequest(request: IncomingRequest, bus: Pick<Bus, "flush">, signal: AbortSignal): void {
     const { deviceId, log } = this.#options;
-    // Ignore forged requests. Another device can give this service's subject as the reply subject of its own request,
-    // and so make NATS deliver a message here. But it cannot give that message a reply subject with this prefix.
+    // Ignore forged requests. A real request has a reply subject under `fleet.answer.<device ID>`. Another device can
+    // make NATS deliver a message here, by naming the log service's subject as the reply subject of its own request.
+    // But it cannot give the delivered message a reply subject with that prefix.
     if (!request.reply.startsWith(`${answerPrefix(deviceId)}.`)) return;
     // Ignore a duplicate: `fleetctl` has resent a request that is still being answered.
     if (this.#unanswered.has(request.reply)) return;
@@ -91,8 +93,8 @@ export class LogService {
     }
     const send = async () => {
       respond(await this.answer(request.data, signal));
-      // Waiting for each answer to be sent means that on a slow link, a heartbeat queues behind one answer at most. A
-      // lost connection is reported elsewhere.
+      // Wait until this answer is sent before starting the next. On a slow link, a heartbeat then queues behind one
+      // answer at most. Ignore errors, because a lost connection is reported elsewhere.
       await untilAborted(bus.flush(SEND_TIMEOUT_MS), signal).catch(() => {});
     };
     this.#unanswered.add(request.reply);
@@ -132,7 +134,8 @@ export class LogService {
   async #find(request: LogRequest, bounds: LogBounds, signal: AbortSignal): Promise<Found> {
     const { afterHostCursor: after, before, container, host, previous, tail } = request;
     const { agent, containers } = this.#options;
-    // With a time range, as many lines as possible are read, because any of them may fall outside the range.
+    // If the request has a time range, read as many lines as possible. The lines outside the range are dropped later,
+    // so reading just `tail` lines could leave too few.
     const count = hasTimeRange(request) ? LOG_LINES_MAX : Math.max(1, tail);
     if (host !== undefined) {
       const everyBoot = hasTimeRange(request) || undefined;
@@ -167,8 +170,8 @@ export class LogService {
 }
 
 /**
- * Selects the lines within the bounds from a log that is in memory. Each line's timestamp becomes its `position`, which
- * a client sends back as `before` to get the previous page.
+ * Selects the lines between `after` and `before` from a log that is in memory. Each line's timestamp becomes its
+ * `position`, which a client sends back as `before` to get the previous page.
  */
 function linesWithin(all: readonly LogLine[], { after, before }: LogBounds): LogEnd {
   const lines = all.map((line) => ({ ...line, position: `${line.atUs}` }));

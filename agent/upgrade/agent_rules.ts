@@ -149,8 +149,8 @@ function mismatch({ attempt, digest }: ValidAgentIntent, facts: IntentFacts): Ag
 }
 
 /**
- * Returns a rejection if the updater accepted this attempt but has since lost its journal. Sending the attempt again
- * could run it twice.
+ * Returns a rejection if the updater accepted this attempt but has since lost its journal (its records on disk).
+ * Sending the attempt again could run it twice.
  */
 function lostTransaction(
   { identity }: ValidAgentIntent,
@@ -158,8 +158,9 @@ function lostTransaction(
 ): AgentRejection | undefined {
   const { transaction } = updater ?? {};
   if (transaction === undefined || published === null || identityOf(published) !== identity) return undefined;
-  // If the updater remembers any upgrade, it has not lost its journal (its records on disk). The exception is a
-  // `JOURNAL_CORRUPT` record: a repair writes that placeholder, which knows nothing of earlier attempts.
+  // Do not reject the attempt if the updater remembers any upgrade, because its journal then still exists. A
+  // `JOURNAL_CORRUPT` record does not count: it is a placeholder that a repair writes, and says nothing of earlier
+  // attempts.
   if (transaction !== null && transaction.status.reason !== JOURNAL_CORRUPT) return undefined;
   if (published.phase === "preparing") return undefined;
   const error = `the updater no longer knows this attempt, which was ${published.phase}`;
@@ -168,8 +169,8 @@ function lostTransaction(
 
 /**
  * Whether the upgrade request in NATS (`intent`) supersedes the updater's upgrade (`transaction`). Only an upgrade from
- * `fleet-operator` can be superseded. Root can also start one directly on the device, and an older request that is
- * still in NATS must not cancel that one.
+ * `fleet-operator` can be superseded. The root user can also start an upgrade directly on the device. An older request
+ * that is still in NATS must not cancel such a local upgrade.
  */
 export function replaces(intent: AgentIntent, transaction: TransactionView): boolean {
   const isOperators = transaction.status.releaseIdentity !== undefined;

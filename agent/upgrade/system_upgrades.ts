@@ -81,7 +81,10 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   #bucket: KvBucket | null = null;
   /** True while a status update is expected soon. The loop then polls more often. */
   #isFollowing = false;
-  /** The run whose status may still read `rebooting`. Null if there is none, and undefined until that is known. */
+  /**
+   * The ID of the run whose published status might still say `rebooting`. Null if there is no such run, and undefined
+   * until the agent has checked.
+   */
   #rebootRunId: string | null | undefined;
 
   constructor(options: SystemUpgradesOptions) {
@@ -101,7 +104,7 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     const status = state?.systemUpgrade;
     const wanted = new Set([status?.runId, this.#rebootRunId, ...this.intents.all.map(({ identity }) => identity)]);
     for (const runId of this.#runs.keys()) if (!wanted.has(runId)) this.#runs.delete(runId);
-    // Stop polling quickly before the write to NATS. A write that keeps throwing is then retried at the slow rate.
+    // Switch to slow polling before `#mirror` writes to NATS. If the write keeps throwing, it is then retried slowly.
     this.#isFollowing = false;
     if (status !== undefined) this.#isFollowing = !await this.#mirror(status);
     if (this.intents.informer.hasSynced) await this.#endRebootWithoutIntent(state);
@@ -131,8 +134,8 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
   }
 
   /**
-   * The ID of the run whose status this device wrote last, or null. The device's NATS permissions let it read its
-   * latest status, but not list them all.
+   * Returns the ID of the run whose status this device wrote last, or null. Earlier runs are not searched, because the
+   * device's NATS permissions do not let it list its statuses.
    */
   async #lastReportedRun(): Promise<string | null> {
     const bucket = await this.#statusBucket();
@@ -236,8 +239,8 @@ export class SystemUpgrades extends IntentReconciler<TaskAttempt, SystemUpgradeR
     if (decision.kind === "defer") decision = decideReboot(attempt, { ...facts, clockSkewMs: await bus.clockSkewMs() });
     switch (decision.kind) {
       case "forward": {
-        // The agent recognizes a finished reboot by a changed boot ID. If the request does not hold the current boot
-        // ID, that ID must be saved in the status before the device reboots.
+        // The agent recognizes a finished reboot by a changed boot ID, so the current ID must be stored before the
+        // reboot. If the reboot request (`attempt`) does not contain that ID, publish a status that does.
         const isRecorded = attempt.bootId === bootId || published !== null ||
           await this.#write(rebootingStatus(attempt, facts));
         if (!isRecorded) this.#isFollowing = true;
@@ -331,8 +334,8 @@ function isRebootAttempt(attempt: TaskAttempt): attempt is RebootAttempt {
 }
 
 /**
- * Describes where a device's requests for system upgrades and reboots are stored: one NATS key per run. The same bucket
- * tells the agent whether its link is metered, so `metering` shares this watch.
+ * Describes where a device's requests for system upgrades and reboots are stored: one NATS key per run. Another key in
+ * the same bucket tells the agent whether its link is metered. The watch passes that key's value to `metering`.
  */
 export function systemIntentSource(
   deviceId: string,

@@ -45,7 +45,7 @@ import { withMetered } from "./metering.ts";
 import { nextSharedIdSince } from "./shared_id.ts";
 import { type HeartbeatReport, nextVitals } from "./vitals.ts";
 
-/** What an agent has published about its device (`DeviceInfo`), and when the broker received it. */
+/** What an agent has published about its device (`DeviceInfo`), and when the NATS server received it. */
 export type InfoReport = InfoMembers & Pick<DeviceInfo, "metered"> & {
   readonly receivedAtMs: number;
   /** A hash that identifies the agent process. */
@@ -61,7 +61,7 @@ export type UpgradeStatusReport = UpgradeReport & UpgradeFacts;
 export interface DeviceFacts {
   readonly nowMs: number;
   readonly watchedSinceMs: number | null;
-  /** When the broker's clock jumped, if it has done so since the last heartbeat. */
+  /** When the NATS server's clock jumped, if it has done so since the last heartbeat. */
   readonly steppedAtMs?: number | undefined;
   readonly device: Device;
   readonly info: InfoReport | null;
@@ -72,18 +72,23 @@ export interface DeviceFacts {
   readonly entryAtMs?: number | undefined;
   /** The health of the device's deployments, if it has any. */
   readonly workloadHealth?: WorkloadHealth | undefined;
-  /** When a system upgrade succeeded. Undefined if this operator process has not seen the device report that. */
+  /** When the device's system upgrade succeeded. Undefined if this operator process has seen no report of a success. */
   readonly systemUpgradedAtMs?: number | undefined;
-  /** How many packages apt kept back (did not upgrade) in the successful system upgrade above. */
+  /** How many packages apt kept back (did not upgrade) in the device's last successful system upgrade. */
   readonly keptPackages?: number | undefined;
   readonly systemChangedAtMs?: number | undefined;
-  /** When the device accepted a reboot task. Undefined if this operator process has not seen the device report that. */
+  /**
+   * When the device accepted a reboot task. Undefined if this operator process has seen no report of the acceptance.
+   */
   readonly rebootOrderedAtMs?: number | undefined;
   /** When and with which token the device joined. Absent until the record of its key has been read. */
   readonly joined?: DeviceStatus["joined"];
   /** Whether the device's newest heartbeats come from several machines. */
   readonly idIsShared: boolean;
-  /** How many restarts of the agent this operator has seen in a row. See {@link nextVitals}. */
+  /**
+   * How many restarts of the agent this operator has seen in a row. {@link nextVitals} uses the count to detect a
+   * restart loop.
+   */
   readonly restarts?: number | undefined;
   /** An error message for each of the device's NATS documents that cannot be decoded. Each names the bucket. */
   readonly malformed: readonly string[];
@@ -221,21 +226,24 @@ export function onlyAnnouncesAttempt(previous: DeviceStatus | undefined, { attem
 function decideAtGate(gate: Gate, heartbeat: HeartbeatReport | null, facts: AttemptFacts): AttemptDecision | null {
   const decision = decideAttempt(facts);
   if (gate === "undecided") return decision.write === null ? decision : null;
-  // A device that postpones its upgrade gives up its place among the `maxInFlight` concurrent upgrades, so its gate can
-  // be `Queued` again. Do not withdraw its upgrade request, or the device would ask for a place a second time.
+  // At most `maxInFlight` devices upgrade at once, and the rest are `Queued`. A device that postpones its upgrade gives
+  // up its place, so it can be `Queued` although it already has an upgrade request. Keep that request, or the device
+  // would ask for a place a second time.
   const isDeferring = gate === "Queued" && decision.write === null && heartbeat?.deferred !== undefined;
   return gate === "open" || isDeferring ? decision : blockAtGate(decision, facts, gate);
 }
 
 /**
- * Briefly delays an upgrade attempt while an unexpected agent version is starting. An administrator may have selected
- * that version by hand, and the report that says so arrives later.
+ * Briefly delays an upgrade attempt while an unexpected agent version is starting. An administrator might have selected
+ * that version by hand, and an upgrade would undo the choice. The agent reports its version first, and a selection by
+ * hand only later.
  *
  * The device shows as `Pending` during the delay. If it stayed `UpToDate`, the rollout would count it as a success,
  * although it does not run the release's version.
  */
 function awaitingRepairReport(decision: AttemptDecision, replacedAtMs: number | null, nowMs: number): AttemptDecision {
-  // Use the absolute difference, because `replacedAtMs` can be in the future if the NATS server's clock was set back.
+  // The delay counts from `replacedAtMs`. That time can lie in the future if the NATS server's clock was set back, so
+  // use the absolute difference.
   const isOver = replacedAtMs === null || Math.abs(nowMs - replacedAtMs) >= DEVICE_INFO_SETTLE_MS;
   if (decision.write === null || isOver) return decision;
   return { ...decision, write: null, recheckAtMs: replacedAtMs + DEVICE_INFO_SETTLE_MS };
@@ -267,8 +275,8 @@ function attemptedRevision({ info, intent, upgrade }: DeviceFacts, desired: Desi
   if (intent?.attempt?.attemptId === upgrade.attemptId && intent.attempt.releaseRevision !== undefined) {
     return intent.attempt.releaseRevision;
   }
-  // Older versions of `fleet-operator` left the revision out of the upgrade request (`intent`). If the reported upgrade
-  // matches the desired release, assume that release's revision.
+  // Older versions of `fleet-operator` did not write `releaseRevision` into the upgrade request (`intent`). If the
+  // device reports an upgrade to the desired release, assume that release's current `spec.revision`.
   if (desired?.kind !== "release" || info === null) return undefined;
   const target = releaseTarget(desired.release, info.arch, info.form);
   return target?.identity === upgrade.releaseIdentity ? desired.release.spec.revision : undefined;

@@ -15,11 +15,12 @@ type StagedResource = AgentRelease | FleetDeployment;
 export function awaitedBy({ metadata: { generation }, status }: StagedResource): readonly Awaited[] {
   if (status === undefined || (status.observedGeneration ?? generation) !== generation) return [];
   if (status.rollout?.waitingFor !== undefined) return status.rollout.waitingFor;
-  // Treat a missing rollout as succeeded. The rollout of a changed secret or label is removed once it has succeeded in
-  // one time zone, even if devices elsewhere still wait for their change window.
+  // If `status.rollout` is absent, assume that the rollout has succeeded. For a changed secret or label, the field is
+  // removed once the rollout has succeeded in one time zone. Devices elsewhere can still be waiting for their change
+  // window.
   const { hold, phase = "Succeeded" } = status.rollout ?? {};
-  // Report the change window as the cause only once the rollout is over. Until then, a device whose window is open can
-  // still be waiting for its wave.
+  // Say that devices wait for their change window only once the rollout is over. Until then, a device whose window is
+  // open can still be waiting for its wave.
   const isOver = hold === undefined && isStable({ phase });
   const waitsAlone = isOver && "window" in status && status.window?.waiting === status.pending;
   const [opening] = waitsAlone ? status.window?.openings ?? [] : [];

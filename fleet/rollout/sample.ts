@@ -42,16 +42,17 @@ export function traitOf({ labels }: Target, key: string): string {
 
 /**
  * A device's priority for joining a wave; lower goes first. Online devices precede offline ones. After that, the
- * device's state before the rollout decides, in the order of `PRIOR_STATES`.
+ * device's state before the rollout decides, in the order of `PRIOR_STATES`. For example, a device that an earlier
+ * change broke precedes a healthy one, because picking it harms no additional device.
  */
 function rankOf([, { isOnline, prior }]: Member): number {
   return PRIOR_STATES.indexOf(prior) + (isOnline ? 0 : PRIOR_STATES.length);
 }
 
 /**
- * Chooses the devices of the second or a later wave, in the order of {@link rankOf}. Such a wave is large enough to be
- * varied without sampling. Devices are taken from many sites, so that simultaneous upgrades can be spread over the
- * sites too.
+ * Chooses the devices of the second or a later wave. Online devices go first, and then each device's state before the
+ * rollout decides (see {@link rankOf}). Such a wave is large enough to be varied without sampling. Devices are taken
+ * from many sites, so that simultaneous upgrades can be spread over the sites too.
  */
 export function highestRanked(waiting: readonly Member[], count: number): Member[] {
   const siteOf = ([, { labels }]: Member) => labels[SITE_LABEL];
@@ -72,8 +73,9 @@ export interface SampleFacts {
 }
 
 /**
- * Chooses up to `count` varied devices for a wave, in the order of {@link rankOf}. On a tie, it takes the device that
- * differs most from those already chosen, for example in site or architecture.
+ * Chooses up to `count` varied devices for a wave. Online devices go first, and then each device's state before the
+ * rollout decides (see {@link rankOf}). On a tie, it takes the device that differs most from those already chosen, for
+ * example in site or architecture.
  */
 export function sample(waiting: readonly Member[], count: number, { keys, placed, seed }: SampleFacts): Member[] {
   const spreadKeys = [...new Set([SITE_LABEL, ...keys])];

@@ -52,7 +52,8 @@ export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] 
       const changed = step(waves[index] as Wave, facts, record);
       if (changed.length === 0) continue;
       cohorts = cohorts.map((cohort) => changed.find(({ name }) => name === cohort.name) ?? cohort);
-      // The same devices can belong to several waves, so a change to one wave can affect others. Recompute them all.
+      // A cohort of unknown architecture is part of several first waves, so a change to one wave can affect others.
+      // Recompute them all.
       waves = wavesOf({ ...record, cohorts }, facts);
     }
   }
@@ -60,8 +61,9 @@ export function advanceWaves(record: RolloutRecord, facts: WaveFacts): Cohort[] 
 }
 
 /**
- * Whether the first ten devices that passed still send heartbeats. Up to a fifth of them can be marked online but have
- * an overdue heartbeat. This check is needed because a dead device is marked offline only after minutes.
+ * Whether the first ten devices that passed still send heartbeats. A dead device stays marked as online for minutes, so
+ * this counts the online devices whose heartbeat is overdue. Returns false if they are more than a fifth of the devices
+ * checked.
  */
 function areFirstAlive(wave: Wave, { nowMs, overdueMs }: WaveFacts): boolean {
   const first = placesWithRole(wave, "passed").slice(0, FIRST_WAVE_SIZE).flatMap(({ target }) => target ?? []);
@@ -72,8 +74,8 @@ function areFirstAlive(wave: Wave, { nowMs, overdueMs }: WaveFacts): boolean {
 }
 
 /**
- * A kind of device that the first wave has not covered: some of its devices wait, and none has passed. A *kind* is the
- * devices with one value of a label, such as `model=pi4`.
+ * A kind of device that the first wave has not covered: some devices of that kind are waiting, and none has passed.
+ * Devices are of the same *kind* if they share a label value, such as `model=pi4`.
  */
 interface Gap {
   readonly waiting: readonly Member[];
@@ -89,8 +91,8 @@ function gapsIn(wave: Wave, facts: WaveFacts): Gap[] {
       tried: [...wave.places, ...wave.spared].filter(({ target }) => target && traitOf(target, key) === trait),
     }))
   );
-  // A `paused` device is offline, or was interrupted by an outage. The wave waits for it, unless a user has already
-  // excused some of the wave's devices with the `proceed` command.
+  // The wave waits for a `busy` device. It also waits for a `paused` device, which is offline or was interrupted by an
+  // outage. It stops waiting for paused devices once a user has excused any of its devices with `proceed`.
   const isAwaited = ({ role }: Place) => role === "busy" || (role === "paused" && wave.excused === 0);
   return gaps.filter(({ tried }) => !tried.some(({ role }) => role === "passed"))
     .filter(({ tried }) => tried.length < TRIES_PER_KIND || tried.some(isAwaited));
@@ -102,8 +104,8 @@ function isOver(wave: Wave, facts: WaveFacts): boolean {
 }
 
 /**
- * Records when a wave succeeded, from the second wave on. Devices in those waves have no individual trial period. The
- * whole wave is watched instead, starting at the recorded time.
+ * Records when a wave succeeded, from the second wave on. Devices in those waves have no individual soak (trial
+ * period). The whole wave is watched instead, starting at the recorded time.
  */
 function notePass(wave: Wave, facts: WaveFacts): Cohort[] {
   if (wave.number === 1 || wave.cohorts[0]?.passedAt !== undefined || !isOver(wave, facts)) return [];
@@ -119,8 +121,9 @@ function mayWiden(wave: Wave, facts: WaveFacts): boolean {
 }
 
 /**
- * Starts the next, larger wave for the cohorts of a finished wave. A cohort advances only if one of its own devices has
- * succeeded or been excused by a user. A cohort that stays behind gets a first wave of its own.
+ * Starts the next, larger wave once `wave` has finished. Each cohort (the devices of one architecture and build type)
+ * advances separately. It advances only if one of its own devices has succeeded, or a user has excused one's failure. A
+ * cohort that stays behind gets a first wave of its own.
  */
 function widen(wave: Wave, facts: WaveFacts): Cohort[] {
   if (!mayWiden(wave, facts)) return [];
@@ -187,8 +190,8 @@ function nextMembers(wave: Wave, facts: WaveFacts): Member[] {
   const open = isOver(wave, facts) ? gapsIn(wave, facts) : [];
   const more = open.filter(({ tried }) => !tried.some(({ role }) => role === "busy"))
     .flatMap(({ tried, waiting }) => draw(waiting, TRIES_PER_KIND - tried.length));
-  // The first wave is allowed to harm at most ten devices. Count each device that has not passed as harmed, unless a
-  // user has accepted its failure.
+  // A bad change must harm at most ten devices in the first wave. Assume that it has harmed each device that has not
+  // passed, unless a user has accepted that device's failure.
   const unpassed = wave.places.length - placesWithRole(wave, "passed").length - wave.excused;
   const extraRoom = FIRST_WAVE_SIZE - Math.max(0, unpassed);
   // Devices are picked per label value, so one device can be picked twice. The map removes such duplicates.

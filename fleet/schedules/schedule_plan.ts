@@ -61,7 +61,7 @@ export interface SchedulePlan {
   readonly status: TaskScheduleStatus;
   /** The name of the run to create, if and only if writing the status succeeds. */
   readonly create: string | undefined;
-  /** When something is next due; `Infinity` if never. */
+  /** When to plan again: at the next scheduled or requested run, or when the claim expires. `Infinity` if never. */
   readonly againAtMs: number;
 }
 
@@ -117,8 +117,8 @@ export function openRunRequest({ metadata, spec }: TaskSchedule, lastRequest: st
  *
  * @param run The schedule's active or claimed run (see {@link openRunName}), or null if the store does not have it
  * @param nowMs A time just after `run` was read from the store. A deleted run counts as having ended by then
- * @param askedAtMs A time just before that read. If the claim had not expired by then, its owner might still create the
- * missing run, so the claim is kept
+ * @param askedAtMs A time just before that read. If the claim had not expired by then, the operator that made the claim
+ * might still create the missing run, so the claim is kept
  */
 export function planSchedule(
   schedule: TaskSchedule,
@@ -199,7 +199,7 @@ function followRun(status: Draft, run: TaskRun | null, nowMs: number, askedAtMs:
 
 /**
  * Decides whether a run that has just ended stops its schedule. It does if a canary began to change packages but never
- * passed its trial. Returns the new `stoppedBy`, or undefined. A deleted run counts as ended.
+ * passed its soak (trial period). Returns the new `stoppedBy`, or undefined. A deleted run counts as ended.
  */
 function newStop(before: Draft["lastRun"], run: Draft["lastRun"]): Draft["stoppedBy"] {
   if (run?.completedAt === undefined || run.unprovenCanary === undefined) return undefined;

@@ -106,8 +106,8 @@ export function remedyHint(
   const outsideHelp = causeHint(resource, view);
   const start = outsideHelp === undefined ? hint`` : hint`; ${outsideHelp}`;
   if (cause === "earlier") return start;
-  // A rollout reaches `Observing` only if the change broke few devices or none. The other failing devices were probably
-  // failing before, so the hint does not claim that the change is at fault.
+  // A rollout reaches `Observing` only if the change broke few devices or none. Any further devices that fail now were
+  // probably failing before, so the hint does not claim that the change is at fault.
   const isStable = resource.status?.rollout?.phase === "Observing";
   // A typo in a download URL or image name looks just like an outage of the server. So an undo is suggested even when
   // the cause seems to be external, but with the words "if the change is at fault".
@@ -116,8 +116,8 @@ export function remedyHint(
 }
 
 /**
- * Whether to suggest an undo. The change must be a possible cause of the trouble, and there must be something to go
- * back to.
+ * Whether to suggest an undo. There must be an earlier version to go back to. Also, the rollout must not have
+ * succeeded, because a change is no longer blamed for failures after that.
  */
 function isUndoOffered({ metadata, status }: StagedResource, { undoable }: FleetView): boolean {
   return !hasSucceeded(status?.rollout) && undoable.has(metadata.uid);
@@ -170,7 +170,8 @@ export function rolloutHoldFinding(
   const [proceed, undo] = [rolloutAction(noun, "proceed", name), undoHint(resource, view)];
   const retry = rolloutAction(noun, "retry", name);
   const describe = describeAction(noun, name);
-  // A deployment's rollout remembers a crash even after the container recovers, so tell the user how to clear it.
+  // A crash counts against a deployment's rollout even after the container recovers. Tell the user that `retry` makes
+  // the rollout forget the crash.
   const staysHeld = resource.kind === "FleetDeployment"
     ? hint`. A crash counts even after recovery; if its cause lay elsewhere, run ${retry}`
     : "";
@@ -196,8 +197,8 @@ export function rolloutHoldFinding(
     };
   }
   const common = { subject, since: conditionOf(resource, "Held")?.lastTransitionTime };
-  // These reasons mean that a canary is unavailable or cannot run the change. No recent change caused that, so the
-  // finding lists none.
+  // These reasons mean that a canary is unavailable or cannot run the change. Other recent changes to the fleet did not
+  // cause that, so the finding does not list them as suspects.
   const isHarmless = ["NoCanaryOnline", "CanaryWithdrawn", "CanaryIncapable"].includes(hold.reason);
   const changes = isHarmless || hasSucceeded(status?.rollout) ? [] : otherChangeLines(view, subject, hold.device);
   const why = [`${hold.reason}: ${hold.message}`, ...changes, ...failures.map((line) => withoutCause(line, hold))];
@@ -312,8 +313,8 @@ function isUnrecovered(device: Device | undefined, version: string, diedByMs: nu
   if (device?.status === undefined || device.spec.retired !== undefined || hasDeviceHoldCondition(device)) return false;
   const { status, status: { agentVersion, livenessSince, restartingSince, upgrade } } = device;
   if (agentVersion === version && restartingSince !== undefined) return true;
-  // Find when the device went offline. If that was during an upgrade, use its last upgrade report. `livenessSince`
-  // would be too late, because it is reset when the device is later marked `Lost`.
+  // Find when the device went offline. If it did so during an upgrade, use the time of its last upgrade report.
+  // `livenessSince` would give too late a time, because it is reset when the device is later marked `Lost`.
   const since = upgrade === undefined || isTerminalPhase(upgrade.phase) ? livenessSince : upgrade.updatedAt;
   return isSilent(status) && Date.parse(since) <= diedByMs;
 }

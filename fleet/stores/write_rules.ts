@@ -19,7 +19,7 @@ export interface Rewrite<K extends ResourceKind> {
   readonly labels: Labels;
   readonly annotations?: AnnotationEdits | undefined;
   readonly spec: ResourceOf[K]["spec"];
-  /** The spec to store, including members that this version does not know. */
+  /** The spec to store, including fields that this version of the program does not know. */
   readonly document: unknown;
 }
 
@@ -78,7 +78,8 @@ export function rewriteEffect<K extends ResourceKind>(
 
 /**
  * Returns the annotations to store with a write. Other tools' annotations are kept. The stored
- * {@link IDENTITY_ANNOTATION} is kept only if it can be decoded.
+ * {@link IDENTITY_ANNOTATION} is kept only if it can be decoded. That annotation preserves a resource's identity when
+ * the resource moves to another store.
  */
 export function rewrittenAnnotations<K extends ResourceKind>(
   all: object | undefined,

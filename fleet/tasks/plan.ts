@@ -35,13 +35,16 @@ export const PLAN_CHUNKS_AT_ONCE = 8;
 
 interface PlanInput {
   readonly run: Pick<TaskRun, "metadata" | "spec">;
-  /** Unique to each attempt to plan the run, so that two operators never write to the same key. */
+  /**
+   * An ID that is part of the chunks' keys. Each try to plan the run has its own, so two operators never write to the
+   * same key.
+   */
   readonly nonce: string;
   readonly targets: Pick<RunTargets, "canaries" | "others"> & {
     readonly incapable: number;
   };
   readonly baseline?: readonly DeploymentBaseline[];
-  /** When the plan was made, by the broker's clock. */
+  /** When the plan was made, by the NATS server's clock. */
   readonly createdAtMs: number;
   readonly expiresAtMs: number;
 }
@@ -105,7 +108,7 @@ export function planDocuments(input: PlanInput): PlanDocuments {
   };
 }
 
-/** Splits a deployment's canaries into parts that each fit into a document. */
+/** Splits the list of canaries on which a deployment was healthy, so that each part fits into a document. */
 function splitBaseline({ canaries, ...deployment }: DeploymentBaseline): DeploymentBaseline[] {
   const parts: DeploymentBaseline[] = [];
   for (let from = 0; from < canaries.length; from += TASK_PLAN_CHUNK_DEVICES_MAX) {
@@ -151,7 +154,8 @@ export class PlanReader {
   /**
    * Returns the assembled plan. Call it after adding every chunk.
    *
-   * @throws {FleetError} `E_TASK_PLAN_LOST` when the manifest's counts differ
+   * @throws {FleetError} `E_TASK_PLAN_LOST` if the chunks contain more or fewer devices or canaries than the manifest
+   * says
    */
   plan(): TaskPlan {
     const { canaries, targets } = this.#manifest;
@@ -166,8 +170,9 @@ interface LeftOutList {
   readonly runId: string;
   readonly nonce: string;
   /**
-   * False if the run failed during planning. Such a run has no manifest in which readers could look up the nonce, so
-   * the key of the list's first document omits the nonce.
+   * False if the run failed during planning. The list's keys normally contain `nonce`, a unique ID that readers look up
+   * in the plan's manifest. A run that failed during planning has no manifest, so the key of its first document omits
+   * the nonce.
    */
   readonly isPlanned: boolean;
 }

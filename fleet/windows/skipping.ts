@@ -26,8 +26,9 @@ export function skipsWindowForValues(
   const { latest } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   if (valuesDigest(latest) !== values) return false;
   const changes = changesBetween(entry.document.values, latest, source);
-  // If nothing differs, the device was already sent the latest secrets and labels, and has yet to apply them. They were
-  // edited no later than the start of their rollout (`entry.round`), so compare that time.
+  // If `changes` is empty, the device was already sent the latest secrets and labels, and has yet to apply them. They
+  // were edited no later than the start of their rollout (`entry.round`). So check that the rollout had started when
+  // the user ran `skip-window`.
   if (changes.length === 0) return (entry.round ?? Infinity) <= Date.parse(before);
   // Some edits, such as those of labels, have no timestamp. Use the start time of their rollout (`round.id`) instead.
   const roundMs = deployment.records.values?.round?.id ?? Infinity;
@@ -35,8 +36,8 @@ export function skipsWindowForValues(
 }
 
 /**
- * When a user last set the secret. Undefined if the change to the device has another cause: a label was edited, the
- * secret was removed, or the device moved to another group.
+ * Returns when a user last set the secret `name`. Returns undefined if the device's value changes for another reason: a
+ * label was edited, the secret was removed, or the device moved to another group.
  */
 function setAtMs({ document }: DeviceEntry, { catalog }: ValueSource, name: string, version = ""): number | undefined {
   const record = catalog.ofVersion(version);

@@ -135,8 +135,9 @@ export function releasePreviewLines({ changes, kind, name }: ApplyResult, impact
 const NAMED_MAX = 5;
 
 /**
- * Explains why a release or deployment would start on no device. The keys are names such as `deployment/web`. Covers
- * only the resources that the impact lists individually, and omits those whose targets are all up to date.
+ * Explains why a release or deployment would start on no device. Returns a map from a name such as `deployment/web` to
+ * the reason. It covers only the resources in `releases` and `deployments`, and omits those whose targets are all up to
+ * date.
  */
 export function whyNothingStarts({ deployments, releases, rollouts }: FleetImpact): Map<string, string> {
   const starts = new Map(rollouts.map((start) => [qualifiedName(start.kind, start.name), start]));
@@ -180,7 +181,7 @@ function reasonCounts(others: ReleaseImpact["others"]): string | undefined {
   return joined(Object.entries(others).sort().map(([reason, count]) => `${count} ${reason}`));
 }
 
-/** Describes an impact in words that complete the sentence "This would …". */
+/** Describes what a change does to devices, in words that complete the sentence "This would …". */
 export function impactText(
   { downgrades = 0, newAttempts, removals = 0, workloadsChanged }: Pick<
     FleetImpact,

@@ -49,7 +49,8 @@ async function changeLogins(control: Folder, change: () => void): Promise<Plan> 
   savedSecrets(control, plan);
   change();
   writeServerConfigs(control, plan);
-  // The configurations were just regenerated from `plan.json`, so a manual edit of that file could lock devices out.
+  // Check that no device loses access. The server configurations were just regenerated from `plan.json`, so they also
+  // contain any edit that someone has made to that file by hand.
   const [problem] = await findLockouts(before, readServedSettings(control));
   if (problem !== undefined) throw control.unusableError("", `${problem}; run 'fleetctl nats init' first`);
   return plan;

@@ -42,15 +42,16 @@ export function trustOf(device: MovingDevice, move: ServerMove | undefined): Ser
 
 function currentTrust(device: MovingDevice, generation: number | undefined, offered: string[]): ServerTrust {
   if (typeof device === "string" || !device.serverMove) return INSTALLED_TRUST;
-  // Older agent versions report only which `nats move` they applied last, not which CAs they trust. Their original CA
-  // file is not relied on, because an earlier `nats move` may have withdrawn it.
+  // Older agent versions report only which `nats move` they applied last, not which CAs they trust. Assume that such a
+  // device no longer trusts the CA file that it was installed with, because an earlier `nats move` may have withdrawn
+  // it.
   return device.serverTrust ?? { caFile: false, authorities: device.serverMove === generation ? offered : [] };
 }
 
 /**
  * Reads which CAs each device trusts, and which CAs the current server move offers.
  *
- * @param enrolled See {@link readMovingDevices}
+ * @param enrolled The ids of devices that were given credentials. They are included even if they have never connected
  */
 export async function readFleetTrust(bus: Bus, fleet: FleetAccess, enrolled: readonly string[]): Promise<FleetTrust> {
   const entry = await (await bus.bucket(BUCKETS.settings)).get(SERVER_MOVE_KEY);

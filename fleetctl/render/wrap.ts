@@ -48,7 +48,7 @@ export function wrapAfterPrefix(prefix: string, text: string, width: number | nu
   const lines = wrap(text, width && width - indent.length);
   return lines.map((line, index) => {
     if (index === 0) return `${prefix}${line}\n`;
-    // A long command or URL may still fit if it gives up some of the indent.
+    // Indent a long command or URL less, if that makes it fit on the line.
     const room = (width ?? Infinity) - charCount(line);
     return `${room < 0 ? indent : indent.slice(0, room)}${line}\n`;
   }).join("");

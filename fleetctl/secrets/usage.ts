@@ -123,7 +123,7 @@ export interface Preview {
  * Predicts what a changed secret or login does to the deployments that use it.
  *
  * @param secrets All secrets, as they are before the change
- * @param delays By deployment, why its containers would not restart now
+ * @param delays For each deployment that would not restart its containers at once, a phrase that says when it would
  */
 export function previewOf(
   changed: KnownSecret,

@@ -37,13 +37,13 @@ export const DEVICE_BUCKETS: readonly DeviceBucket[] = [
 /** A cached document. */
 export interface CachedDocument<B extends DeviceBucket = DeviceBucket> {
   readonly revision: number;
-  /** When the broker received the document. */
+  /** When the NATS server received the document. */
   readonly receivedAtMs: number;
   /** The decoded document, or null if it cannot be read. */
   readonly value: DocumentOf[B] | null;
   /** Why the document cannot be read. */
   readonly problem?: string;
-  /** The boot and sequence number of a heartbeat. Other documents have none. */
+  /** A heartbeat's sequence number, and a hash of the device's boot ID. Absent for other documents. */
   readonly beat?: Beat;
 }
 

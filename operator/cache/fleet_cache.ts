@@ -47,8 +47,8 @@ export interface DeviceRecord {
 export type ResourceChange = "none" | "status" | "spec";
 
 /**
- * Caches the devices, their documents and the agent releases. Filled by the informers, and by the operator's own
- * writes.
+ * Caches the devices, their documents and the agent releases. The operator updates the cache when a watch reports a
+ * change, and after its own writes.
  */
 export class FleetCache {
   readonly #devices = new Map<string, DeviceRecord>();
@@ -57,9 +57,12 @@ export class FleetCache {
   readonly #byGroup = new Map<string, Set<string>>();
   /** The last `resourceVersion` that the watch on Device resources reported. */
   watchedVersion: string | null = null;
-  /** How far the device informer's watch has caught up with the store. */
+  /** How far the watch on Device resources has caught up with the store. */
   readonly deviceWatch: WatchProgress;
-  /** Where in the stream of heartbeats the NATS server's clock last jumped. See `fleet/liveness/clock_step.ts`. */
+  /**
+   * The revision and time of the marker that an operator wrote when the NATS server's clock last jumped. Heartbeats
+   * with a lower revision count as sent before the jump. See `fleet/liveness/clock_step.ts`.
+   */
   clockStep: Position | null = null;
   readonly deletions: Deletions;
   /**

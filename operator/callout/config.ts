@@ -21,7 +21,7 @@ import type { CalloutKeys } from "./login_protocol.ts";
 import { Receipts } from "./receipts.ts";
 
 /**
- * The login service drops a request that has been in its queue this long, in ms. NATS would time out before it got the
+ * The auth callout drops a request that has been in its queue this long, in ms. NATS would time out before it got the
  * answer.
  */
 const CALLOUT_REQUEST_AGE_MAX_MS = 7_500;
@@ -36,7 +36,7 @@ const ISSUER_KEYS_REFRESH_MS = 5 * 60_000;
  */
 const ISSUER_KEYS_GAP_MS = 2_000;
 
-/** The login service's default time limits. The `bounds` setting in its configuration file can lower them. */
+/** The auth callout's default time limits. The `bounds` setting in its configuration file can lower them. */
 export const CALLOUT_BOUNDS = {
   requestAgeMaxMs: CALLOUT_REQUEST_AGE_MAX_MS,
   keysRefreshMs: ISSUER_KEYS_REFRESH_MS,

@@ -89,7 +89,7 @@ export class KeyLogins {
   /**
    * Decides on a login by key, or answers a device that joins or asks whether it is approved.
    *
-   * @throws {FleetError} if the registry cannot be read or written
+   * @throws {FleetError} if the stored device keys and join tokens cannot be read or written
    */
   async decide(request: KeyRequest): Promise<LoginVerdict | KeyAnswer> {
     const { key, nonce, signature } = request;
@@ -203,8 +203,9 @@ export class KeyLogins {
   }
 
   /**
-   * Puts a device back on the list for approval, when it proves that it was once admitted but the server has lost that
-   * record. A person must approve it again, because the server could also have lost a later revocation.
+   * Puts a forgotten device back on the list for approval. The device's `receipt` proves that it was once admitted, but
+   * the server has lost the record of that. A person must approve the device again, because the server could also have
+   * lost a later revocation.
    */
   async #relistForgottenDevice({ client, key }: KeyRequest, receipt: Membership): Promise<KeyRecord> {
     const { bucket } = this.#registry;
@@ -233,17 +234,18 @@ export class KeyLogins {
    *
    * This takes two writes: first the token notes the key, and then the key's record is created. If the process dies in
    * between, the next join with that token creates the missing record. So each key costs exactly one use, even after a
-   * crash or if the device asks several instances of this service.
+   * crash or if the device asks several instances of the auth callout.
    */
   async #join({ client, key }: KeyRequest, tokenId: string): Promise<KeyRecord | JoinRefusal | null> {
     const { bucket } = this.#registry;
     while (true) {
       const stored = await TOKENS.get(bucket, tokenId);
-      // Read the key's record and the restore state only after the token. This order avoids two races:
-      // - Another instance of this service may just have spent a use on this key. In this order, either the token's
-      //   `lastKey` or the key's record shows that, so the key does not spend a second use.
-      // - A running restore may have brought back the token, but not yet marked it as `unconfirmed`. `isRestoring` then
-      //   keeps a device from joining with the unmarked token.
+      // Read the key's record after the join token. Another auth callout might just have spent one of the token's uses
+      // on this key. In this order, either the token's `lastKey` or the key's record shows that, so no second use is
+      // spent.
+      //
+      // Read `isRestoring` after the token too. A restore first brings a token back, and later marks it as
+      // `unconfirmed`. If the token was read in between, `isRestoring` keeps the device from joining with it.
       const [known, isRestoring] = await Promise.all([KEYS.get(bucket, key), this.#registry.isRestoring()]);
       if (isRestoring) throw new FleetError("a restore has not finished", { code: "E_STATE", retry: "transient" });
       if (known !== null && !mayStartOver(known.record, tokenId, this.#registry.isRevoked(known.record.deviceId))) {

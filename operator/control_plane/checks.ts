@@ -1,7 +1,7 @@
 /**
- * The health checks that fleet-operator runs on the control plane. They cover lost resources, the login service, and
- * the NATS servers' disks, certificates, replicas and backups. Some checks remember earlier results, so that a brief
- * glitch raises no alarm.
+ * The health checks that fleet-operator runs on the control plane. They cover lost resources, the auth callout, and the
+ * NATS servers' disks, certificates, replicas and backups. Some checks remember earlier results, so that a brief glitch
+ * raises no alarm.
  *
  * @module
  */
@@ -25,8 +25,8 @@ import { type Check, ignoreOutage } from "./alarms.ts";
 const DISK_PROBE_INTERVAL_MS = 20_000;
 const DISK_PROBE_KEY = "operator.disk-probe";
 /**
- * The value that the probe writes. It is larger than a file system block, because a small write still fits into the
- * last block of a file on a full disk.
+ * The value that the operator writes to test the NATS server's disk. It is larger than a file system block, because a
+ * small write still fits into the last block of a file on a full disk.
  */
 const DISK_PROBE = documentBytes({ padding: " ".repeat(4_096) });
 /**
@@ -41,7 +41,7 @@ const CERTIFICATE_INTERVAL_MS = 60_000;
 const BACKUP_OLD_AFTER_MS = 3 * 24 * 3_600_000;
 
 /**
- * The login service (fleet-callout) counts as down after this long without a heartbeat. A restart of the service misses
+ * The auth callout (fleet-callout) counts as down after this long without a heartbeat. A restart of the service misses
  * one heartbeat, and must not raise the alarm.
  */
 const CALLOUT_DOWN_AFTER_MS = 3 * CALLOUT_HEARTBEAT_MS;
@@ -123,9 +123,9 @@ export function certificateCheck(
 }
 
 /**
- * Checks that the login service (fleet-callout) still sends heartbeats. The local clock measures how long no new one
- * has arrived. The heartbeat's own timestamp would cause false alarms, because it looks old after a restore, a NATS
- * outage or a jump of the server's clock.
+ * Checks that the auth callout (fleet-callout) still sends heartbeats. The local clock measures how long no new one has
+ * arrived. The heartbeat's own timestamp would cause false alarms, because it looks old after a restore, a NATS outage
+ * or a jump of the server's clock.
  *
  * @param isExpected Whether NATS is configured to use the service, and lets the operator read its heartbeat
  */
@@ -133,8 +133,8 @@ export function calloutCheck(bus: Pick<Bus, "bucket">, clock: Clock, isExpected:
   let last: { readonly revision: number | undefined; readonly sinceMs: number } | undefined;
   return async () => {
     const before = last;
-    // Clear `last` first, so that the timeout starts over if the read below throws. When NATS fails, the login service
-    // probably cannot write its heartbeat either, and should not be reported as down.
+    // Forget the last heartbeat seen, so that the timeout starts over if the read below throws. When NATS fails, the
+    // auth callout probably cannot write its heartbeat either, and should not be reported as down.
     last = undefined;
     if (!isExpected()) return undefined;
     const heartbeat = await (await bus.bucket(BUCKETS.logins)).get(CALLOUT_HEARTBEAT_KEY);
@@ -246,9 +246,11 @@ async function findSuspects(
     if (entries.size > 0 && !record?.device && !record?.deviceProblem && !fleet.isDeleted(id)) devices.add(id);
     for (const { name } of entries.values()) names.add(name);
     if (generation !== null) continue;
-    // This device has no desired state. If NATS lost its data along with the store, only the devices' reports still
-    // name the lost deployments. Once the store has a deployment again, count only the names that were already
-    // suspected.
+    // This device has no desired state, so NATS might have lost its data along with the store. Only the devices'
+    // reports would then name the lost deployments.
+    //
+    // While the store has no deployments (`hasNone`), each reported name is a suspect. Otherwise a name counts only if
+    // the previous check already suspected it (`known`).
     for (const { name = "" } of cache.reports(id).values()) if (hasNone || known.has(name)) names.add(name);
   }
   const deployments = [...names].flatMap((name) => name && !cache.named(name) && !cache.isDeleted(name) ? [name] : []);

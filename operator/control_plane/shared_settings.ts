@@ -61,7 +61,10 @@ export async function readSettings(bus: Buckets): Promise<RecordedSettings> {
 export class SettingsClaim {
   readonly own: SharedSettings;
   #isNew = true;
-  /** Set once an active operator with a different `groups.source` has answered. This process then cannot take over. */
+  /**
+   * True once this process has heard from an active operator whose `groups.source` setting differs from its own. This
+   * process then cannot take over.
+   */
   #isOverruled = false;
   #unanswered = 0;
   #seenCall: number | undefined;
@@ -134,7 +137,10 @@ export class SettingsClaim {
     return true;
   }
 
-  /** Asks whether any operator is active, and notes whether one answered the last time. Only standby operators ask. */
+  /**
+   * Checks whether an active operator has answered this process's previous call, and then calls again. A standby
+   * operator does this to find out whether any operator is active.
+   */
   async call(bus: Buckets, recorded: RecordedSettings): Promise<void> {
     const unanswered = this.#unanswered;
     // Reset the count of unanswered calls now, so that it stays 0 if a request below throws. While NATS is down, a

@@ -87,9 +87,9 @@ export class PlanCheck {
   /**
    * Whether the device and the deployments are still the same in the store as when the plan was made.
    *
-   * The device is checked first, and the deployments to be removed are read afresh after that. In the other order, the
-   * store could lose its data between the reads. The check would then accept a deployment from before the loss together
-   * with a recreated device, and containers would be removed by mistake.
+   * It reads the device first, and then rereads the deployments to be removed. The other order is unsafe. Suppose that
+   * a deployment is read, the store loses its data, and the Device is then recreated without its groups. Both reads
+   * could match the plan, and the device's containers would be removed by mistake.
    */
   async matchesStore({ device, groups, id, removed, written }: PlanBasis): Promise<boolean> {
     if (!await deviceMatchesStore(this.#context, id, device, groups)) return false;
@@ -104,8 +104,10 @@ export class PlanCheck {
 
   /**
    * Checks that the device will remove no deployment by accident. A device removes every deployment that is missing
-   * from its desired state, once it is told that this state is complete. Since the plan was made, NATS may have lost
-   * part of that state, or the device may have reported more deployments.
+   * from its desired state, once it is told that this state is complete.
+   *
+   * A deployment can be missing unplanned for two reasons: NATS has lost it since the plan was made, or the device
+   * first reported it after the plan was made.
    *
    * @param unwrittenUids The deployments that could not be added to the desired state, because the bucket was full
    */

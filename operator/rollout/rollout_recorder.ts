@@ -99,8 +99,8 @@ export class RolloutHistory {
   }
 
   /**
-   * Notes how a rollout is going, after each of its steps. If `outcome` omits `verdict` or `died` (the devices that
-   * crashed or went silent), that field keeps its previous value.
+   * Notes how a rollout is going, after each of its steps. If `outcome` omits `verdict` (whether the change proved good
+   * or bad) or `died` (the devices that crashed or went silent), that field keeps its previous value.
    */
   onOutcome(name: string, outcome: RolloutOutcome): void {
     const known = this.#outcomes.get(name);
@@ -112,8 +112,10 @@ export class RolloutHistory {
   }
 
   /**
-   * Records a change to a resource in the history, together with the device counts of the rollouts so far. Call this
-   * before updating the cache, because the new spec can move devices out of any rollout and so alter those counts.
+   * Records a change to a resource in the history. Also records how many devices the rollouts have reached so far.
+   *
+   * Call this before updating the cache. The new spec can take devices away from any rollout, which would alter the
+   * counts.
    */
   beforeChange(name: string, before: StagedResource | null, after: StagedResource | null): void {
     if (after !== null && isSameSpec(before, after)) return;
@@ -146,8 +148,8 @@ export class RolloutHistory {
   }
 
   /**
-   * Enqueues the history records that no event would update: those of resources that were deleted while no operator
-   * ran, and those that have expired although their resource still exists.
+   * Enqueues the history records that no event would update. There are two cases: a resource was deleted while no
+   * operator ran, or a record has expired although its resource still exists.
    */
   async #checkAll(): Promise<number> {
     for (const name of this.#source.names()) this.#stale.add(name);
@@ -174,13 +176,14 @@ export class RolloutHistory {
       const known = stored.get(key);
       const next = withoutWorkload(record);
       if (known?.value !== undefined && sameJson(withoutWorkload(known.value), next)) continue;
-      // Store the workload that the record refers to even if the write throws. The write may have succeeded with only
-      // its reply lost.
+      // Store the record's workload even if `writeRecord` throws. NATS might have stored the record and lost only the
+      // reply. The record would then refer to a missing workload.
       const isWritten = await writeRecord(this.#context, key, next, known)
         .finally(() => this.#writeWorkload?.(record.version, record.podmanV0));
       if (!isWritten) return LOST_RACE_PAUSE_MS;
     }
-    // Forget only the snapshots handled above. Any that were taken during the writes still have to be written.
+    // Forget only the snapshots that this call has handled (`taken`). A newer snapshot can arrive during the writes
+    // above, and still has to be written.
     const unwritten = this.#unwritten.get(name);
     for (const [key, snapshot] of taken) if (unwritten?.get(key) === snapshot) unwritten.delete(key);
     if (unwritten?.size === 0) this.#unwritten.delete(name);

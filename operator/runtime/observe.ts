@@ -114,8 +114,8 @@ function readOnlyBus(bus: Bus, report: Report): Bus {
 type BucketReader = Pick<KvBucket, "get" | "name" | "snapshot" | "watch">;
 
 /**
- * Binds a bucket for observe mode. Earlier versions of the operator created neither the bucket of rollouts nor the
- * optional buckets, so those read as empty if they are missing.
+ * Opens a NATS bucket for reading in observe mode. Earlier versions of the operator created neither the bucket of
+ * rollouts nor the optional buckets, so those read as empty if they are missing.
  */
 async function bindForReading(bus: Bus, name: BucketName): Promise<BucketReader> {
   try {
@@ -181,7 +181,8 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
       // A rollout's record is not printed, because the resource's status shows the same progress.
       return null;
     case BUCKETS.deviceHeartbeat:
-      // This write only records a jump of the broker's clock. It changes nothing in the fleet, so it is not printed.
+      // This write only records a jump of the NATS server's clock. It changes nothing in the fleet, so it is not
+      // printed.
       return null;
     case BUCKETS.desiredState:
       return name.endsWith(`.${GENERATION_TOKEN}`)
@@ -193,8 +194,8 @@ function describePut(bucket: BucketName, name: string, value: Uint8Array, overRe
       const { canaries, documents, expiresAt, incapable, targets } = document;
       const runId = String(document.runId);
       if (name === runId) return { write: "writePlan", name, targets, canaries, incapable, expiresAt };
-      // A run's plan and its list of skipped devices are written in chunks. Print only the documents that point to
-      // them.
+      // A run's plan and its list of skipped devices each take several writes. Print one line for each: for the plan's
+      // manifest (above), and for document 0 of the list.
       return name === leftOutKey(runId, null, 0) ? { write: "writeLeftOut", name: runId, documents } : null;
     }
     case BUCKETS.systemUpgradeIntent:

@@ -1,7 +1,7 @@
 /**
  * Cleans up after a task run has ended or was deleted. It records the run in the history, and removes the requests
- * (*intents*) that told devices to run the task. A device that has already accepted its request keeps it until it
- * finishes. Its result is then counted as late, and does not change the run's status.
+ * (*intents*) that told devices to run the task. If a device has already accepted the task, its request stays until the
+ * device finishes. That device's result counts as late, and does not change the run's status.
  *
  * @module
  */
@@ -84,7 +84,8 @@ export class EndedRuns {
       this.#gone.set(runId, await this.#history.reconstructRecord(runId));
     }
     const againMs = await this.#drain(runId, this.#gone.get(runId) ?? null);
-    // Forget the run only when all its task requests to devices are gone. A dry run (observe mode) never removes them.
+    // Forget the run only when all its task requests (intents) are gone. In observe mode the operator removes nothing,
+    // so requests can remain even after `#drain` has finished.
     return againMs === null && intents.of(runId).size === 0 ? this.#forget(runId) : againMs;
   }
 
@@ -143,11 +144,12 @@ export class EndedRuns {
 
   async #drain(runId: string, record: TaskHistoryRecord | null): Promise<RequeueMs> {
     try {
-      // Write the history record first: its device counts may come from the intents that are removed below.
+      // Write the history record first. Its device counts can be derived from the task requests (intents), which are
+      // removed below.
       await this.#record(record);
     } catch (error) {
-      // Carry on; the history record is written again below. A full history bucket must not stop the removal of the
-      // run's task requests, or devices would still start the task.
+      // Ignore the failed write, which is retried below. The run's task requests must be removed even if the history
+      // bucket is full, or devices would still start the task.
       if (!isFleetError(error)) throw error;
     }
     const againMs = await this.#withdraw(runId, record === null ? 0 : lateFromMs(record));
@@ -190,8 +192,8 @@ export class EndedRuns {
     // needs its task request (intent) until it finishes.
     const result = intents.of(runId).has(deviceId) ? await run.results.get(deviceId) : null;
     if (result?.kind === "accepted") {
-      // The device might have finished during the read above. It then stays in `due`, so that the next batch removes
-      // its task request.
+      // Keep the task request, and take the device off the list of devices to check (`due`). But if the device finished
+      // during the read above, leave it on the list, so that the next batch removes its request.
       if (!run.finished.has(deviceId)) run.due.delete(deviceId);
       return "done";
     }

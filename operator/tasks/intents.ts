@@ -34,7 +34,7 @@ type ReleaseOutcome =
   /** The task was sent to a batch of devices. Others might still be waiting for it. */
   | { readonly kind: "released" }
   | { readonly kind: "revoked"; readonly deviceId: string }
-  /** All remaining devices of the wave are on a maintenance hold, so the task cannot be sent to them yet. */
+  /** All remaining devices of the wave are on hold (`fleetctl device hold`), so the task cannot be sent to them yet. */
   | { readonly kind: "deviceHold"; readonly waitMs: number; readonly why: string }
   /** Nothing more can be sent, because the TaskRun has finished, was deleted or has passed its deadline. */
   | { readonly kind: "over" }
@@ -106,8 +106,8 @@ async function releaseOne(
   const bootId = workload.needsBootId ? await readBootId(context, deviceId) : undefined;
   if (!await isAuthorizedNow(context, run, deviceId)) return { kind: "revoked", deviceId };
   if (time.nowMs() >= Date.parse(expiresAt)) return { kind: "over" };
-  // Send nothing to a device that was put on hold after this batch was chosen. Returning `released` only lets the run
-  // go on to its next batch, which skips the device.
+  // Send nothing to a device that was put on hold after this batch was chosen. Return `released` (sent) anyway, so that
+  // the run goes on to its next batch. That batch skips the device.
   if (isOnHold(context.fleet.device(deviceId)?.device, time.nowMs())) return { kind: "released" };
   const attempt = documentBytes(workload.attempt(manifest, deviceId, bootId));
   // With an expected revision of 0, the write fails if the key exists or has been deleted. A conflict therefore means

@@ -87,8 +87,8 @@ function isInGrace({ graceMs, startedMs }: Checks, atMs: number): boolean {
  */
 interface Probe {
   /**
-   * Identifies the current period without results, by the start times of the container and of its last completed check.
-   * A restart or a new result changes this value, which ends the probe.
+   * The start times of the container and of its last completed check. A restart or a new check result changes this
+   * value, and the agent then discards this `Probe`.
    */
   readonly silence: string;
   readonly firstMs: number;
@@ -140,8 +140,9 @@ export class HealthChecks {
       probe.nextMs = nowMs + Math.max(RECHECK_MIN_MS, waitedMs);
       this.#check(id, timeoutMs);
     }
-    // Work out whether the retries would be used up if hung checks timed out. Podman's hung check is the first failure,
-    // and the agent's check is the second. Each further failure would take one interval plus one timeout.
+    // Count hung checks as failures, and report a hang once they would have used up the container's retries. Podman's
+    // hung check is the first failure, and the agent's check is the second. Each further failure would take one
+    // interval plus one timeout.
     const secondFailureMs = START_DELAY_MS + timeoutMs;
     if (waitedMs <= secondFailureMs) return false;
     // Also count how long the check hung before this agent process started. An agent that cannot reach NATS restarts

@@ -1,7 +1,7 @@
 /**
- * What Podman's list does not show about the earlier runs of a container, or not in every version: how often it was
- * restarted, how it last failed, and whether it ran out of memory. That takes an inspection, whose result is kept until
- * the container starts or exits again.
+ * Finds out how often a container was restarted, how it last failed, and whether it ran out of memory. Podman's
+ * container list omits these facts, at least in some Podman versions. So the agent inspects the container, and caches
+ * the result until the container starts or exits again.
  *
  * @module
  */
@@ -49,8 +49,8 @@ export class PastRuns {
    */
   async readRuns(container: EngineContainer, found: Listed, signal?: AbortSignal): Promise<Runs> {
     const { exitedAtS, id, phase, startedAtS } = container;
-    // Use Podman's own exit code, from `found`. If the container was stopped between an exit and its automatic restart,
-    // `container.exitCode` is a substitute that the agent chose.
+    // Read the exit code from `found`, because `container.exitCode` is not always Podman's. The agent substitutes a
+    // code of its own if the container was stopped between an exit and its automatic restart.
     if (found.ExitCode > 0 && !this.#stopped.has(id)) this.#failedWith.set(id, found.ExitCode);
     const hasExited = exitedAtS !== 0;
     if (!hasExited) return { restarts: found.Restarts ?? 0, outOfMemory: undefined };
@@ -60,7 +60,8 @@ export class PastRuns {
 
     const inspected = await inspectContainer(this.#api, id, inspectedRuns, signal);
     const restarts = found.Restarts ?? inspected?.RestartCount ?? 0;
-    // A run that the agent has stopped, or that is still going, says nothing new about why the container fails.
+    // Look for a lack of memory only if the container has failed by itself. If the agent stopped it, or it has run
+    // without a failure, there is nothing new to learn, so keep the previous result.
     const hasFailed = !this.#stopped.has(id) && (found.ExitCode > 0 || restarts > 0);
     const outOfMemory = hasFailed
       ? await this.#judgeFailure(container, found, inspected, signal)
@@ -80,7 +81,8 @@ export class PastRuns {
     const facts = {
       isMarked: inspected?.State.OOMKilled ?? false,
       hasLimit: Boolean(inspected?.HostConfig.Memory),
-      // Some Podman versions lose the `OOMKilled` flag. They can be recognized because they also omit `Restarts`.
+      // Some Podman versions lose the `OOMKilled` flag. The same versions omit `Restarts`, so that field tells whether
+      // the flag is reliable.
       canMark: found.Restarts !== undefined,
     };
     // A restart resets the exit code, but Podman's event log keeps the old code. Read that log only if the container

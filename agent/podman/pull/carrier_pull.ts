@@ -1,7 +1,7 @@
 /**
- * One try to get the layers of an image into Podman's storage: it finds the manifest, downloads the layers that Podman
- * lacks, and hands them over in a temporary image, called a carrier. The next try continues from the pull's record and
- * files.
+ * Makes one try to get an image's layers into Podman's storage. The agent finds the manifest, downloads the layers that
+ * Podman lacks, and hands them over in a temporary image, called a carrier. It saves its progress (a `PullRecord`) and
+ * the downloaded files, so that the next try can continue from there.
  *
  * @module
  */
@@ -64,9 +64,11 @@ export class CarrierPull {
     const discard = (matches: (record: PullRecord) => boolean) => this.#leftovers.discard(matches, onPulled);
     const { found, stored } = await this.#find();
     this.isAnswered = true;
-    // Stop if an earlier try already gave Podman all layers. That try failed later, in Podman's own pull of the real
-    // image, for example on a rate limit or a signature check. Offering the temporary image (the carrier) again would
+    // Stop if an earlier try already gave Podman all layers. Offering the temporary image (the carrier) again would
     // only lengthen the history that Podman keeps for it.
+    //
+    // This happens when Podman's own pull of the real image failed afterwards, for example on a rate limit or a
+    // signature check.
     if (stored.isUnpacked && await this.#storage.isIntact(stored.id, signal)) return;
     const diffIds = await this.#diffIdsOf(found);
     const carrier = carrierOf(image, found.manifest, diffIds, architecture);
@@ -74,8 +76,8 @@ export class CarrierPull {
     const { discardedAtMs, isUnpacked: wasUnpacked = false, openRequests = 0 } = earlier ?? {};
     const isUnpacked = wasUnpacked && discardedAtMs === undefined && await this.#storage.isIntact(carrier.id, signal);
     const record = { ...stored, id: carrier.id, isUnpacked, layers: diffIds, openRequests };
-    // Save the record before discarding obsolete pulls. It lists the downloads that this pull needs, which keeps them
-    // from being deleted with an obsolete pull that shares them.
+    // Save this pull's record before discarding obsolete pulls. Two pulls can share a downloaded file, and the file is
+    // kept if a saved record still lists it.
     await folder.save(record);
     if (stored.id !== record.id) await folder.remove(stored.id);
     if (isUnpacked) return;
@@ -86,9 +88,11 @@ export class CarrierPull {
     try {
       await this.#fill(found, carrier, record, false);
     } catch (error) {
-      // `missingBytes` is set only if the check before the download found too little space, and then we give up.
-      // Otherwise the disk filled up while Podman unpacked, and the layers might still fit without the agent's copy. So
-      // free some space and retry, this time deleting each downloaded file as Podman reads it.
+      // Retry if the disk filled up while Podman unpacked the layers. They might still fit without the agent's copy, so
+      // the retry frees some space and deletes each downloaded file as Podman reads it.
+      //
+      // Do not retry if `missingBytes` is above 0. The check before the download has then already found too little
+      // space.
       if (!(error instanceof DiskFullError) || error.missingBytes > 0) throw error;
       await discard((other) => other.image !== image && isSuperseded(other));
       await this.#pull.makeRoom?.();
@@ -146,9 +150,11 @@ export class CarrierPull {
   }
 
   /**
-   * Loads the layers into Podman by serving them as a temporary image, `carrier`, which Podman pulls from the agent. At
-   * first the agent serves no layers, and only notes which ones Podman asks for. It then downloads those, and Podman
-   * pulls again.
+   * Loads the layers into Podman, which pulls them from the agent as a temporary image (`carrier`):
+   *
+   * 1. The agent serves the image without layers, and notes which layers Podman asks for.
+   * 2. The agent downloads those layers.
+   * 3. Podman pulls again, and gets them.
    */
   async #fill(found: FoundImage, carrier: Carrier, record: PullRecord, areGivenAway: boolean): Promise<void> {
     const { image, signal } = this.#pull;
@@ -167,9 +173,10 @@ export class CarrierPull {
         await this.#storage.removeImage(carrier.id);
         continue;
       }
-      // Give up if Podman asks only for layers that were already downloaded, because another round would not help. In
-      // rare cases it asks for additional layers, which it has lost through the repair above or the removal of an
-      // image.
+      // Give up if Podman asks only for layers that were already downloaded, because another round would not help.
+      //
+      // A later round can also ask for new layers, though rarely. Podman had those at first, and lost them when the
+      // damaged carrier or another image was removed.
       if (lacking.every(({ digest }) => needed.has(digest))) throw new LeftToPodman("a downloaded layer has gone");
       for (const layer of lacking) needed.set(layer.digest, layer);
       files = { paths: await this.#download(found, [...needed.values()]), areGivenAway };

@@ -25,8 +25,8 @@ export const WORKLOAD_SETTLE_MS = 5_000;
 
 /**
  * On a full disk, the agent can free space by recreating a container, which discards its writable layer. It does so
- * only if the layer has at least this many bytes. Another program could use up a smaller gain before the container
- * exists again.
+ * only if the layer has at least this many bytes. If less space were freed, another program could fill it before the
+ * container exists again.
  */
 const LARGE_LAYER_BYTES = 64 * 1_024 * 1_024;
 
@@ -53,7 +53,7 @@ interface Failure {
 
 export type Applied =
   | { readonly kind: "done" }
-  /** An image is still downloading. With `hasImages`, the downloads are done, but the change window is closed. */
+  /** The work waits for an image to download or, if `hasImages` is set, for the change window to open. */
   | { readonly kind: "waiting"; readonly hasImages?: true }
   /**
    * The work was aborted, or refused because the agent is starting or stopping. Completed steps stay in effect. A
@@ -298,7 +298,7 @@ export async function runForSlot<T>(key: string, step: () => Promise<T>): Promis
 /**
  * Makes one engine call and maps its error to a deployment reason.
  *
- * @throws {StepFailure} if the engine refuses or times out; other slots may still succeed
+ * @throws {StepFailure} if the engine refuses or times out; calls for other containers can still succeed
  * @throws {FleetError} `E_ENGINE_UNREACHABLE`
  */
 export async function callEngine<T>(kind: keyof typeof REASONS, call: () => Promise<T>): Promise<T> {

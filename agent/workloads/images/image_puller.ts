@@ -70,7 +70,9 @@ export class ImagePuller {
     if (!this.#dueRequests().some(({ image }) => image === this.#running?.image)) this.#running?.stop.abort();
   }
 
-  /** The requests that may run now. A background pull gives way to any other pull, and continues afterwards. */
+  /**
+   * The requests that are allowed to run now. A background pull gives way to any other pull, and continues afterwards.
+   */
   #dueRequests(): PullRequest[] {
     const open = [...this.#requests.values()].filter(({ state }) => state.kind === "pulling");
     const urgent = open.filter(({ isBackground }) => !isBackground);

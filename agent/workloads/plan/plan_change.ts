@@ -57,7 +57,10 @@ export interface Outgoing {
 export interface ChangePlan {
   readonly deploymentId: string;
   readonly workload: Workload;
-  /** Identifies the version of the deployment that the device was asked to run, even if this change rolls it back. */
+  /**
+   * The revision of the deployment that the device was asked to run. During a rollback, this is still the requested
+   * revision, and not the one that the device returns to.
+   */
   readonly revision: string;
   readonly incoming: readonly Incoming[];
   readonly outgoing: readonly Outgoing[];
@@ -152,7 +155,8 @@ export function planChange(
  * Whether the change must wait for a dependency, such as a database that is not part of the change and is not ready.
  * Without the database, the new container could not start, and neither could the old one in a rollback.
  *
- * A dependency is ignored if it is itself waiting for other containers, because the change may create those.
+ * A dependency is ignored if it is itself waiting for other containers, because this change might be the one that
+ * creates them.
  */
 function awaitsUnchanged(incoming: readonly Incoming[], workload: Workload, serving: readonly SlotPlan[]): boolean {
   const unchanged = serving.filter(({ awaitsOthers, key }) =>

@@ -55,7 +55,8 @@ export class CrashLoops {
 
   /**
    * Whether a failed health check justifies a restart. On a full disk, even a working container fails its check, and
-   * might not start again once stopped. So the disk must have had room for long enough that the check has run again.
+   * might not start again once stopped. So a failure counts only once the disk has had free space for one check
+   * interval plus one timeout. By then the check has run again.
    */
   #trustsHealth({ wanted }: SlotPlan): boolean {
     const check = wanted?.healthCheck && containerContent(wanted).healthCheck;

@@ -34,15 +34,20 @@ export const LEDGER_PREFIX = "kubernetes.";
  */
 export const LEDGER_KINDS: readonly ResourceKind[] = ["Device", "AgentRelease", "FleetDeployment"];
 
-/** The NATS key that stores a kind's *position*: the {@link Sighting} from its latest list or watch bookmark. */
+/**
+ * The NATS key that stores a kind's *position*: the resource version up to which the operator has read that kind from
+ * Kubernetes. The position is a {@link Sighting}, taken from the latest list or watch bookmark.
+ */
 export function positionKey(kind: ResourceKind): string {
   return LEDGER_PREFIX + kind.toLowerCase();
 }
 
 /**
- * The NATS key that stores the name (in `uid`) and resource version of the most recently written Device. If Kubernetes
- * later has an older version of that Device, etcd was restored from a backup. This check works even after etcd has
- * compacted its history.
+ * The NATS key that stores the name and resource version of the most recently written Device, the *witness*. If
+ * Kubernetes later has an older version of that Device, etcd was restored from a backup. This check works even after
+ * etcd has compacted its history.
+ *
+ * The value is a {@link Sighting} whose `uid` field holds the Device's name.
  */
 export const WITNESS_KEY = `${LEDGER_PREFIX}witness`;
 
@@ -85,8 +90,8 @@ export class DeletionLedger {
   readonly #writer: KvBucket | undefined;
   readonly #prefix: string;
   /**
-   * The resources recorded in NATS, by name. Each is removed from this map when Kubernetes lists it, which leaves the
-   * missing ones. Null stands for a resource that is already known to be deleted.
+   * The resources that NATS has a record of, but that Kubernetes has not listed so far, by name. Once the list is
+   * complete, these are the missing resources. Null marks a resource that is already known to be deleted.
    */
   readonly #unlisted = new Map<string, Sighting & { readonly revision: number } | null>();
   #position: Sighting | undefined;
@@ -104,15 +109,16 @@ export class DeletionLedger {
   }
 
   /**
-   * Loads the recorded resources from NATS. Call it before listing the resources in Kubernetes. Otherwise one that is
-   * created and recorded by another operator in between would seem to have been deleted.
+   * Loads the recorded resources from NATS. Call it before listing the resources in Kubernetes. In the other order,
+   * another operator could record a new resource between the two reads. That resource would be missing from the list,
+   * and would seem to have been deleted.
    */
   async load(): Promise<void> {
     this.#collectionUid = await this.#readCollectionUid();
     const position = await this.#bucket.get(positionKey(this.#kind));
     if (position !== null) this.#position = decode(position);
     // Read from revision 1 to include deleted keys. Such a read fails on a bucket that was never written to. So do it
-    // only if the position key exists, which proves that the bucket has been written to.
+    // only if `position` was found above, which proves an earlier write.
     await this.#bucket.snapshot(`${this.#prefix}>`, (entry) => {
       const record = entry.deleted ? null : { ...decode(entry), revision: entry.revision };
       this.#unlisted.set(entry.key.slice(this.#prefix.length), record);
@@ -162,8 +168,8 @@ export class DeletionLedger {
   /**
    * Records in NATS that Kubernetes has reported a resource as deleted.
    *
-   * @throws if the CRD or the namespace is being deleted or was replaced. Kubernetes deletes all the resources along
-   * with it, and that must count as a loss
+   * @throws if the CRD or the namespace is being deleted or was replaced. Kubernetes then deletes all the resources
+   * too. Nobody asked to delete this particular resource, so it must not be recorded as deleted on purpose
    */
   async recordDeleted(name: string): Promise<void> {
     await this.requireSameCollection();
@@ -182,11 +188,11 @@ export class DeletionLedger {
   }
 
   /**
-   * Handles a bookmark event of a Kubernetes watch. Saves its resource version, and saves the most recently written
-   * Device under {@link WITNESS_KEY}.
+   * Handles a bookmark event of a Kubernetes watch. Saves the bookmark's resource version. Also saves the name and
+   * version of the most recently written Device (the *witness*), which later reveals a restore of etcd.
    *
-   * The witness is saved here, and not right after the Devices are listed. At that point, the ledgers of other kinds
-   * may still need the old witness to detect a restore of etcd. A witness saved after the restore would hide it.
+   * Saving the witness right after listing the Devices would be too early. Suppose that etcd has just been restored.
+   * The ledgers of other kinds still need the old witness to detect that, and a new witness would hide the restore.
    */
   async recordBookmark(version: string): Promise<void> {
     await this.#recordPosition(version);
@@ -218,8 +224,9 @@ export class DeletionLedger {
   }
 
   /**
-   * Returns false if etcd seems to have been restored: the Device stored under {@link WITNESS_KEY} has gone back to an
-   * older version, or has vanished without a recorded deletion.
+   * Returns false if etcd seems to have been restored from a backup. NATS stores the name and resource version of a
+   * recently written Device, the *witness*. A restore is assumed if Kubernetes now has an older version of that Device,
+   * or if the Device has vanished without a recorded deletion.
    */
   async #checkWitness(): Promise<boolean> {
     const entry = await this.#bucket.get(WITNESS_KEY);

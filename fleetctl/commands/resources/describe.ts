@@ -80,7 +80,8 @@ export async function describeCommand(
 }
 
 /**
- * Prints the error about an ambiguous host name instead of throwing it, so that the other names are still described.
+ * Prints the error about an ambiguous host name instead of throwing it, so that `describe` goes on to the other names
+ * on the command line.
  */
 async function noteAmbiguity(error: unknown, { terminal }: CommandContext): Promise<undefined> {
   if (!isFleetError(error, "E_NOT_FOUND")) throw error;
