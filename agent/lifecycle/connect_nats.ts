@@ -37,8 +37,8 @@ interface ConnectOptions {
 export function stepOf(error: unknown, clock: Clock): ReadinessStep {
   if (clockProblem(clock.nowMs()) !== null) return "clock";
   if (!(error instanceof BusConnectError)) return "nats";
-  // Report proxy and WebSocket failures as `network`. An older updater does not know these two values, and would blame
-  // the new agent release for the failure. The error message still names the real cause.
+  // Report the steps `proxy` and `websocket` as `network`. An older updater does not know those two names, and would
+  // blame the new agent release for the failure. The error message still names the real cause.
   return error.step === "proxy" || error.step === "websocket" ? "network" : error.step;
 }
 

@@ -141,7 +141,10 @@ export class StartupError extends FleetError {
   }
 }
 
-/** Attributes a `FleetError` to a step; other errors pass through. */
+/**
+ * Wraps a `FleetError` in a `StartupError` that names the failed step. Returns any other error unchanged, including one
+ * that is already wrapped.
+ */
 export function startupErrorOf(step: ReadinessStep, error: unknown): unknown {
   if (error instanceof StartupError || !isFleetError(error)) return error;
   return new StartupError(step, errorText(error), error.failureClass, error);

@@ -1,5 +1,5 @@
 /**
- * Wires together what serves a device's logs.
+ * Sets up the agent's service that answers requests for the device's logs.
  *
  * @module
  */

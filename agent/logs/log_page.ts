@@ -41,8 +41,8 @@ export function pageOf(read: Omit<LogEnd, "cursorUs">, tail: number, { sinceUs, 
   const lacksSome = read.isCut && recent[0] === read.lines[0] && lines.length < tail;
   const cut = lacksSome || newest.isCut || undefined;
   if (lines.length < wanted.length) return { lines, cut, earlier: wanted[wanted.length - lines.length]?.position };
-  // A device without a clock writes lines with an old time after each boot. So a few old lines do not end the search,
-  // but a read that contains only old lines does.
+  // Stop searching backward only if every line just read is older than the requested range. A few old lines prove
+  // nothing: a device without a hardware clock logs some lines with an old time after each boot.
   const isPastRange = read.lines.length > 0 && recent.length === 0;
   return { lines, cut, earlier: isPastRange ? undefined : read.earlier };
 }

@@ -28,7 +28,7 @@ type Files = Pick<FileSystem, "readFile">;
 interface Secrets {
   /** Every line of every secret's value, longest first. */
   readonly lines: readonly string[];
-  /** Why the secrets could not be read in full, in which case `lines` may be incomplete. */
+  /** Why the secrets file could not be read in full. If this is set, some secrets might be missing from `lines`. */
   readonly problem?: string;
 }
 

@@ -84,8 +84,8 @@ export class SupportProbe {
    * Finds the lowest port on which the agent's user is allowed to listen. It probes by listening, because root can
    * change the limit and the agent's sandbox hides the setting in `/proc/sys`.
    *
-   * A probe could briefly occupy a port that a container needs. So the first probe is just below the last known limit,
-   * where the kernel normally refuses it and the search ends.
+   * A successful probe briefly occupies a port that a container might need. So the first probe is just below the last
+   * known limit. Normally the limit is unchanged: the kernel refuses that port, and no other port is probed.
    */
   #findLowestPort(): number {
     if (this.#lowestPort === 1 || !this.#mayListen(this.#lowestPort - 1)) return this.#lowestPort;
@@ -128,7 +128,7 @@ export class SupportProbe {
       this.#podmanVersion ??= await this.#engine?.version();
       this.#lacksMemoryController = await this.#engine?.lacksMemoryController();
     } catch {
-      // The next heartbeat asks again.
+      // Ignore the error. The agent asks Podman again at the next heartbeat.
     } finally {
       this.#isAsking = false;
     }

@@ -87,7 +87,10 @@ function reject(rejection: SystemRejection): SystemIntentDecision {
 
 /**
  * Whether the updater has lost its record of an upgrade that it had accepted. Sending the request again could then run
- * the upgrade twice. The updater reports only its latest upgrade, so a report of a later one does not indicate a loss.
+ * the upgrade twice.
+ *
+ * The updater reports only its latest upgrade. So the record counts as lost if the updater reports no upgrade, or one
+ * that started before the accepted upgrade (`published`).
  */
 function isLost(published: SystemUpgradeStatus | null, updater: UpdaterState): boolean {
   if (published === null) return false;
@@ -148,8 +151,9 @@ function decideByUpdater(intent: ValidSystemIntent, facts: SystemIntentFacts): S
   if (updater.busy) return DEFERRALS.busy;
   if (updater.quarantined) return DEFERRALS.quarantined;
   if (updater.hold !== undefined) return DEFERRALS.onHold;
-  // Postpone the upgrade if the device's clock was never set. Mere drift needs no check here: `expiry` uses the
-  // server's time, and the updater checks the clock again before it upgrades.
+  // Postpone the upgrade if the device's clock was never set. A clock that has merely drifted needs no check here. The
+  // agent uses the NATS server's time to decide whether the request has expired, and the updater checks the clock again
+  // before it upgrades.
   const clock = clockDeferral(facts.nowMs);
   if (clock !== undefined) return clock;
   const low = ([
@@ -267,8 +271,9 @@ export function mirroredSystemStatus(
   }
   const kept = published !== null && isSameAttempt(published, status) ? published.firstHeartbeat : undefined;
   const first = needsHeartbeat(status) ? kept ?? heartbeat ?? undefined : undefined;
-  // An upgrade that skipped apt sources has a failed status. fleet-operator tolerates this failure if the status
-  // includes a heartbeat. It never reconsiders a failure, so wait for the heartbeat before publishing.
+  // Do not publish the status of an upgrade that skipped apt sources until there is a heartbeat to include. Such a
+  // status says `failed`, and fleet-operator tolerates it only with a heartbeat. Adding the heartbeat later would not
+  // help, because fleet-operator never reconsiders a failure.
   if (first === undefined && isPartialUpgrade(status)) return null;
   const wanted = first === undefined ? status : { ...status, firstHeartbeat: first };
   return published !== null && canonicalJson(published) === canonicalJson(wanted) ? null : wanted;

@@ -57,13 +57,14 @@ export interface Assignment {
   readonly put?: StagedEntry;
   readonly withdraw?: true;
   /**
-   * Set if the device might be running the deployment although it has no entry for it, as after a restore. The device
-   * must not be told to remove unlisted deployments, because it would remove this one too.
+   * Set if the device might be running the deployment although it has no entry for it, as after a restore. The operator
+   * must then not tell the device to remove all deployments that have no entry, because this one would go too.
    */
   readonly mayRun?: true;
   /**
-   * The rollout decision on which this assignment is based, such as `["version", "open"]` for "may start the new
-   * workload". The operator checks that the decision still holds before it writes the entry.
+   * The rollout's decision on which this assignment is based. The first element names the rollout, and the second says
+   * whether it lets the device start. For example, `["version", "open"]` means that the device is allowed to start the
+   * new workload. The operator checks that the decision still holds before it writes the entry.
    */
   readonly reliesOn?: readonly [Part, Turn];
 }
@@ -95,10 +96,11 @@ export function assignEntry(
   };
   const turns = { version: turnOf("version"), values: turnOf("values") };
   const assignee = { ...view, standing, turns, isOnline: status?.liveness === "Online" };
-  // Skip `stableWorkload`, `stableValues` and `presentSettings`, which do not wait for a wave, in two cases:
+  // `stableWorkload`, `stableValues` and `presentSettings` change an entry without waiting for a wave. Skip them in two
+  // cases:
   // - After a restore, we do not know what the device runs. It must stay as it is until its wave.
-  // - A secret or label was edited, and its rollout has not begun. An entry with the edited value must hold that
-  //   rollout's ID (`round`), which does not exist yet.
+  // - A secret or label was edited, but the rollout of that edit has not begun. An entry with the edited value must
+  //   contain the rollout's ID, which does not exist yet.
   const moves = unknown !== undefined || standing.edit !== undefined
     ? [withdrawChange, presentWorkload, latestValues]
     : [withdrawChange, presentWorkload, stableWorkload, latestValues, stableValues, presentSettings];
@@ -132,8 +134,8 @@ function withdrawChange(deployment: StagedDeployment, view: Assignee): Move {
   if (!(isBeingRolledOut || isUnstableWorkload) || turns[part] !== "closed") return undefined;
   const reliesOn = [part, "closed"] as const;
   const running = report && reportedEntry(deployment, view, report);
-  // A failing device keeps its `suspect` (what the failure is blamed on). The undelivered entry inherited that suspect
-  // from the entry before it, so it is still correct.
+  // If the device is failing, keep blaming the same cause (`suspect`). It is safe to read that cause from the entry
+  // being withdrawn, which copied it from the device's previous entry.
   const suspect = isFailing(deployment, view) ? suspectOf(deployment, entry) : "version";
   if (running) return { put: withDeviceHistory(deployment, view, running, suspect), reliesOn };
   const stable = stableEntry(deployment);
@@ -144,8 +146,8 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   const { resource, workloadGeneration } = deployment;
   const { entry, isOnline, report, turns } = view;
   if (turns.version !== "open" || entry?.identity === deploymentChange(resource).identity) return undefined;
-  // After a restore, `isOnline` can be stale data from the backup, so require a heartbeat too. The change must not go
-  // to an offline device: withdrawing it later would reset the device to the outdated workload in the backup.
+  // After a restore, do not send the change to an offline device. Withdrawing the change later would reset the device
+  // to the outdated workload in the backup. `isOnline` can itself come from the backup, so require a heartbeat too.
   if (view.unknown !== undefined && (!isOnline || view.heartbeatAtMs === undefined)) return undefined;
   const present = workloadEntry(resource, resource.spec, workloadGeneration);
   // Do not send a retry to an offline device that already has this version, because it would change nothing.
@@ -155,12 +157,9 @@ function presentWorkload(deployment: StagedDeployment, view: Assignee): Move {
   return isSafe ? { put, reliesOn: ["version", "open"] } : undefined;
 }
 
-/**
- * Suppose that the entry `put` is written for an offline device, and the rollout then stops. Returns whether `put`
- * could still be withdrawn.
- */
+/** Whether the entry `put`, once written for an offline device, could still be withdrawn if the rollout stopped. */
 function couldWithdraw(deployment: StagedDeployment, view: WorkloadView, put: StagedEntry): boolean {
-  // The device has sent no report, so only its current entry shows what it might be running. Judge by that entry.
+  // If the device has sent no report, only its current entry shows what it might be running. Check that entry instead.
   if (view.report === undefined) return canWithdraw(deployment, view);
   return canWithdraw(deployment, { ...view, entry: { ...entryContent(put), receivedAtMs: view.report.receivedAtMs } });
 }
@@ -188,8 +187,9 @@ function latestValues(deployment: StagedDeployment, view: Assignee): Move {
   // may fix the device, and cannot make it worse.
   if (valuesMayFix(report) && isSuspectUnstable(deployment, view)) {
     const suspect = suspectOf(deployment, entry);
-    // `round` ties the device's result to a rollout of secrets and labels. Update it only if a secret or label broke
-    // the device. A failure caused by the workload must not stop that rollout.
+    // `round` is the ID of a rollout of secrets and labels. The device's result counts for the rollout that its entry
+    // names. Name the current rollout only if a secret or label broke the device. Otherwise a failure that the workload
+    // caused could stop that rollout.
     const fixed = defined({ ...next, round: suspect === "values" ? round : entry.round });
     return { put: withDeviceHistory(deployment, view, fixed, suspect) };
   }
@@ -205,16 +205,19 @@ function stableValues(deployment: StagedDeployment, view: Assignee): Move {
   if (entry === undefined || deployment.resource.spec.paused) return undefined;
   const { stable: values } = valuesFor(deployment, source, entry.document.podmanV0, entry.document);
   if (sameJson(values, entry.document.values)) return undefined;
-  // Leave an offline device alone if its last change is still unproven. That change could be why it is offline, and
-  // another update would hide that cause.
+  // Leave an offline device alone if it was sent a change that has not yet passed its rollout. That change could be why
+  // it is offline, and another update would hide that cause.
   if (!isOnline && isSuspectUnstable(deployment, view)) return undefined;
   const suspect = nextSuspect(deployment, view, suspectOf(deployment, entry));
-  // These secrets and labels have already been rolled out successfully, so the device need not wait for a wave.
-  // `reliesOn` only makes the operator confirm, before it writes, that its copy of the rollout's state is current.
+  // These secrets and labels have already been rolled out successfully, so the device need not wait for a wave. Set
+  // `reliesOn` anyway. It makes the operator check, before writing, that its copy of the rollout's state is current.
   return { put: withDeviceHistory(deployment, view, withValues(entry, values), suspect), reliesOn: ["values", "open"] };
 }
 
-/** Updates `rollBack` and the registry logins. They restart nothing, so they do not wait for a wave. */
+/**
+ * Updates the spec's `rollBack` setting and the registry logins in an entry. They restart no container, so they do not
+ * wait for a wave.
+ */
 function presentSettings({ resource }: StagedDeployment, { entry, isOnline, report }: Assignee): Move {
   // Leave the entry alone if the device is offline and has not reported on it. The entry's change could be why the
   // device went offline. A rewrite would renew the entry's timestamp, and the device would then seem to have gone
@@ -228,8 +231,8 @@ function presentSettings({ resource }: StagedDeployment, { entry, isOnline, repo
 /**
  * Builds the entry for devices that wait for their wave. It has the last workload that was rolled out successfully.
  *
- * Returns undefined if the spec's own workload is already proven. This entry is sent without waiting for a wave, so new
- * devices could otherwise get the spec's workload ahead of their wave.
+ * Returns undefined if the spec's own workload is already stable. The entry would then contain the very workload that
+ * is being rolled out, and new devices would get it ahead of their wave.
  */
 function stableEntry(deployment: StagedDeployment): DesiredDeployment | undefined {
   const [stable] = deployment.stable;
@@ -244,8 +247,9 @@ function withValues(entry: EntryContent, values: DeviceValues | undefined): Stag
 /** Builds the desired state that switches a device to the workload in `document`, keeping its secrets and labels. */
 function withWorkload(deployment: StagedDeployment, view: WorkloadView, document: DesiredDeployment): StagedEntry {
   const { entry, report } = view;
-  // Give the new workload another generation number than the previous one. After a restore, the two can be equal. An
-  // older agent reports only that number, so its report on one would be mistaken for a report on the other.
+  // Make sure that the new workload's generation number differs from the previous workload's. After a restore, the two
+  // can be equal. An older agent reports only that number, so its report on the previous workload would pass for a
+  // report on the new one.
   const lastGeneration = entry?.generation ?? report?.generation;
   const isNumberUsed = document.generation === lastGeneration;
   const generation = isNumberUsed ? document.generation + 1 : document.generation;
@@ -269,7 +273,8 @@ function withWorkload(deployment: StagedDeployment, view: WorkloadView, document
 
 /**
  * Adds the device's history to an entry: what it has run successfully, what to blame if it fails (`suspect`), and
- * whether it is unhealthy. Defaults are omitted, so that the devices of a fleet without secrets get the same bytes.
+ * whether it is unhealthy. Fields with default values are omitted, so that devices without secrets can get
+ * byte-identical entries.
  */
 function withDeviceHistory(
   deployment: StagedDeployment,

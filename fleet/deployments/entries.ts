@@ -89,15 +89,15 @@ export function reportedEntry(
   if (found?.podmanV0 === undefined) return undefined;
   const revision = report.version === undefined ? found.revision : specRevision;
   const document = workloadEntry(resource, defined({ ...found, podmanV0: found.podmanV0, revision }), generation);
-  // Use the stored time of the change if there is one. Otherwise take the earlier of the report's arrival and `spell`,
-  // the time at which the device says that it entered its phase. The arrival time alone could be far too late, because
-  // a device can resend a report.
+  // Find out when the device got this change. Prefer the time in its stored entry. Otherwise take the earlier of two
+  // times: when the report arrived, and when the device says that it entered its phase (`spell`). The arrival time
+  // alone could be far too late, because a device can resend a report.
   const changedAtMs = existing?.changedAtMs ?? Math.min(report.receivedAtMs, report.spell ?? Infinity);
   const entry = { ...document, changedAtMs };
 
   if (report.values === undefined) return entry;
-  // The device reports only a digest of its secrets and labels, so look for values with that digest. Try the device's
-  // stored entry first, because it can still name the old values after a user has edited them.
+  // The device reports only a digest of its secrets and labels (`values`), so compare it with each set that the device
+  // could have. Try the set in its stored entry first, which can still be the old one after a user's edit.
   const { round, values: named } = existing?.stored ?? {};
   if (valuesDigest(named) === report.values) return defined({ ...entry, values: named, round });
   const { latest, stable: values } = valuesFor(deployment, source, entry.podmanV0, undefined);
@@ -120,7 +120,8 @@ function mayHavePresent(deployment: StagedDeployment, { device, entry }: Workloa
   if (record === undefined) return false;
   const { admitted, taken } = listedIn(record);
   // The rollout has reached an online device once the device has started the change (`taken`). For an offline device,
-  // permission to start (`admitted`) is enough: it might have installed the change before a restore erased that fact.
+  // permission to start (`admitted`) is enough. The device might have installed the change, and a restore might then
+  // have erased the record of that install.
   const listed = device.status?.liveness === "Online" ? taken : admitted;
   return listed.has(device.metadata.name) || isPastWaves(record, cohortName(device.status?.arch));
 }

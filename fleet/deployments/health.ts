@@ -24,8 +24,8 @@ const DEVICE_FAULTS: Readonly<Record<string, string>> = {
 };
 
 /**
- * Whether the device's last report shows the deployment as unhealthy. During an update the earlier health still
- * applies, so that an outage stays visible while its fix is being installed.
+ * Whether the device's last report shows the deployment as unhealthy. A deployment that was unhealthy before an update
+ * still counts as unhealthy during it, so that an outage stays visible while its fix is being installed.
  */
 export function isUnhealthy(
   entry: Entry | undefined,

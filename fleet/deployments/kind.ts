@@ -319,7 +319,8 @@ export function upAfterRollbackCell(inPipe: string): Cell {
 /**
  * The table columns for what a device reports about one deployment.
  *
- * @param isPending Whether the device has yet to report a result for the spec in question
+ * @param isPending Whether the device has yet to report a result for the spec that it should run. If so, a phase of
+ *   `ready` or `failed` is marked "(other spec)"
  */
 export function deploymentStatusColumns<T extends DeploymentOnDevice>(
   nowMs: number,

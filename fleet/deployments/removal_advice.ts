@@ -22,8 +22,8 @@ export function removalProblem({ devices, removeAt }: RetainedDevices, targets: 
 }
 
 /**
- * Explains why an edit to a deployment's groups or labels looks like a typo. The message uses the past tense, because
- * matching devices might have joined since.
+ * Explains why an edit to a deployment's groups or labels looks like a typo. The message says "matched", in the past
+ * tense, because matching devices might have joined after the edit.
  */
 export function removalCause({ spec, status }: FleetDeployment): string {
   const labels = Object.entries(spec.targetSelector.matchLabels ?? {})

@@ -53,7 +53,7 @@ function isFetchFailure(reason: string | undefined): boolean {
  * matching failure.
  *
  * @param revision The revision of the release that the device tried to install, if known
- * @param releases The current releases. A full list drops the failures that concern none of them
+ * @param releases The current releases. When the list is full, upgrades that no release offers any more are dropped
  */
 export function nextFailures(
   previous: Partial<FailureMemory> | undefined,
@@ -158,10 +158,12 @@ interface RepairFacts {
  * Returns when the device was first seen starting an agent other than the desired `version`, or null if it is not doing
  * so.
  *
- * Either the device was reflashed, or an administrator selected that agent by hand. A starting agent reports its
- * version first, and a selection by hand only later. So the caller waits a while for that second report, counting from
- * the returned time. The time is saved in the `AgentReplaced` condition, because the switch is no longer visible once
- * the status shows the new version.
+ * Either the device was reflashed, or an administrator selected that agent by hand. The two look alike at first: a
+ * starting agent reports its version before it reports a manual selection. So the caller waits a while for that second
+ * report, counting from the returned time.
+ *
+ * Later calls read the time from the `AgentReplaced` condition. They could not detect the switch again once the
+ * device's status shows the new version.
  */
 export function replacedSinceMs({ device, info, nowMs, upgrade }: RepairFacts, version: string): number | null {
   if (info === null || info.step === "ready" || info.agentVersion === version) return null;
@@ -176,10 +178,11 @@ export function replacedSinceMs({ device, info, nowMs, upgrade }: RepairFacts, v
 /**
  * Marks an agent binary as failed on a device after an administrator has replaced it by hand.
  *
- * The failure applies to every release that offers this binary. No single release can be blamed: the device might have
- * none assigned, and the revision in its report can be outdated or missing.
+ * The failure is recorded for every release that offers this binary, because we cannot tell which one installed it. The
+ * device might have no release assigned, and the revision in its report can be outdated or missing.
  *
- * Each report is counted only once. Otherwise the failure would come back after `release retry`.
+ * Each report of a replacement is counted only once. Otherwise the same report would bring the failure back after
+ * `release retry` has cleared it.
  */
 export function withReplacedAgent(
   failures: FailureMemory,

@@ -1,5 +1,5 @@
 /**
- * Shows which machine a device is.
+ * Displays a device's inventory: facts that identify the machine, such as its model and serial number.
  *
  * @module
  */
@@ -26,7 +26,7 @@ export function machineColumns<Row>(inventoryOf: (row: Row) => Inventory | undef
 export function tooOldForInventory(status: DeviceStatus | undefined): "agent" | "updater" | undefined {
   if (status?.agentVersion === undefined) return undefined;
   if (status.inventory === undefined) return "agent";
-  // An updater that knows of inventories always sends a list of addresses, even an empty one.
+  // A missing list of addresses means that the updater is too old. A newer updater always sends one, even if empty.
   return status.updaterVersion !== undefined && status.inventory.addresses === undefined ? "updater" : undefined;
 }
 

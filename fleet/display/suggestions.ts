@@ -69,7 +69,7 @@ function logsCommand(device: string | undefined, { container, host, previous }: 
   return shell`fleetctl logs ${device} ${container}`;
 }
 
-/** A sentence or a part of one, with the actions that it quotes. */
+/** A sentence of advice, or a part of one. `actions` lists the `fleetctl` commands that appear in its text. */
 export interface Hint {
   readonly text: string;
   readonly actions: readonly SuggestedAction[];

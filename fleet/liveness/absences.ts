@@ -43,9 +43,9 @@ type Absence = NonNullable<DeviceStatus["absences"]>[number];
  * Predicts the time by which a routinely switched-off device, such as one in a shop at night, should be back. After
  * that time, it counts as unexpectedly offline.
  *
- * There are two estimates, and the later one wins. The daily estimate is the earliest return among the last three
- * absences that began at about this hour. The weekly estimate uses the last two that began at this hour on this
- * weekday. The result includes {@link USUAL_HOURS_SLACK_MS}.
+ * There are two estimates, and the later one wins. The daily estimate looks at the last three absences that began at
+ * about this hour. The weekly estimate looks at the last two that also began on this weekday. Each takes the earliest
+ * hour at which the device reconnected. The result includes a margin, {@link USUAL_HOURS_SLACK_MS}.
  *
  * @returns undefined if the device is online, or has gone offline at an unusual time
  */

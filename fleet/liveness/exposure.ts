@@ -11,8 +11,9 @@ import { isIntermittent } from "./intermittent.ts";
 import { extraSilenceMs } from "./liveness.ts";
 
 /**
- * A change is blamed if a device goes silent within this many ms online after it. An hour covers any startup. It is
- * also shorter than a working day, so a morning's change is not blamed when the device is switched off in the evening.
+ * How long a device must be online after a change, in ms, before the change is no longer blamed if it goes silent. An
+ * hour covers any startup. It is also shorter than a working day, so a morning's change is not blamed when the device
+ * is switched off in the evening.
  */
 export const SOON_AFTER_MS = 3_600_000;
 
@@ -27,16 +28,18 @@ const PROBATION_FACTOR = 2;
 export interface Comeback {
   readonly leftAtMs: number;
   readonly backAtMs: number;
-  /** When the device will have been online with the change for one hour in total. This time may be in the past. */
+  /** When the device's time online since the change adds up to one hour. That moment can be in the past. */
   readonly hourEndsMs: number;
   /** Until when the device must stay online to show that the change does not take it offline again. */
   readonly probationEndsMs: number;
 }
 
 /**
- * Finds when a device last reconnected after an offline period that a change might have caused. Such a period begins in
- * the device's first hour online with the change, or during the probation after another such period (see
- * {@link PROBATION_FACTOR}).
+ * Finds when a device last reconnected after an offline period that a change might have caused.
+ *
+ * The change is suspected if the device goes offline in its first hour online with the change. After reconnecting, the
+ * device must stay online for a while (its probation). If it goes offline during that time, the change is suspected
+ * again.
  *
  * @returns undefined if the device has not been offline, if its latest offline period is unrelated to the change, or if
  *   it is labelled as intermittent
@@ -67,8 +70,8 @@ export function comebackAfter(
 }
 
 /**
- * Whether a device's trouble, such as going silent, began within its first hour online after a change. Also true if the
- * trouble began before the change.
+ * Whether `troubleAtMs`, the time at which a device went silent or otherwise failed, lies within the device's first
+ * hour online after a change. Also true if that time lies before the change.
  */
 export function isSoonAfter(
   changedAtMs: number,

@@ -1,5 +1,5 @@
 /**
- * Counts the devices that could not join because their enrollment token was expired or used up. An attacker cannot use
+ * Counts the devices that could not join because their join token was expired or used up. An attacker cannot use
  * this to fill the storage: only clients that know the token's secret are counted, and each token has one record of
  * limited size.
  *
@@ -16,7 +16,7 @@ import {
 } from "./records.ts";
 
 /**
- * How long a device that was refused enrollment is still counted as waiting to join, in ms. A running device retries
+ * How long a device whose join token was refused still counts as waiting to join, in ms. A running device retries
  * within an hour, so it stays in the count.
  */
 export const REFUSAL_COUNTS_MS = 3 * 3_600_000;
@@ -45,7 +45,7 @@ export function withRefusal(record: RefusalsRecord | undefined, key: string, now
 }
 
 /**
- * Records that a device could not join with an enrollment token. If a concurrent write wins, this one is dropped, and
+ * Records that a device could not join with a join token. If a concurrent write wins, this one is dropped, and
  * the device is recorded when it next tries to join.
  */
 export async function recordRefusal(bucket: KvBucket, tokenId: string, key: string, nowMs: number): Promise<void> {
@@ -55,7 +55,7 @@ export async function recordRefusal(bucket: KvBucket, tokenId: string, key: stri
 }
 
 /**
- * How many devices recently failed to join because this enrollment token is expired or used up. They would join if the
+ * How many devices recently failed to join because this join token is expired or used up. They would join if the
  * token were extended. The count stops at {@link REFUSED_KEYS_MAX}.
  */
 export function refusedCount(token: TokenRecord, record: RefusalsRecord | undefined, nowMs: number): number {

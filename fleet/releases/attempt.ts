@@ -53,7 +53,7 @@ export const DESIRED_REASONS = [
   "NoDeviceInfo",
   /** The agent runs from source, which cannot be upgraded. */
   "SourceForm",
-  /** So many releases that still exist have failed on the device that no further release is tried on it. */
+  /** The device's list of failed upgrades is full, so it gets no further release. Deleted releases do not count. */
   "TooManyFailures",
   /** No artifact for the device's architecture and build type. */
   "NoArtifact",
@@ -76,7 +76,7 @@ export const DESIRED_REASONS = [
   /** A person has taken the device out of the fleet. */
   "Retired",
 ] as const;
-/** One of {@link DESIRED_REASONS}. */
+/** Why a device is or is not upgrading to its desired agent release. */
 export type DesiredReason = (typeof DESIRED_REASONS)[number];
 
 /** What a device reports about its agent and updater, as far as it matters for deciding on an upgrade. */
@@ -128,7 +128,10 @@ export interface AttemptFacts {
   readonly upgrade: UpgradeFacts | null;
   /** Identifies the releases that have failed on this device and are therefore not tried again. */
   readonly notRetried: readonly string[];
-  /** The device's earlier failed upgrades, and then its latest attempt. They outlast the agent's own reports. */
+  /**
+   * The device's earlier failed upgrades, and then its latest attempt. They are kept even when the agent no longer
+   * reports them.
+   */
   readonly past?: readonly PastAttempt[];
   /** Digests of the agent binaries that the device has run successfully. */
   readonly goodBinaries?: readonly string[] | undefined;
@@ -318,9 +321,9 @@ function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): A
     // The device has not started the requested upgrade. If no other upgrade is running either, the reported version is
     // final, and can be compared with the desired one.
     if (!running && info.agentVersion === target.spec.version) return noWrite("UpToDate");
-    // Withdraw a request that would undo a manual repair. When an administrator replaces the agent, fleet-operator can
-    // see the changed version before the report of the repair. It then assumes that the device was reflashed, and
-    // requests the upgrade again.
+    // Withdraw a request that would undo a manual repair. Such a request comes from a race. An administrator replaces
+    // the agent, and the device reports the changed version before it reports the repair. In between, fleet-operator
+    // can assume that the device was reflashed, and request the upgrade again.
     if (isIntentPending(facts) && isReplacedByRoot(facts, target)) return { ...noWrite("RolledBack"), withdraw: true };
     // Pausing stops only attempts that have not started.
     return target.spec.paused && isIntentPending(facts) ? { ...noWrite("Paused"), withdraw: true } : noWrite("Pending");
@@ -330,7 +333,8 @@ function decideUnderWay(facts: AttemptFacts, info: InfoFacts, target: Target): A
   if (running && sameRevision && answersIntent(upgrade, intent) && isOfSameBytes(upgrade, target)) {
     return noWrite("Upgrading");
   }
-  // Someone deleted the upgrade request after the device started on it. The upgrade will finish anyway.
+  // Someone can delete an upgrade request after the device has started on it. That upgrade will finish anyway, so the
+  // device still counts as upgrading.
   const orphan = running && intent === null && upgrade.releaseIdentity === target.identity;
   return orphan && target.identity !== undefined ? noWrite("Upgrading") : null;
 }
@@ -351,7 +355,8 @@ function decideSettled(facts: AttemptFacts, info: InfoFacts, { spec }: Target): 
   // The upgrade completed, but the device reports a different agent version. Either the device was reflashed, or the
   // new agent's version report has not arrived yet, so wait a while before upgrading again.
   const settlesAtMs = upgrade.receivedAtMs + DEVICE_INFO_SETTLE_MS;
-  // `abs` limits the wait if the broker's clock has been set back, which puts the report's time in the future.
+  // If the NATS server's clock was set back, the `complete` report seems to come from the future. Without `abs`, it
+  // would count as recent until the clock had caught up.
   const isRecent = Math.abs(facts.nowMs - upgrade.receivedAtMs) < DEVICE_INFO_SETTLE_MS;
   const late = info.receivedAtMs < upgrade.receivedAtMs && isRecent;
   return late ? noWrite("Upgrading", settlesAtMs) : null;

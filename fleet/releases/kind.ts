@@ -136,8 +136,9 @@ export function releaseState(release: AgentRelease) {
 export function releaseProgress(release: AgentRelease): Progress {
   const state = releaseState(release);
   if (state === "Complete") return "done";
-  // Two releases conflict if they target a device with the same priority. After a user fixes that, the state stays
-  // `Conflict` until the operator process has revisited those devices. So a release that is progressing is not blocked.
+  // A release in the state `Conflict` is not blocked if it is also progressing, because that state can be outdated. A
+  // conflict means that two releases target a device with the same priority. After a user fixes it, the state stays
+  // until the operator process has revisited the affected devices.
   const isProgressing = release.status?.conditions?.some(({ type, status }) =>
     type === "Progressing" && status === "True"
   );

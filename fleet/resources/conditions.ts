@@ -53,7 +53,7 @@ export const CONDITION_REASONS = {
   DocumentsReadable: ["Malformed"],
   GroupsKnown: ["GroupSourceFailed"],
   UniqueId: ["SharedId"],
-  /** The reason is copied from the heartbeat. None is listed here, because a newer agent may add reasons. */
+  /** This condition copies its reason from the heartbeat. The list is empty, because a newer agent can add reasons. */
   UpgradeDeferred: [],
   LoginInClear: ["NoTls"],
   AgentReplaced: ["Starting"],
@@ -61,7 +61,7 @@ export const CONDITION_REASONS = {
   OnHold: ["InSpec", "OnDevice"],
 } as const;
 
-/** A key of {@link CONDITION_REASONS}. */
+/** The type of a resource's condition, such as `Ready` or `Stalled`. */
 export type ConditionType = keyof typeof CONDITION_REASONS;
 
 /** The conditions that each kind can have. */
@@ -96,8 +96,8 @@ export type ConditionInput = {
 }[ConditionType];
 
 /**
- * Builds a resource's next conditions: those in `stated`, plus the ones derived from them for Helm and Flux. Each
- * condition keeps its `lastTransitionTime` until its status changes.
+ * Builds a resource's next conditions. It takes the caller's conditions (`stated`), and adds the conditions that Helm
+ * and Flux read. Each condition keeps its `lastTransitionTime` until its status changes.
  */
 export function nextConditions(
   previous: readonly Condition[] | undefined,
@@ -141,7 +141,7 @@ export function stalledCondition(
 }
 
 /**
- * Builds the condition for a rollout that is finished except on devices that are offline or on maintenance hold. It
+ * Builds the condition for a rollout that is finished except on devices that are offline or on hold. It
  * replaces `Ready` when `waitForOffline` is false: `Ready=False` would keep Helm and Flux waiting, and `Ready=True`
  * would be untrue.
  */

@@ -1,6 +1,6 @@
 /**
- * Judges one device's attempt to install a change. The attempt includes a trial period, called the *soak* in the code,
- * during which the device must run the change without a restart.
+ * Judges one device's attempt to install a change. The attempt includes a trial period, the *soak*, during which the
+ * device must run the change without a restart.
  *
  * @module
  */
@@ -9,17 +9,18 @@ import type { Canary } from "../../contracts/rollouts/rollout_record.ts";
 import { hasFailedByChange, isOffAsUsual, type Process, type Target } from "./target.ts";
 
 /**
- * How many heartbeats a device's trial period lasts by default. One would be too few, because it could arrive right
- * after the change.
+ * How many heartbeats a device's soak (trial period) lasts by default. One would be too few, because it could arrive
+ * right after the change.
  */
 const SOAK_DEFAULT_HEARTBEATS = 2;
 /** How long a device can go without progress before it counts as late, in ms. This allows for a slow download. */
 export const LATE_AFTER_MS = 3_600_000;
 
 /**
- * Returns the default length of a device's trial period (soak), in ms, before `defaultSoakFactor` multiplies it. It is
- * 1.5 heartbeat intervals, so the second heartbeat ends the trial even if it arrives a little early. A heartbeat also
- * counts as overdue after this time.
+ * Returns the default length of a device's soak (its trial period), in ms, before `defaultSoakFactor` multiplies it.
+ *
+ * The soak should end with the device's second heartbeat, even if that arrives a little early. So it lasts 1.5
+ * heartbeat intervals instead of 2. A heartbeat also counts as overdue after this time.
  */
 export function defaultSoakMs(heartbeatIntervalMs: number): number {
   return (SOAK_DEFAULT_HEARTBEATS - 0.5) * heartbeatIntervalMs;
@@ -28,13 +29,13 @@ export function defaultSoakMs(heartbeatIntervalMs: number): number {
 type Soak = NonNullable<Canary["soak"]>;
 
 /**
- * The result so far of one device's attempt to install a change and run it for a trial period.
+ * The result so far of one device's attempt to install a change and run it through its soak (trial period).
  *
  * * `underWay`: there is no result yet.
  * * `paused`: the device is offline, or is failing during a general outage.
  * * `failed`: the change failed on the device.
- * * `restarted`: the process restarted during the trial, which is a failure.
- * * `rebooted`: the device keeps rebooting. This is a failure until it stays up for a whole trial.
+ * * `restarted`: the process restarted during the soak, which is a failure.
+ * * `rebooted`: the device keeps rebooting. This is a failure until it stays up for a whole soak.
  * * `inconclusive`: the device failed, but that says nothing about the change.
  * * `withdrawn`: the device was put on hold, or is no longer a target.
  */
@@ -50,7 +51,7 @@ export type Result =
 
 export interface Attempt {
   readonly result: Result;
-  /** The device's progress through its trial period. The rollout saves it for the next evaluation. */
+  /** The device's progress through its soak. The rollout saves it for the next evaluation. */
   readonly soak?: Soak | undefined;
 }
 
@@ -62,33 +63,32 @@ export interface SoakFacts {
 }
 
 /**
- * Judges a device's attempt to install a change, and updates its progress through the trial period that follows.
+ * Judges a device's attempt to install a change, and updates its progress through the soak (trial period) that follows.
  *
- * @param stored The saved progress. Undefined if the trial has not begun
+ * @param stored The saved progress. Undefined if the soak has not begun
  */
 export function judgeAttempt(target: Target | undefined, stored: Soak | undefined, facts: SoakFacts): Attempt {
-  // A device loses its containers when it stops being a target. If it is targeted again, its trial period must start
-  // over.
+  // A device loses its containers when it stops being a target. If it is targeted again, its soak must start over.
   if (target === undefined) return { result: "withdrawn", soak: stored && { ...stored, order: "withdrawn" } };
   const { fault, heartbeatAtMs, prior, process, stage } = target;
   if (stage === "failed") {
     if (facts.isOutage && hasFailedByChange(target)) return { result: "paused" };
     return fault === "device" || prior === "failing" ? { result: "inconclusive" } : { result: "failed", soak: stored };
   }
-  // A person who puts a device on hold might restart it or switch it off. So discard its progress in the trial period.
+  // A person who puts a device on hold might restart it or switch it off. So discard its progress in the soak.
   if (target.isOnHold) return { result: "withdrawn" };
 
   const runs = stage === "done" && process !== undefined;
   let soak = runs ? continueSoak(stored, process, facts.nowMs) : undefined;
   if (runs && soak === undefined) {
-    // The agent or a container has restarted during the trial. Report that before checking whether the device is
+    // The agent or a container has restarted during the soak. Report that before checking whether the device is
     // offline, which would hide the failure.
     if (prior !== "failing") return { result: "restarted", soak: stored };
     soak = continueSoak(undefined, process, facts.nowMs);
   }
   if (!target.isOnline) return { result: "paused", soak: stored && pauseSoak(stored, heartbeatAtMs ?? facts.nowMs) };
   if (soak === undefined) return { result: "underWay", soak: stored };
-  // To pass, the device must send a heartbeat after its trial period ends. Elapsed time alone does not show that it is
+  // To pass, the device must send a heartbeat after its soak ends. Elapsed time alone does not show that it is
   // still alive.
   const hasPassed = facts.soakMs === 0 || (heartbeatAtMs ?? 0) >= Date.parse(soak.since) + facts.soakMs;
   if (hasPassed) return { result: "passed", soak };
@@ -104,8 +104,9 @@ export function judgeAttempt(target: Target | undefined, stored: Soak | undefine
 export function isLate(target: Target, nowMs: number): boolean {
   const { isOnline, silentSinceMs, stage, toldAtMs } = target;
   if ((isOnline && stage === "done") || isOffAsUsual(target, nowMs)) return false;
-  // `toldAtMs` is when the device was sent the change, or last made progress with it. It can be missing after a retry
-  // of the rollout, which skips devices that already have the change.
+  // Count from when the device was sent the change, or last made progress with it (`toldAtMs`). That time can be
+  // missing, because a retry of the rollout skips devices that already have the change. Then count from when the device
+  // fell silent.
   return nowMs - (toldAtMs ?? silentSinceMs ?? nowMs) >= LATE_AFTER_MS;
 }
 
@@ -114,12 +115,14 @@ function pauseSoak(soak: Soak, atMs: number): Soak {
 }
 
 /**
- * Updates a device's trial period (`soak`), during which the new process must run without restarting. Returns undefined
- * if the process has restarted. After a reboot the trial starts over instead, because containers take a while to come
+ * Updates a device's soak, the trial period during which the new process must run without restarting. Returns undefined
+ * if the process has restarted.
+ *
+ * A reboot makes the soak start over instead. So does a restart after a reboot, because containers take a while to come
  * back.
  *
  * A restart goes unnoticed if it happens before the operator first sees the process. The restarted process must still
- * last a full trial.
+ * last a full soak.
  */
 function continueSoak(soak: Soak | undefined, process: Process, nowMs: number): Soak | undefined {
   const { boot, id, order, sinceMs } = process;

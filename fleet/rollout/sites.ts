@@ -10,7 +10,9 @@ export interface SpreadFacts<T> {
   readonly siteOf: (device: T) => string | undefined;
   /** The devices that are already using their sites' uplinks. */
   readonly busy?: Iterable<T>;
-  /** Whether a device may be chosen. The check may be costly, so it runs only for devices that would otherwise fit. */
+  /**
+   * Whether a device can be chosen. The check can be costly, so it runs only for a device that is about to be chosen.
+   */
   readonly isEligible?: (device: T) => boolean;
 }
 
@@ -24,7 +26,8 @@ export function spreadOverSites<T>(devices: Iterable<T>, count: number, facts: S
   };
   for (const device of busy) countAtSite(siteOf(device));
 
-  // `rounds[n]` lists the chosen devices whose site already had n busy or chosen devices. Lower rounds are preferred.
+  // Devices are chosen in rounds, and earlier rounds are preferred. Round 0 holds each site's first device, round 1 its
+  // second, and so on. Busy devices use up their site's first rounds.
   const rounds: T[][] = [];
   let [kept, lastRound] = [0, Infinity];
   for (const device of devices) {
@@ -34,8 +37,8 @@ export function spreadOverSites<T>(devices: Iterable<T>, count: number, facts: S
     countAtSite(site);
     (rounds[round] ??= []).push(device);
     if (++kept < count) continue;
-    // `count` devices are chosen, so each further device replaces one at a busier site. Drop the surplus device from
-    // the last list in `rounds`, which holds the devices of the busiest sites.
+    // Once `count` devices are chosen, each further device replaces one at a busier site. The last round holds the
+    // devices of the busiest sites, so drop one of those.
     if (kept > count) rounds.at(-1)?.pop();
     while (!rounds.at(-1)?.length) rounds.pop();
     lastRound = rounds.length - 1;

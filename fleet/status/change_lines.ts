@@ -12,7 +12,7 @@ import type { Tally } from "../rollout/tally.ts";
 import type { FleetView } from "./fleet_view.ts";
 
 /**
- * Returns one line for each change that devices installed shortly before their trouble, latest first.
+ * Returns one line for each change that devices installed shortly before they went offline or crashed, latest first.
  *
  * @param isMeant Selects the devices to include
  */
@@ -26,7 +26,7 @@ export function changeLines(
     return device !== undefined && isMeant(device, changes);
   }).map(([, changes]) => changes).toArray();
   // A rollout reaches each device at a different time, so a change has no single date to sort by. Sort instead by the
-  // median time between installing the change and the start of the trouble.
+  // median time from installing the change to going offline or crashing.
   const byTitle = Map.groupBy(sample.flat(), ({ title }) => title).values().flatMap((same) => {
     const median = same.toSorted((a, b) => a.beforeMs - b.beforeMs)[Math.floor(same.length / 2)];
     return median === undefined ? [] : [{ ...median, devices: same.length }];
@@ -39,8 +39,8 @@ export function changeLines(
 }
 
 /**
- * Lists everything that devices installed shortly before their trouble, for the devices that got a change of `subject`.
- * Returns no lines if that change was the only one, because the problem report already names it.
+ * Lists what devices installed shortly before they went offline or crashed. It covers the devices that got a change of
+ * `subject`. Returns no lines if that change was the only one, because the problem report already names it.
  *
  * @param subject A release or deployment, such as `deployment/web`
  * @param example The device that the report uses as an example. If offline, it is included whatever it installed
@@ -48,15 +48,15 @@ export function changeLines(
 export function otherChangeLines(view: FleetView, subject: string, example?: string): string[] {
   const titles = new Map<string, RecentChange>();
   const lines = changeLines(view, ({ metadata, status }, changes) => {
-    // Always include the `example` device if it is offline. If it is online, its only trouble could be that it rolled
-    // back `subject`. Its other changes are then not to blame, and should not be listed.
+    // Always include the `example` device if it is offline. An online example gets no such exception, because it might
+    // merely have rolled back `subject`. Its other changes are then not to blame, and should not be listed.
     const isSilentExample = metadata.name === example && status?.liveness !== "Online";
     const isMeant = isSilentExample || changes.some((change) => change.subject === subject);
     for (const change of isMeant ? changes : []) titles.set(change.title, change);
     return isMeant;
   }, changesFor(view, subject));
-  // While a secret or label is rolling out, the problem report names only that edit. So a recent change of the
-  // deployment's containers gets a line, even if it was the only change.
+  // A lone change normally gets no line, because the problem report names it. But while an edited secret or label is
+  // rolling out, the report names only that edit. A lone change of the deployment's containers then needs its line.
   const [kind, name = ""] = subject.split("/");
   const isAboutValues = kind === "deployment" && view.deployments.get(name)?.status?.valueChange !== undefined;
   const isOwn = (change: RecentChange) =>
@@ -65,8 +65,8 @@ export function otherChangeLines(view: FleetView, subject: string, example?: str
 }
 
 /**
- * Lists what a deployment's failed devices installed recently, but only if that includes a system upgrade. The
- * deployment's own changes are already reported by its rollout.
+ * Lists what a deployment's failed devices installed recently. Returns no lines unless one of them had a system
+ * upgrade, because the deployment's rollout already reports its own changes.
  */
 export function systemUpgradeLines(view: FleetView, tally: Tally | undefined): string[] {
   const sampled = new Set(tally?.failedDevices().map(([name]) => name).filter((name) => view.recentChanges.has(name)));
@@ -76,8 +76,8 @@ export function systemUpgradeLines(view: FleetView, tally: Tally | undefined): s
 }
 
 /**
- * Returns how long before their trouble the sampled devices installed a change of `subject`, such as `deployment/web`.
- * The result is the median, in ms.
+ * Returns the median time, in ms, from installing a change of `subject` to going offline or crashing, over the sampled
+ * devices. `subject` looks like `deployment/web`.
  */
 export function installedBeforeMs(view: FleetView, subject: string): number {
   const times = [...changesFor(view, subject).values()]

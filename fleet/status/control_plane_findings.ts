@@ -36,8 +36,8 @@ export function withControlPlane(others: readonly Finding[], plane: ControlPlane
   const down = others.find(({ code }) => code === "OperatorDown");
   const causes = [...restoreHoldFindings(plane), ...fullDiskFindings(plane), ...standbyFindings(plane, down)];
   const isExplained = causes.length > 0 && (down !== undefined || causes.some(({ urgent }) => urgent));
-  // A device without a Device resource normally suggests data loss. Do not report it while the operator is down or
-  // paused for a restore, because only a working operator creates that resource for a new device.
+  // A device without a Device resource normally suggests data loss. But a new device also lacks that resource until the
+  // operator creates it. So ignore such devices while the operator is down or paused for a restore.
   const loss = down === undefined && plane.hold === undefined ? plane : { lost: plane.lost };
   return [
     ...causes,

@@ -29,7 +29,7 @@ import type { RunTally } from "./run_tally.ts";
 /** Something that a running operator would have done by now. */
 export interface OverdueWork {
   readonly what: string;
-  /** When the work became due. Undefined if no document records that. */
+  /** When the work became due. Undefined if that time is not recorded anywhere. */
   readonly sinceMs: number | undefined;
 }
 
@@ -58,13 +58,17 @@ export class FleetView {
 
   buckets: ReadonlyMap<BucketName, BucketUsage> = new Map();
   /**
-   * Work that the operator process is late with, such as its own heartbeat. Lists only what the resources do not show.
+   * Work that the operator process is late with, such as its own heartbeat. Delays that a report can detect from the
+   * resources alone are not listed here.
    */
   overdue: OverdueWork[] = [];
   /** The UIDs of the tasks and schedules that the operator is too old to read. */
   tooNewForOperator: ReadonlySet<string> = new Set();
   controlPlane: ControlPlane = {};
-  /** The UIDs of the releases and deployments whose change may be the cause of trouble, and can be undone. */
+  /**
+   * The UIDs of the releases and deployments for which the report suggests an undo. Their latest change might have
+   * caused a problem, and can be undone.
+   */
   undoable: ReadonlySet<string> = new Set();
   /** When each paused release or deployment was paused, by UID, if its history says so. */
   pausedAt: ReadonlyMap<string, string> = new Map();
@@ -75,13 +79,13 @@ export class FleetView {
   harmfulRollouts: readonly { readonly kind: StagedKind; readonly record: RolloutHistoryRecord }[] = [];
 
   /**
-   * What each offline or crashing device installed shortly before its trouble began. Covers only a sample of those
-   * devices.
+   * What each device installed shortly before it went offline or began to crash. Covers only a sample of such devices.
    */
   recentChanges: ReadonlyMap<string, readonly RecentChange[]> = new Map();
   /**
-   * Like `recentChanges`, but separately for each stopped or suspect rollout. The keys look like `deployment/web`. For
-   * a device that is still online, it lists what was installed shortly before the rollout stopped.
+   * For each stopped or suspect rollout, what a sample of devices installed shortly before they went offline. For a
+   * device that is still online, it lists what was installed shortly before the rollout stopped. The outer keys look
+   * like `deployment/web`, and the inner keys are device names.
    */
   changesBeforeRolloutHolds: ReadonlyMap<string, FleetView["recentChanges"]> = new Map();
 
@@ -100,14 +104,11 @@ export class FleetView {
   readonly #devices = new Map<string, Device>();
   readonly #affected = new Map<DeviceProblemCode, AffectedDevices>();
   readonly #upgradingSinceMs = new Map<string, number>();
-  /** Device names, keyed by when each device falls behind with its patches. See {@link behindFromMs}. */
+  /** Device names, keyed by the time at which each device becomes overdue for a system upgrade. */
   readonly #behind = new Map<number, Set<string>>();
   /** Online devices, by when their credentials expire. */
   readonly #expiring = new Map<number, Set<string>>();
-  /**
-   * The names of devices that have stopped sending heartbeats, keyed by the time at which each starts to be reported as
-   * silent.
-   */
+  /** The names of devices that have stopped sending heartbeats. The key is the time from which they count as silent. */
   readonly #silent = new Map<number, Set<string>>();
 
   get devices(): ReadonlyMap<string, Device> {
@@ -196,11 +197,11 @@ function listBySecond(lists: Map<number, Set<string>>, exactMs: number, name: st
   else lists.set(atMs, names);
 }
 
-/** The devices that share a problem. A report shows the first few by name, and gets them without sorting the rest. */
+/** The devices that share a problem. Finds the first few by name for a report, without sorting all of them. */
 class AffectedDevices {
   readonly #problems = new Map<string, DeviceProblem>();
   readonly #starts = new Timeline();
-  /** Caches the first few names in sorted order. Undefined when they have to be searched for again. */
+  /** Caches the first few device names in sorted order. Undefined when the cache must be rebuilt. */
   #first: string[] | undefined;
 
   /**

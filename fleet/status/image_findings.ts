@@ -35,7 +35,7 @@ function canMove(image: string): boolean {
 /** Whether any image finding is possible. If not, the caller can skip reading every device's deployment statuses. */
 export function mayHaveImageFindings(deployments: Iterable<FleetDeployment>): boolean {
   const all = [...deployments];
-  // A registry's rate limit normally makes devices fail. But if a deployment has a maintenance window, devices pull
+  // A registry's rate limit normally makes devices fail. But if a deployment has a change window, devices pull
   // ahead of it, and a refused pull leaves them pending. So pending devices can also indicate a rate limit.
   if (all.some(({ status }) => status?.failed || (status?.window && status.pending))) return true;
   const tagged = all.filter(({ spec }) => spec.podmanV0.containers.some(({ image }) => canMove(image)));

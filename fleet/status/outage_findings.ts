@@ -23,7 +23,7 @@ const INTERMITTENT = `${INTERMITTENT_LABEL}=${INTERMITTENT_VALUE}`;
 
 export function outageFindings(view: FleetView, nowMs: number): Finding[] {
   const outages = view.counts.outages(nowMs);
-  // A fleet-wide outage is reported once, with its sites named, so do not also report those sites one by one.
+  // In a fleet-wide outage, skip the sites whose silence is urgent. The finding for the whole fleet already names them.
   const silentSites = outages.silentSites.filter(({ isUrgent }) => !isUrgent || !outages.isCentral);
   return [
     ...silentSites.map((site) => silentSiteFinding(site, view)),
@@ -54,7 +54,7 @@ function silentSiteFinding({ counts, isLate, isUrgent, site, together }: SilentS
   };
 }
 
-/** The finding about silence that no single site explains. */
+/** Reports devices that have stopped sending heartbeats, if no outage of a single site explains it. */
 function fleetSilenceFinding(outages: Outages, view: FleetView, nowMs: number): Finding | undefined {
   const { burst, isCentral, isTotal, silentSites } = outages;
   const { devices, states } = view.counts;
@@ -153,7 +153,7 @@ function downSitesFinding(sites: readonly DownSite[], view: FleetView): Finding 
 
 /**
  * Reports devices whose application is down, but only if the deployments' statuses miss some of them. For example, a
- * device removed from its group during maintenance keeps its containers, yet no deployment counts it.
+ * device removed from its group while on hold keeps its containers, yet no deployment counts it.
  */
 function otherDownFinding(view: FleetView, nowMs: number): Finding | undefined {
   const { counts, deployments, down } = view;

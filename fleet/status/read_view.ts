@@ -74,9 +74,10 @@ export async function readFleetView(fleet: FleetAccess): Promise<{ view: FleetVi
 }
 
 /**
- * Counts, for each deployment UID, the offline devices that have yet to apply it. If a deployment waits only for
- * offline devices, no device is stuck, so the caller need not read its reports. Each offline device costs a request, so
- * the map is empty if there are too many.
+ * Counts the offline devices that have yet to apply each deployment, by deployment UID. Each offline device costs a
+ * request, so the map is empty if too many are offline.
+ *
+ * The counts let the caller skip reading a deployment's reports: if it waits only for offline devices, none is stuck.
  */
 async function readOfflinePending({ devices }: FleetView, fleet: FleetAccess): Promise<Map<string, number>> {
   const offline = [...devices].filter(([, { status }]) => status?.liveness !== "Online");
@@ -106,8 +107,8 @@ export async function readUndoable(view: FleetView, fleet: FleetAccess): Promise
 }
 
 /**
- * Looks up in the change history when each paused release or deployment was paused. The time of its `Progressing`
- * condition would be wrong: that may have turned false long before, and stays true while devices finish installing.
+ * Looks up in the change history when each paused release or deployment was paused. The `Progressing` condition does
+ * not give that time. It can turn false long before the pause, or stay true after it while devices finish installing.
  */
 export async function readPauses(view: FleetView, fleet: FleetAccess): Promise<undefined> {
   const pausedAt = new Map<string, string>();
@@ -180,10 +181,10 @@ export async function readOverdueWork(view: FleetView, fleet: FleetAccess, liste
 
 function missedHeartbeats({ devices }: FleetView, lastMs: number | undefined, nowMs: number): OverdueWork[] {
   if (lastMs === undefined) return [];
-  // If the broker's clock was set back, the last heartbeat lies in the future. A running operator sends a new one as
-  // soon as the clock jumps, so `Math.abs` treats such a heartbeat as old.
+  // `Math.abs` treats a heartbeat from the future as old. Such a heartbeat was sent before the NATS server's clock was
+  // set back. A running operator would have replaced it, because it sends a new one as soon as the clock jumps.
   const ageMs = Math.abs(nowMs - lastMs);
-  // Allow two heartbeat intervals, because an operator misses one heartbeat during a normal restart.
+  // The heartbeat is overdue only after two intervals, because an operator misses one during a normal restart.
   const sinceMs = nowMs - ageMs + 2 * OPERATOR_HEARTBEAT_MS;
   if (nowMs < sinceMs) return [];
   // Older operator versions send no heartbeats, so heartbeats also stop after a downgrade. If a device's liveness has

@@ -100,7 +100,7 @@ export function recordOfInterruptedRun(manifest: TaskPlanManifest, facts: Delete
   });
 }
 
-/** Adds the failures by reason and the progress curve. */
+/** Adds two summaries to a run's history record: its failures grouped by reason, and its progress over time. */
 export function withOutcomes(record: TaskHistoryRecord, tally: Tally): TaskHistoryRecord {
   const { createdAt, failed, reason, startedAt = createdAt } = record;
   const timedOut = reason !== "Deleted" && isTimeout(reason) ? failed - tally.failed.size : 0;

@@ -1,5 +1,5 @@
 /**
- * Restricts a deployment's changes to its maintenance window.
+ * Restricts a deployment's changes to its change window.
  *
  * An "entry" is the document that tells one device what to run. While the window is closed, the entry keeps the old
  * containers and lists the new images to download. Once the window opens, the entry gets the new containers and a
@@ -52,12 +52,12 @@ import {
  * so that the devices do not all stop their containers in the same second.
  */
 export const SPREAD_MAX_MS = 120_000;
-/** Devices stagger their starts over at most the first tenth of a maintenance window. */
+/** Devices stagger their starts over at most the first tenth of a change window. */
 const SPREAD_ONE_IN = 10;
 
 export interface WindowAssignment extends Assignment {
   /**
-   * When to check this device again, in ms from now. That is when its maintenance window opens or closes, or when its
+   * When to check this device again, in ms from now. That is when its change window opens or closes, or when its
    * start delay (see {@link SPREAD_MAX_MS}) ends.
    */
   readonly recheckMs?: number | undefined;
@@ -69,7 +69,7 @@ interface Situation {
   readonly deployment: StagedDeployment;
   readonly view: WorkloadView;
   readonly standing: WindowStanding;
-  /** When the device's maintenance window closes. Undefined if the device is not allowed to start a change now. */
+  /** When the device's change window closes. Undefined if the device is not allowed to start a change now. */
   readonly openUntil: string | undefined;
   /**
    * Set if the device missed its deadline for a change: `version` for new containers, `values` for secrets or labels.
@@ -79,9 +79,9 @@ interface Situation {
 }
 
 /**
- * Decides what a device should run for a deployment, respecting the deployment's maintenance window if it has one.
+ * Decides what a device should run for a deployment, respecting the deployment's change window if it has one.
  *
- * @param mayDownload False while `maxInFlight` other devices are downloading, which is the limit
+ * @param mayDownload False while the limit on simultaneous downloads (`maxInFlight`) is reached
  */
 export function assignInWindow(
   deployment: StagedDeployment,
@@ -119,7 +119,7 @@ function delayMs(deviceId: string, { closesMs, opensMs }: Opening): number {
 
 /**
  * Adds a start deadline to a proposed change of a device's containers. Returns undefined if nothing would change, or if
- * the change must wait for the maintenance window.
+ * the change must wait for the change window.
  */
 function assignNewContent(
   proposed: Assignment,
@@ -132,15 +132,15 @@ function assignNewContent(
   // Send nothing if nothing has changed. Also hold back new secrets or labels if the device missed its deadline for a
   // new version. Sending them would renew the deadline, and the device would start that version ahead of its wave.
   if (entry?.identity === content.identity && (isSame || missed === "version")) return undefined;
-  // The same change is being sent again as a retry. A device that is still downloading it keeps its deadline.
+  // A retry sends the same change again. A device that is still downloading that change keeps its deadline.
   if (isSame && missed === undefined && view.report?.phase !== "failed") {
     return { ...proposed, put: defined({ ...proposed.put, startBy: entry.document.startBy }) };
   }
   const mustWait = needsWindow(deployment, view, content);
   if (mustWait && openUntil === undefined) return undefined;
-  // Sometimes only the agent knows whether the change would replace working containers. So send a deadline in that case
-  // too. Outside the window, send an expired one, which makes the agent wait unless its containers are missing or
-  // failing.
+  // Sometimes only the agent knows whether the change would replace working containers, for example after a failed
+  // download. Such a device gets a deadline too. Outside the window, it gets an expired deadline. The agent then waits,
+  // unless its containers are missing or failing.
   const { skipWindowFor, window } = deployment.resource.spec;
   const mayReplace = mayStillServe(view) && window !== undefined && skipWindowFor !== content.version;
   const startBy = mustWait || mayReplace ? openUntil ?? EXPIRED_START_BY : undefined;
@@ -205,14 +205,14 @@ function hasTurnAgain({ deployment, missed: part = "version", standing, view }: 
   const { records, resource: { spec } } = deployment;
   const target = standing[part];
   if (spec.paused) return false;
-  // The device missed a change that is no longer being rolled out, so it has no wave to wait for. Let it start that
-  // change only if the change has proved stable.
+  // If the change that the device missed is no longer being rolled out, the device has no wave to wait for. It is then
+  // allowed to start only if that change has passed its rollout.
   if (!target?.hasMissedWindow) return !isSuspectUnstable(deployment, view);
   return gateOf(records[part], spec, view.device.metadata.name, target) === "open";
 }
 
 /**
- * Adds the next version's images to a device's desired state, so that it downloads them before its maintenance window.
+ * Adds the next version's images to a device's desired state, so that it downloads them before its change window.
  * No such download starts inside the window, where it would race with the upgrade itself.
  */
 function withDownload(put: StagedEntry, situation: Situation, mayDownload: boolean): StagedEntry {
@@ -225,7 +225,7 @@ function withDownload(put: StagedEntry, situation: Situation, mayDownload: boole
   if (entryContent(put).version === version || !(begins || goesOn)) return defined({ ...put, next: undefined });
   const images = spec.podmanV0.containers.filter(({ pullPolicy }) => pullPolicy !== "never")
     .map(({ image, pullPolicy }) => defined({ image, pullPolicy }));
-  // The new images may come from a registry that the present workload does not use.
+  // Send the registry logins of both workloads, because the new images can come from a different registry.
   const logins = [put.podmanV0, spec.podmanV0]
     .flatMap((workload) => Object.entries((source && latestLogins(workload, source, entry?.document)) ?? {}));
   const distinct = [...new Map(logins)].slice(0, DEPLOYMENT_CONTAINERS_MAX);
@@ -237,9 +237,9 @@ function withDownload(put: StagedEntry, situation: Situation, mayDownload: boole
 }
 
 /**
- * Keeps `changedAtMs`, the time of the device's last real change, when an update touches no container. An example is a
- * new registry login. If the time moved, the rollout would blame that update for later failures, and would forget
- * earlier crashes.
+ * Keeps the time at which the device's containers last changed (`changedAtMs`) when an update touches no container. For
+ * example, an update might only add a registry login. If that moved the time, the rollout would blame the login for
+ * later failures, and would forget earlier crashes.
  */
 function withTimeOfChange(
   proposed: WindowAssignment,
@@ -248,8 +248,8 @@ function withTimeOfChange(
 ): WindowAssignment {
   const { put } = proposed;
   if (put === undefined || entry === undefined || !hasAnswered(entry, report)) return proposed;
-  // `changedAtMs` is needed only if the deployment has a window, or a rollout that has not succeeded. In all other
-  // cases leave it out: it differs between devices, whose entries could otherwise be identical.
+  // Store the time of the change only if the deployment has a change window, or a rollout that has not succeeded.
+  // Nothing else needs that time, and it would make otherwise identical entries differ between devices.
   const isJudged = resource.spec.window !== undefined || !hasSucceeded(records.version) ||
     !hasSucceeded(records.values ?? records.version);
   if (!isJudged || entryState(entry, report) === "pending" || sameJson(put, entry.stored)) return proposed;

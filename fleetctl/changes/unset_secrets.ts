@@ -1,5 +1,5 @@
 /**
- * Warns of the secrets that a deployment names, but that its devices would not be given.
+ * Warns if a deployment uses a secret that is not set for some of its devices.
  *
  * @module
  */

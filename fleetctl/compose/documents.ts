@@ -57,8 +57,8 @@ function check(name: string, { invisible, problem, value }: YamlDocument, findin
     const [place, message] = [`${name}:${pasted.line}`, `has a ${pasted.name}, which is not whitespace in YAML`];
     const isRecognized = ["services", "include"].some((key) => Object.hasOwn(value ?? {}, key));
     if (!isRecognized) throw conversionError(`${place}: ${message}`);
-    // The parser has found `services` or `include` despite the invisible character, so only add a note. The character
-    // may be harmless, for example in a comment.
+    // The file has an invisible character, but the parser still found `services` or `include`. So only add a note. The
+    // character might be harmless, for example in a comment.
     findings.push({ kind: "note", place, path: [], message });
   }
   if (problem !== undefined) throw conversionError(`${name}:${problem.line}: ${problem.message}`);

@@ -16,7 +16,8 @@ function requestsTo(core: BusCore, device: string): DeviceRequests {
 /**
  * Checks that a device's logs can be requested.
  *
- * @throws {FleetError} unless this login, the server and the device all allow a request
+ * @throws {FleetError} if the device's agent is too old or has logs switched off, or if the user's login or the NATS
+ *   server does not allow the request
  */
 export async function requireLogs(core: BusCore, device: string, isForHost: boolean): Promise<void> {
   const requests = requestsTo(core, device);

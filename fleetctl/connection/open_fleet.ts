@@ -23,7 +23,7 @@ const LEADER_WAIT_MS = 15_000;
 export function openBus(settings: ConnectionSettings): Promise<NatsBus> {
   const { servers, auth, caFile, timeoutMs } = settings;
   const bounds = {
-    // --timeout covers all servers together.
+    // Divide `--timeout` among the servers, so that trying all of them stays within it.
     connectTimeoutMs: Math.ceil(timeoutMs / servers.length),
     requestTimeoutMs: Math.min(timeoutMs, NATS_REQUEST_TIMEOUT_MS),
     leaderWaitMs: Math.min(timeoutMs, LEADER_WAIT_MS),

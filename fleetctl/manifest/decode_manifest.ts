@@ -25,11 +25,13 @@ export interface InputOf<K extends ResourceKind, Spec = ResourceOf[K]["spec"]> {
   readonly namespace?: string;
   /** If set, the document may update only the resource with this UID, not a later one of the same name. */
   readonly uid?: string;
-  /** If set, the document is refused once the stored spec has changed to another generation. */
+  /**
+   * If set, the document is refused unless the stored resource has this generation. Each edit of the spec raises it.
+   */
   readonly generation?: number;
   /**
-   * If set, the stored resource must still have this version. Ignored if `generation` is set, because the version also
-   * changes with every status update and would cause needless conflicts.
+   * If set, the stored resource must still have this `resourceVersion`. Ignored if `generation` is set, because
+   * `resourceVersion` also changes with every status update and would cause needless conflicts.
    */
   readonly resourceVersion?: string;
 }

@@ -235,7 +235,7 @@ export class BucketGroupSource implements GroupSource {
   }
 }
 
-/** Looks up a device's groups. A retired device, or one without a document, has no groups. */
+/** Looks up a device's groups. A device has none if it is retired, or has no key in the `device-groups` bucket. */
 function groupsIn(
   cached: ReadonlyMap<string, GroupsEntry>,
   { metadata: { name: deviceId }, spec }: Device,

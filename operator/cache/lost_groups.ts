@@ -40,6 +40,7 @@ export function awaitsGroups(groups: GroupSource, fleet: Pick<FleetCache, "devic
   const { metadata, spec } = device;
   if (spec.groups.length > 0 || spec.retired !== undefined) return false;
   if (fleet.device(metadata.name)?.followsDeletion) return false;
-  // `fleet.lost` lists devices whose groups were lost. They keep waiting for groups even if another field is edited.
+  // Normally, any edit of the Device's spec ends the wait. But a device whose groups are known to be lost
+  // (`fleet.lost`) keeps waiting, even if a user edits some other part of its spec.
   return isAsRegistered(device) || fleet.lost.has(metadata.name);
 }

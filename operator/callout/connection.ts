@@ -7,10 +7,9 @@ import { natsAuth, type NatsSettings, type ServerCheck } from "../../lib/bus/nat
 import type { Logger } from "../../lib/log.ts";
 
 const BOUNDS = {
-  // Reconnect quickly: this service approves logins for NATS, so no device can log in while it is disconnected.
+  // Reconnect quickly, because no device can log in while the auth callout is disconnected.
   reconnectMaxMs: 250,
-  // Detect a dropped NATS watch quickly, because this service does not learn of revoked devices while its watch is
-  // down.
+  // Detect a dropped NATS watch quickly, because the auth callout learns of no revoked devices while its watch is down.
   watchHeartbeatMs: 1_000,
 };
 
@@ -45,8 +44,9 @@ export async function connectCallout(
   bus.onStatus((status) => {
     if (status.kind === "connected") log.state(`nats ${user}`, "NATS is connected", { user });
     if (status.kind === "disconnected") log.state(`nats ${user}`, "disconnected from NATS", { user }, "warn");
-    // `log.state` skips a line that repeats the previous one with the same key, so each message is its own key. With a
-    // shared key, nothing would be skipped when a cluster's servers report different errors in turn.
+    // Use the message as its own key, so that each distinct error is logged once. `log.state` skips only a line that
+    // repeats the previous line with the same key. With one shared key, it would skip nothing when a cluster's servers
+    // report different errors in turn.
     if ("message" in status) log.state(status.message, "NATS reported an error", { error: status.message }, "warn");
   });
   return bus;

@@ -40,8 +40,8 @@ export interface OperatorContext {
   /** Minimum time between two status writes of one resource. */
   readonly statusWriteIntervalMs: number;
   /**
-   * How long to wait before reacting to a write by another operator instance. That instance might have seen newer data,
-   * so our caches need time to catch up.
+   * How long to wait before reconciling a resource that another operator process has written. That process might have
+   * seen newer data, so our caches need time to catch up.
    */
   readonly foreignWriteSettleMs: number;
   /** How long work may block the event loop. */

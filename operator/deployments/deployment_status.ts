@@ -62,8 +62,9 @@ export function nextDeploymentStatus(
 
 function deploymentConditions(facts: DeploymentStatusFacts): ConditionInput[] {
   const { counts: { due, failed, pending, ready, targets, waiting }, isUnderWay = false, placing, spec } = facts;
-  // Devices retry after a failure, so a failure alone does not mark the deployment as stalled unless it stops the
-  // rollout. But no retry can fix an invalid workload that the Kubernetes API server let through.
+  // Mark the deployment as stalled if devices have failed and its workload is invalid. The Kubernetes API server can
+  // let such a workload through, and no retry can fix it. Other failures stall the deployment only if they stop the
+  // rollout, because devices retry.
   const [problem] = failed > 0 ? workloadProblems(spec.podmanV0, "spec.podmanV0") : [];
   const invalid = problem === undefined ? [] : [stalledCondition("InvalidWorkload", problem.message)];
   const counted = `${ready} of ${targets} targets are ready${placing ? ", and placement is still in progress" : ""}`;

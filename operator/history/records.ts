@@ -1,5 +1,5 @@
 /**
- * Writes the history of rollouts, edits, task runs and schedules. Several control-plane processes can safely record the
+ * Writes the history of rollouts, edits, task runs and schedules. Several operator processes can safely record the
  * same event: a record is either written only once, or updated by compare-and-set.
  *
  * @module

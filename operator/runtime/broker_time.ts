@@ -18,13 +18,14 @@ import { type Clock, systemClock } from "../../lib/deadline.ts";
  */
 export const BROKER_CLOCK_POLL_MS = 5_000;
 /**
- * The clock is polled at least this many times per `#gapMaxMs`, the longest gap between measurements that does not
- * count as an outage. This shortens the normal polling interval only if `staleAfterMs` is short.
+ * Too long a gap between measurements of the broker's clock counts as an outage. So the clock is polled at least this
+ * many times within the longest allowed gap. That is faster than the normal polling only if the timeout for declaring a
+ * device offline (`staleAfterMs`) is short.
  */
 const POLLS_PER_GAP = 4;
 /**
- * A clock jump (a "step") is small if it is at most `staleAfterMs` divided by this number. `staleAfterMs` is the
- * silence after which a device counts as offline. A small jump does not make a healthy device look offline.
+ * Sets the limit for a small clock jump (a "step"). A device counts as offline after a certain time of silence, and a
+ * small jump is at most an eighth of that time. Such a jump does not make a healthy device look offline.
  */
 const SMALL_STEPS_PER_SILENCE = 8;
 
@@ -72,7 +73,7 @@ interface Measurement {
 export class BrokerTime implements WatchedTime {
   readonly #bus: Pick<Bus, "clockSkewMs">;
   readonly #clock: Clock;
-  /** The maximum time between measurements of the broker's clock. A longer gap resets `watchedSinceMs`. */
+  /** The maximum time between measurements of the broker's clock. A longer gap counts as a break in contact. */
   readonly #gapMaxMs: number;
   readonly #smallStepMaxMs: number;
   readonly #listeners: ((step: ClockStep) => void)[] = [];
@@ -99,8 +100,9 @@ export class BrokerTime implements WatchedTime {
   }
 
   get watchedSinceMs(): number | null {
-    // Check for a gap in the measurements here too. When a suspended process resumes, its timers fire before it
-    // measures the clock or reads the waiting heartbeats, so every device would look silent.
+    // If the last measurement is too old, say that contact has only just begun. This cannot wait for the next
+    // measurement. When a suspended process resumes, its timers fire before it measures the clock or reads the waiting
+    // heartbeats, so every device would look silent.
     return this.#watchedSinceMs !== null && this.#isInGap() ? this.nowMs() : this.#watchedSinceMs;
   }
 
@@ -160,8 +162,8 @@ export class BrokerTime implements WatchedTime {
   }
 
   async #measure(): Promise<boolean> {
-    // `clockSkewMs` compares the broker's time with the local time at the start of its request. Read the local clock at
-    // the start here too, because it could jump during the request.
+    // Read the local clock before the request, because that clock could jump while we wait. `clockSkewMs` also measures
+    // against the local time at the start of its request, so the two readings match.
     const [askedAtMs, askedMs] = [this.#clock.nowMs(), this.#clock.monotonicMs()];
     const skewMs = await this.#bus.clockSkewMs();
     if (skewMs === null) return false;

@@ -1,6 +1,6 @@
 /**
- * Creates task runs from schedules. Watch events only trigger a check, which then reads directly from the store. A
- * cache could miss a run that was just created, and the task would then be started twice.
+ * Creates task runs from schedules. A watch event only triggers a check of the schedule. The check reads directly from
+ * the store, because a cache could lack a run that was just created. The schedule would then start its task twice.
  *
  * @module
  */
@@ -17,7 +17,10 @@ import type { OperatorContext, Queue } from "../controller/context.ts";
 import type { Recorder } from "../history/records.ts";
 import { wasObserved } from "../runtime/observe.ts";
 
-/** The longest wait between two checks of a schedule, in ms. A long timer would miss a jump of the wall clock. */
+/**
+ * The longest wait between two checks of a schedule, in ms. Timers ignore jumps of the wall clock, so one long timer
+ * could fire at the wrong time.
+ */
 const SCHEDULE_LOOK_MS = 60 * 1_000;
 /**
  * The maximum number of ended runs kept per schedule, so that the store does not fill up. Older runs remain in the task
@@ -40,7 +43,7 @@ export class Schedules {
   readonly #schedules = new Map<string, TaskSchedule>();
   /** The names of the schedules, by UID. */
   readonly #names = new Map<string, string>();
-  /** The schedule's UID, by the name of its run. */
+  /** Maps a run's name to the UID of the schedule that created it. */
   readonly #owners = new Map<string, string>();
   /** The schedules' runs, by the schedule's UID and then by the run's name. */
   readonly #runs = new Map<string, Map<string, TaskRun>>();
@@ -120,8 +123,9 @@ export class Schedules {
         });
       }
     }
-    // The schedule's status reserves the name of the due run for `RUN_CLAIM_MS`. Create the run only in the first half
-    // of that time, so that the write reaches the store before the reservation expires.
+    // This process has claimed the due run in the schedule's status, so that no other operator creates it. The claim
+    // lasts `RUN_CLAIM_MS`. Create the run only in the first half of that time, so that the write reaches the store
+    // before the claim expires.
     if (create !== undefined && time.nowMs() - nowMs < RUN_CLAIM_MS / 2) {
       const labels = { [SCHEDULE_UID_LABEL]: schedule.metadata.uid };
       const created = await store.create("TaskRun", { name: create, labels, spec: schedule.spec.template });

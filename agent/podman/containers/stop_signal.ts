@@ -2,8 +2,8 @@
  * Stops a container gracefully on a full disk, by sending the stop signal directly.
  *
  * Podman's `stop` fails on a full disk, because it writes to its database before it sends the signal. The agent can
- * lend Podman some reserved disk space, but it freezes the containers meanwhile, so that they do not take that space. A
- * frozen container cannot act on the signal, so the loan cannot cover the whole stop.
+ * briefly free some reserved disk space for Podman, but not for a whole `stop`. It freezes the containers while that
+ * space is free, so that they do not fill it, and a frozen container cannot act on the signal.
  *
  * @module
  */

@@ -55,8 +55,8 @@ const pullRecord = object({
   /** How many of this pull's requests to Podman may still be running, because the agent has not seen them end. */
   openRequests: optional(integer(0)),
   /**
-   * The ID of the image that had this name before the pull. Not set for a temporary image, which the agent builds only
-   * to hand downloaded layers to Podman.
+   * The ID of the image that the requested image name referred to before the pull. Not set for a temporary image, which
+   * the agent builds only to hand downloaded layers to Podman.
    */
   formerId: optional(nullable(anyString)),
   /** When the pull was discarded, in ms since the epoch. */

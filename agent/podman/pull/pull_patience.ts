@@ -27,7 +27,8 @@ export function isManifestStale(
   idleMs: number,
 ): boolean {
   // Keep the stored manifest once the layers are unpacked. Only Podman's final pull remains, and Podman looks up the
-  // tag itself. Under a rate limit, a lookup by the agent could use up the pull that Podman needs.
+  // tag itself. A registry counts each lookup against its rate limit, so one more by the agent could get Podman's
+  // refused.
   if (record.isUnpacked) return false;
   return record.generation !== generation || idleMs >= PULL_DOUBT_MS;
 }
@@ -50,9 +51,11 @@ export function afterInterruption(facts: Interruption): "try-again" | "ask-podma
   const { answeredTries, hasLayerBytes, isReached, outageMs, podmanTries } = facts;
   if (!isReached || outageMs >= PULL_DOUBT_MS) return "ask-podman";
   if (hasLayerBytes || answeredTries === 0) return "report";
-  // The registry answers, but no layer arrives. Layers often come from another host, which perhaps only Podman can
-  // reach or trusts, so Podman should try. Back off between its tries, because a firewall may block Podman too, and
-  // each try counts as several pulls against the registry's rate limit.
+  // The registry answers, but no layer arrives, so let Podman try. Layers often come from another host, and perhaps
+  // only Podman can reach or trust that host.
+  //
+  // Wait longer after each of Podman's tries. A firewall might block Podman too, and each try counts as several pulls
+  // against the registry's rate limit.
   if (podmanTries > 0 && outageMs < PODMAN_RETRY_MIN_MS * 4 ** (podmanTries - 1)) return "report";
   // Retry once before asking Podman. The whole link might have failed just after the registry answered, and a second
   // try reveals that.

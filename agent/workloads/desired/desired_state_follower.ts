@@ -60,7 +60,7 @@ export class DesiredStateFollower {
   #current: DesiredState = NO_DESIRED_STATE;
   #dirty = false;
   #isTaking = false;
-  /** What the last snapshot saw: the highest revision, and the {@link stampOf} of each key. */
+  /** What the last snapshot saw: the highest revision, and each key's revision and time of writing (its stamp). */
   #taken: { readonly lastRevision: number; readonly stamps: ReadonlyMap<string, string> } | null = null;
   /** The highest revision that the NATS watch has announced but no snapshot has included yet; 0 for none. */
   #awaitedRevision = 0;

@@ -44,7 +44,7 @@ export interface WorkloadLoopOptions {
   readonly gate: MutationGate;
   readonly desiredState: () => DesiredState;
   readonly readDelivered?: ReadDelivered;
-  /** The server's time, used to check whether the deadline for starting a change is over. Defaults to device time. */
+  /** The NATS server's time, used to check the deadline for starting a change. Defaults to the device's time. */
   readonly serverNowMs?: () => number;
   readonly statuses: Pick<StatusPublisher, "show">;
   readonly blockers: Blockers;
@@ -81,8 +81,8 @@ interface LoopHooks {
 }
 
 /**
- * The loop's options, hooks and objects together. Each consumer declares the parts that it needs in its own parameter
- * type.
+ * The workload loop's options, callbacks and components in one object. A function that receives this object declares
+ * only the fields that it needs.
  */
 export type LoopParts = Readonly<ReturnType<typeof createParts>>;
 

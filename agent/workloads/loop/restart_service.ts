@@ -32,8 +32,8 @@ export async function serveRestarts(options: RestartServiceOptions, signal: Abor
   const { bus, deviceId, log } = options;
   const answering = new Set<Promise<void>>();
   const onRequest = ({ data, reply, respond }: IncomingRequest) => {
-    // Ignore a message unless its reply subject is one reserved for this device's answers. Another device can make NATS
-    // deliver a message here, but cannot choose the reply subject.
+    // Ignore a message unless its reply subject is one reserved for this device's answers. This keeps other devices
+    // from ordering restarts: they can make NATS deliver a message here, but cannot choose its reply subject.
     if (!reply.startsWith(`${answerPrefix(deviceId)}.`)) return;
     const sent: Promise<void> = answerTo(data, options, signal)
       .then((answer) => respond(Buffer.from(JSON.stringify(answer))))

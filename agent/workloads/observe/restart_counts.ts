@@ -42,9 +42,9 @@ interface Observation {
 interface Watched {
   observation: Observation;
   readonly firstSeenMs: number;
-  /** When the container fails and Podman does not restart it, its start time is noted here. */
+  /** The start time of the last run that failed and that Podman did not restart. */
   failedRunS?: number;
-  /** When the agent stops a container that has not failed, it notes the container's start time here. */
+  /** The start time of the last run that the agent stopped on purpose. It tells that exit apart from a failure. */
   stoppedRunS?: number;
   total: number;
   /** Restarts since the container was last stable. */
@@ -85,12 +85,12 @@ export class RestartCounts {
     this.#clock = clock;
   }
 
-  /** Restores what the previous agent process saved. */
+  /** Restores the restart totals that the previous agent process saved. */
   restore(kept: readonly KeptRestarts[]): void {
     for (const one of kept) this.#earlier.set(one.id, one);
   }
 
-  /** What to save for the next agent process. */
+  /** The containers' restart totals, to be saved so that the next agent process can go on counting. */
   get kept(): KeptRestarts[] {
     const seen = [...this.#watched.values()].filter(({ total }) => total > 0)
       .map(({ observation: { container: { id, restarts = 0, startedAtS } }, total }) => ({
@@ -132,9 +132,10 @@ export class RestartCounts {
   #count(watched: Watched, observation: Observation): void {
     const nowMs = this.#clock.monotonicMs();
     const starts = startsBetween(watched.observation.container, observation.container);
-    // Count a restart for each exit, so that the first start after a boot does not count. Normally each start follows
-    // one new exit. If the container was down last time, its first start follows no new exit, so subtract one. If it is
-    // down now, its last exit has no start yet, so add one.
+    // Count exits instead of starts, so that the first start after a boot is not a restart. Normally there are as many
+    // new exits as new starts, with two corrections:
+    // - If the container was down at the last poll, its first start follows no new exit. Subtract one.
+    // - If it is down now, its last exit has no start yet. Add one.
     const restarts = Math.max(0, starts.all - Number(watched.observation.isDown) + Number(observation.isDown));
     const isClose = nowMs - watched.restartedMs <= LOOP_GAP_MS;
     const { exitCode, startedAtS } = observation.container;

@@ -14,8 +14,8 @@ import { belongsTo, containerOf, isNamed, type Owned, runOf, seemsInService } fr
 
 export type Step =
   /**
-   * Ensures that the image is on the device. `meanwhile` is the ID of a stopped container that awaits repair. It is
-   * started so that the application can run during the pull.
+   * Ensures that the image is on the device. The field `meanwhile` can hold the ID of a stopped container that awaits
+   * repair. The agent starts that container, so that the application can run during the pull.
    */
   | {
     readonly kind: "pull";
@@ -180,8 +180,8 @@ export function planUpkeep(
     const removal = leaving.get(slot.key)?.steps;
     if (removal === undefined) return slot;
     leaving.delete(slot.key);
-    // Remove the leftover container first and postpone the other steps, to avoid having two versions side by side. If
-    // an earlier removal has failed, go ahead with the other steps anyway, because the current version must still run.
+    // Remove the leftover container before creating or starting the current one, so that two versions do not run side
+    // by side. If an earlier removal has failed, stop waiting for it, because the current version must still run.
     const isStuck = removal.every((step) => step.kind === "remove" && facts.resistsRemoval(step.id));
     const steps = isStuck ? slot.steps.filter(({ kind }) => kind !== "rename") : [];
     return { ...slot, state: STALE, steps: [...steps, ...removal] };

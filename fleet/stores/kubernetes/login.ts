@@ -59,7 +59,7 @@ export class KubernetesLogin {
    */
   async session(): Promise<KubernetesSession> {
     const nowMs = this.#clock.nowMs();
-    // If the session seems to begin in the future, the clock has been set back, so the session's end is unknown.
+    // Also renew a session that seems to begin in the future. The clock has been set back, so its expiry is unknown.
     if (this.#session !== undefined && this.#renewedAtMs <= nowMs && nowMs < this.#expiresAtMs) return this.#session;
     return await (this.#renewing ??= this.#renew().finally(() => this.#renewing = undefined));
   }
@@ -127,7 +127,7 @@ function createClient(
   }
 }
 
-/** Clearer texts for the runtime's TLS errors, which do not say which certificate they mean. */
+/** Maps the runtime's TLS errors to clearer messages. The runtime does not say which certificate is at fault. */
 const CLIENT_PROBLEMS = [
   [
     /UnsupportedCertVersion/,

@@ -104,8 +104,9 @@ export function addRevoke(device: Command, runner: CommandRunner): void {
 function inContext(runner: CommandRunner, command: (context: Context) => Promise<ExitCode>): Promise<void> {
   const { signal, terminal } = runner.world;
   return runner.runOnServer(async (core, settings) => {
-    // Store revocations only if the auth callout, which checks device logins, will enforce them. A nonce in the NATS
-    // server's greeting shows that it will: only releases that support revocations configure the server to send one.
+    // Store revocations only if the auth callout, which checks device logins, will enforce them. To find out, look for
+    // a nonce (a random challenge) in the NATS server's greeting. Only versions of Harmony Fleet that support
+    // revocations configure the server to send one.
     const logins = core.gotNonce ? await openLoginsBucket(core) : null;
     const keys = Map.groupBy(logins === null ? [] : await KEYS.list(logins), ({ record }) => record.deviceId);
     const keysOf = (deviceId: string) => keys.get(deviceId) ?? [];
@@ -151,8 +152,8 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
   // Save all revocations first, so that the devices are locked out even if a later step fails.
   const revocation = defined({ reason, revokedAt: new Date(fleet.nowMs()).toISOString() });
   if (logins !== null) { for (const name of names) await revokeDevice(logins, name, keysOf(name), revocation); }
-  // Prints the secrets to rotate for all devices before retiring any. Retiring a device deletes its desired state,
-  // which names its secrets, and a failure to retire one device ends the command.
+  // Print which secrets to rotate before retiring any device. Retiring a device deletes its desired state, which names
+  // its secrets. Print them for all devices at once, because a failure to retire one device ends the command.
   for (const name of names) await printRotationAdvice(name, context);
   const endMs = systemClock.monotonicMs() + context.settings.timeoutMs;
   for (const name of names) {
@@ -170,8 +171,8 @@ async function revokeCommand(given: readonly string[], options: RevokeOptions, c
     );
     for (const step of steps) await note(terminal, `${name}: ${step}`);
     if (!isOut) exitCode = EXIT.unfinished;
-    // Retire the device only after trying to lock it out. A connected device removes its containers when it is retired,
-    // which does harm if the wrong device was revoked.
+    // Try to lock the device out before retiring it. A device that is still connected would learn that it is retired,
+    // and remove its containers. That does harm if the user has revoked the wrong device.
     const isRecorded = logins !== null || password.state === "deleted";
     await retire(name, isRecorded ? revocation : { ...revocation, revokedAt: undefined }, fleet);
   }

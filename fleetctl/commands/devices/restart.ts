@@ -83,7 +83,7 @@ async function restart({ author, deviceId, target, timeoutMs }: Restart, core: B
       core,
       terminal,
     );
-  // The record is written first, so that a restart is recorded even after an interrupt or a lost connection.
+  // Record the restart before sending the request, so that the history has it even after Ctrl-C or a lost connection.
   await record("Unanswered");
   const expiresAt = new Date(await requests.brokerNowMs() + RESTART_BEGINS_WITHIN_MS).toISOString();
   const bytes = await withProgress(terminal, `restarting ${what}`, () =>

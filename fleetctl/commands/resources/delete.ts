@@ -62,7 +62,7 @@ function refuseKubectlOptions(root: Command, command: Command): void {
     const kind = root.args.map(findKind).find((kind) => kind !== undefined);
     return kind === undefined ? "KIND" : KINDS[kind].plural;
   };
-  // The advice is a dry run, because `delete` cannot ask for confirmation under xargs.
+  // Suggest `--dry-run`, because under xargs `delete` cannot ask for confirmation, and would delete at once.
   const pipeHint = (get: string) => `preview with: ${get} -o name | xargs fleetctl delete --dry-run`;
   const byNameHint = () =>
     "use 'fleetctl delete KIND NAME...'; 'fleetctl apply -f FILE --dry-run' lists a file's resources";
