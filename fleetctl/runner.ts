@@ -63,8 +63,8 @@ export interface CommandContext {
   readonly malformed?: ReadonlyMap<string, string>;
   readonly signal?: AbortSignal;
   /**
-   * Gives the command a moment to report its writes after Ctrl-C. This applies until the returned object is disposed
-   * of.
+   * Delays the exit on Ctrl-C for a moment, so that the command can report what it has written. Dispose of the result
+   * to turn the delay off.
    */
   readonly deferInterrupt?: () => Disposable;
 }
@@ -111,7 +111,7 @@ export class CommandRunner {
     return this.#withFleet((context) => this.runInterruptibly(() => command(options, context, this.world.signal)));
   }
 
-  /** Like {@link runConnected}, for a command that treats an interrupt as its normal end. */
+  /** Runs a command that needs the fleet, and for which an interrupt (Ctrl-C) is the normal way to end. */
   runUntilInterrupted<Options>(command: Action<Options, CommandContext>, options: NoInfer<Options>): Promise<void> {
     return this.#withFleet((context) => command(options, context, this.world.signal));
   }

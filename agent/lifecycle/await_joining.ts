@@ -41,7 +41,8 @@ export async function awaitJoining(
     await reporter.enter("nats", "joining the fleet");
     return await joining.join(async (problem) => {
       await reporter.wait(stepOf(problem, clock), withClock(problem, clock), null);
-      // The next attempt to join does not wait for `sayReadyEarly`, which asks the updater and so may hang.
+      // Do not await `sayReadyEarly`. It asks the updater for its status, and a hung updater would delay the next
+      // attempt to join.
       saying ??= sayReadyEarly(ports, waiting, starting).then((hasSaid) => {
         if (!hasSaid) saying = undefined;
       });
@@ -60,11 +61,11 @@ export async function awaitJoining(
  */
 async function sayReadyEarly(ports: HostPorts, waiting: AbortSignal, starting: AbortSignal): Promise<boolean> {
   const { client, clock, log, notifier, watchdogMs } = ports;
-  // A new release must not report READY here. It might be stuck joining because it cannot read the device's existing
-  // key, and then the updater must roll it back.
+  // An agent that the updater can still roll back must not report READY here. It might be stuck joining because the new
+  // release cannot read the device's existing key. The updater must then see a failed start, and roll back.
   if (await isCandidate(client, waiting) || waiting.aborted) return false;
-  // This rejects only if `starting` aborts. The agent has then finished starting or is stopping, so the error can be
-  // ignored.
+  // `notify` rejects only if `starting` aborts. The agent has then finished starting or is stopping, so the error can
+  // be ignored.
   await notifier.notify({ ready: true }, starting).catch(() => {});
   if (watchdogMs === null) return true;
   const progress = new LoopProgress(clock, Infinity);

@@ -1,7 +1,8 @@
 /**
- * Runs the workload loop while an agent that has just started cannot finish its startup, most often because it cannot
+ * Runs the container loop while an agent that has just started cannot finish its startup, most often because it cannot
  * reach NATS. Without a desired state, the loop looks after the workloads that the device has recorded, and finishes
- * the changes that it has begun. One of those workloads may even be the reason why the network is down.
+ * the changes that it has begun. This work cannot wait for NATS, because a broken workload could be the reason why the
+ * network is down.
  *
  * A newly upgraded agent does none of this while the updater can still roll it back, because a rollback must leave the
  * device as it was.
@@ -32,7 +33,7 @@ interface Ports {
   readonly random: () => number;
 }
 
-/** The options of the workload loop that do not depend on NATS. */
+/** The options of the container loop that do not depend on NATS. */
 export function deviceOptions(config: AgentConfig, ports: Ports, engine: ContainerEngine, bootId: string) {
   const { clock, fileSystem, formerIds, log, random } = ports;
   const { bounds, deviceId, paths, podman } = config;
@@ -69,7 +70,7 @@ export class OfflineWorkloads implements AsyncDisposable {
   }
 
   /**
-   * Stops the offline loop and waits for it, because it must end before the regular workload loop starts. If the loop
+   * Stops the offline loop and waits for it, because it must end before the regular container loop starts. If the loop
    * hangs, the service manager restarts the agent.
    */
   async [Symbol.asyncDispose](): Promise<void> {

@@ -32,14 +32,17 @@ const RECORD_REGEXP = /^([\dT:-]{19})(?:\.(\d+))?(Z|[+-][\d:]{5}) (stdout|stderr
 
 /** A line of a log, before it is cut to size. */
 export interface PrintedLine extends LogLine {
-  /** Whether the line is still being written, or its start was not read. Such a line is shortened from the front. */
+  /**
+   * Whether the line is still being written, or its start was not read. If such a line is too long to show, its end is
+   * kept instead of its start.
+   */
   readonly isPartial?: boolean;
   /** The line's position in the log. A read with this position as `before` ends with the previous line. */
   readonly position?: string | undefined;
 }
 
 export interface LogEnd {
-  /** The lines that were read, oldest first. */
+  /** Whether some of the requested lines are missing, because they lie before the part of the file that was read. */
   readonly lines: readonly PrintedLine[];
   /** Whether wanted lines lie too far back to be read. */
   readonly isCut: boolean;
@@ -55,7 +58,11 @@ export interface LogBounds {
   readonly before?: string | undefined;
 }
 
-/** The last `tail` lines within the bounds, for a `tail` of at least 1. @throws {FleetError} `E_FS_*` */
+/**
+ * Reads the last `tail` lines of the log that lie within `bounds`. `tail` must be at least 1.
+ *
+ * @throws {FleetError} `E_FS_*`
+ */
 export async function readLogFile(path: string, tail: number, bounds: LogBounds = {}): Promise<LogEnd> {
   const near = await readLines(path, NEAR_BYTES, tail, bounds);
   return near.isCut ? await readLines(path, FAR_BYTES, tail, bounds) : near;
@@ -82,8 +89,9 @@ async function readLines(path: string, maxBytes: number, tail: number, { after, 
   const lines = shown.slice(-tail).map((line) => (
     { ...toPrintedLine(line, lacksStart(line)), position: positionAt(line.endsLine ? line.offset : bytes.length) }
   ));
-  // Check that the bytes read reach back to the last record that the client has seen. Unless this is the large second
-  // read (`isFar`), require that exact record. An older timestamp is no proof, since the clock may have been set back.
+  // Check that the bytes read reach back to the client's cursor, which is the last record that the client has seen. The
+  // small first read must contain that exact record: an older timestamp is no proof, since the clock might have been
+  // set back. The large second read (`isFar`) accepts an older timestamp.
   const hasCursor = from > 0 && (isFar || records[from - 1]?.atUs === after?.afterUs);
   const hasAll = isWhole || (hasCursor && wanted.every(isShown)) || lines.length === tail;
   // Choose where the next, older page of the log ends. Normally that is just before this page's first line. If this

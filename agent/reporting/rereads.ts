@@ -15,8 +15,9 @@ const METERED_FACTOR = 12;
  */
 const UNSYNCED_MS = 5 * 60_000;
 /**
- * How many intervals pass between rereads of a status document. That is normally two hours. In between, the device info
- * stands in for the statuses: the agent rereads it at every interval, and so notices if the server has lost data.
+ * A status document is reread once in this many reread intervals, which normally means every two hours. In between, the
+ * device info document stands in for the statuses: the agent rereads it at every interval, and so notices if the server
+ * has lost data.
  */
 const STOOD_IN_FOR_INTERVALS = 4;
 /**
@@ -85,11 +86,11 @@ export class Rereads {
   }
 
   /**
-   * Ends the random delay after an outage, so that the postponed rereads are due now.
+   * Makes the rereads that were postponed after an outage due now.
    *
-   * Called when the device's deployments or upgrade requests change, because the operator then needs the device's
-   * statuses. Such a change can also come from a restored backup. The statuses in NATS may then be outdated, even if
-   * the device info looks the same.
+   * Called when the device's deployments or upgrade intents change, for two reasons:
+   * - The operator now needs the device's statuses.
+   * - The change could come from a restored backup. NATS could then have old statuses despite an unchanged device info.
    */
   onChange(): void {
     this.#recheckAtMs = -Infinity;
@@ -99,8 +100,8 @@ export class Rereads {
    * Whether it is time to reread a cached document from NATS. After an outage, recently written documents are reread at
    * once, because the server may have lost those writes. The rest are reread after a random delay.
    *
-   * @param standsIn True for the device info, which is reread more often on behalf of the other documents. If the
-   * server has lost it, the agent rereads the others too
+   * @param standsIn True for the device info document. The agent rereads it more often, to test whether the server has
+   * lost data. If the device info is lost, the agent rereads the other documents too
    */
   isDue({ changedAtMs, checkedAtMs }: CopyTimes, standsIn: boolean): boolean {
     const nowMs = this.#options.clock.monotonicMs();

@@ -49,17 +49,19 @@ export interface UpdaterClient {
    */
   upgrade(document: unknown, timeoutMs: number, signal: AbortSignal): Promise<UpdaterResponse>;
   /**
-   * Asks the updater to end an attempt that is still downloading. An older updater ignores that. The withdrawal is sent
-   * as a field of the `status` request, because older updaters ignore an unknown field, but refuse an unknown request.
+   * Asks the updater to end an attempt that is still downloading.
+   *
+   * The withdrawal is sent as a field of the `status` request. An older updater ignores the unknown field and continues
+   * the attempt, whereas it would refuse an unknown request.
    *
    * @throws {FleetError} like {@link status}
    */
   withdraw(attemptId: string, signal: AbortSignal): Promise<void>;
-  /** Like {@link upgrade}, but resolves as soon as the attempt is durably accepted. */
+  /** Sends a system upgrade attempt to the updater. Resolves as soon as the updater has durably accepted it. */
   systemUpgrade(document: unknown, timeoutMs: number, signal: AbortSignal): Promise<UpdaterResponse>;
   /**
-   * Asks for a reboot, and resolves once the updater has accepted or refused. If it accepted, `state.reboot` in the
-   * response identifies this request.
+   * Asks for a reboot, and resolves once the updater has accepted or refused. If the updater accepted, `state.reboot`
+   * in the response identifies this request.
    */
   reboot(attempt: RebootAttempt, signal: AbortSignal): Promise<UpdaterResponse>;
 }

@@ -23,8 +23,8 @@ const statusImages = object({
 
 /**
  * Groups the devices by the images that they report for each deployment. A large fleet has hundreds of thousands of
- * statuses but few different images, so each set of images is kept in memory once. Of each status, only the key is
- * kept.
+ * statuses but few different images, so each set of images is kept in memory once. The statuses themselves are
+ * discarded, except for their NATS keys, which name the devices.
  */
 export async function readImageGroups(bus: Bus): Promise<Listing<ImageGroup[]>> {
   const groups = new Map<string, ImageGroup & { readonly deviceIds: string[] }>();

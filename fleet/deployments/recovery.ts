@@ -3,8 +3,8 @@
  * restore from backup or the loss of a bucket. The rollout logic then treats the rebuilt entry like a stored one.
  * Whatever cannot be rebuilt is marked as `unknown`.
  *
- * A rebuilt entry is stored only if it has the current workload and the latest secrets and labels. Any other entry
- * could downgrade the device, because the report might be as old as the backup.
+ * A rebuilt entry is stored only if it has the current workload and the latest secrets and labels. The report might be
+ * as old as the backup: it could say v1 while the device runs v2. Storing an entry for v1 would downgrade the device.
  *
  * Even an online device can have such an old report. An agent sends its heartbeat before it corrects its reports, and a
  * restarted agent reports nothing until it has an entry.
@@ -20,8 +20,8 @@ import { entryContent, reportedEntry } from "./entries.ts";
 import { deploymentChange, isStableVersion, type StagedDeployment, type WorkloadView } from "./staged_deployment.ts";
 
 /**
- * A restore from backup forgets recent changes, so users apply them again. For this many ms after the control plane
- * resumes work, we assume that devices might already be running the change of a new rollout.
+ * If a rollout starts within this many ms of the control plane resuming after a restore, devices might already run its
+ * change. That is because a restore forgets recent changes, so users apply them again.
  */
 const REPEATED_WITHIN_MS = 24 * 3_600_000;
 
@@ -33,9 +33,9 @@ export function recover(deployment: StagedDeployment, view: WorkloadView): Workl
   }
   const running = reportedEntry(deployment, view, report);
   if (running?.version !== deploymentChange(deployment.resource).content) {
-    // The device does not report the workload that the spec asks for. If NATS has lost the device's desired state
-    // (`isUncounted`), the device might really run the reported one. Otherwise the report is ignored: it is left over
-    // from an earlier time when the deployment targeted the device.
+    // The device has no entry, and does not report the workload that the spec asks for. There are two explanations:
+    // - NATS has lost the entry (`isUncounted`). The device might run what it reports, so mark its version as unknown.
+    // - The report is left over from an earlier time when the deployment targeted the device. Ignore the report.
     return isUncounted ? { ...view, unknown: "version" } : view;
   }
   const content = entryContent(running);
@@ -53,8 +53,10 @@ export function areLatestValues(digest: string | undefined, workload: PodmanV0, 
 
 /**
  * Whether a device might be running the deployment although we have no report from it. Its report could have been lost,
- * or a restored backup could predate the device. In the second case it looks exactly like a new device. So shortly
- * after a restore, this returns true for new devices too, and they must wait for their wave.
+ * or a restored backup could predate the device.
+ *
+ * A device that joined after the backup looks exactly like a new device. So shortly after a restore, this returns true
+ * for new devices too, and they must wait for their wave.
  */
 function mayRunUnreported(deployment: StagedDeployment, deviceId: string): boolean {
   const { records: { version: record }, resumedAtMs } = deployment;

@@ -33,7 +33,7 @@ import { workloadAdvice } from "./workload_advice.ts";
  * once.
  */
 export const INTENT_PENDING_WARNING_MS = 2 * 60_000;
-/** How long before credentials or certificates expire `fleetctl` warns, in ms: two weeks. */
+/** `fleetctl` warns about credentials or certificates that expire within this many ms: two weeks. */
 export const CREDENTIALS_EXPIRY_WARNING_MS = 14 * 24 * 60 * 60_000;
 
 const AGENT_CONFIG = managedPaths().agentConfig;
@@ -358,7 +358,8 @@ function blockedReleaseAdvice(status: DeviceStatus, details: DeviceDetails): Adv
         "or give the release an https URL",
       ]);
     case "UpdaterUnavailable":
-      // If the agent is waiting at the `updater` step, `startupAdvice()` has reported the problem in more detail.
+      // If the agent is still starting and waits for its updater, `startupAdvice()` has reported the problem in more
+      // detail.
       return status.step === "updater" ? undefined : advise(code, "The agent cannot reach its updater", CHECK_UPDATER);
     case "Paused":
       return advise(code, `Release ${desiredRelease} is paused`, [

@@ -56,7 +56,8 @@ const PLAIN_WORD_REGEXP = /^(?:[a-z]+|\d+)$/;
 
 /**
  * Adds each device's {@link familiarName} after the first mention of its id in a finding (a problem in the status
- * report). This searches the finished text for ids, because a finding also quotes messages that the operator stored.
+ * report). A finding can quote stored messages from the operator, which already contain ids. So this function searches
+ * the finished text for ids.
  */
 export function withFamiliarNames<F extends { what: string; why: readonly string[]; next: string }>(
   finding: F,

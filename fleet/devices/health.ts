@@ -119,7 +119,8 @@ const DEFERRAL_VERDICTS: Verdicts<DeferReason> = {
  */
 const CONDITION_VERDICTS: Partial<Verdicts<ConditionType>> = {
   OnHold: null,
-  // This only means that an agent is starting. If the start gets stuck, `status.step` reveals the problem.
+  // `AgentReplaced` is no problem: it only means that an agent is starting. If the start gets stuck, `status.step`
+  // reveals the problem.
   AgentReplaced: null,
   AgentDamaged: "AgentsDamaged",
   Accepted: "Unreadable",

@@ -20,8 +20,8 @@ import { workloadTitle } from "../display/images.ts";
 /** The `subject` of a {@link RecentChange} that is a system upgrade, which belongs to no release or deployment. */
 export const SYSTEM_SUBJECT = "system";
 /**
- * The assumed duration of a system upgrade and its reboot, in ms. Trouble that began up to this long before the upgrade
- * finished can be blamed on it.
+ * The assumed duration of a system upgrade and its reboot, in ms. The upgrade can be blamed even if the device crashed
+ * or fell silent up to this long before the upgrade finished.
  */
 const SYSTEM_UPGRADE_SPAN_MS = 15 * 60_000;
 
@@ -91,8 +91,8 @@ export async function readRecentChanges(
   const switches = deployments.map((onDevice) => ({ onDevice, atMs: switchedAtMs(onDevice, status) ?? -Infinity }));
   const timesMs = [...ofHost, ...switches].map(({ atMs }) => Math.max(0, atMs));
   const lastMs = Math.max(0, ...timesMs);
-  // A change is recent if the trouble began within about an hour of it. Time that the device spent offline normally
-  // does not count towards that hour: see `isSoonAfter`.
+  // A change is recent if the device fell silent or crashed within about an hour of installing it. Time that the device
+  // spent offline normally does not count towards that hour.
   const recentMs = timesMs.filter((atMs) => isSoonAfter(atMs, troubleAtMs, device));
   const soonMs = Math.min(troubleAtMs - SOON_AFTER_MS - extraSilenceMs(status), ...recentMs);
   const fromMs = backByMs === undefined ? soonMs : Math.min(soonMs, lastMs - SOON_AFTER_MS);
@@ -130,9 +130,10 @@ function switchedAtMs({ entry, status }: DeploymentOnDevice, { absences = [] }: 
   if (status.value.reason === "Pulling") return sentAtMs;
   // If the device was offline when the change was sent, it cannot have installed the change until it came back.
   const absence = absences.find(({ from, until }) => Date.parse(from) <= sentAtMs && sentAtMs < Date.parse(until));
-  // `sentAtMs` can be too late, because the desired state or the report might have been rewritten since the change. So
-  // also work out when the reported phase began, because every change starts a new phase. The phase's age is a
-  // difference of two device timestamps, so it is right even if the device's clock is wrong.
+  // `sentAtMs` can be later than the real change, if the desired state or the report was rewritten afterwards. Every
+  // change starts a new phase in the device's report, so use the start of the reported phase if that is earlier.
+  //
+  // The phase's age is a difference of two device timestamps, so it is right even if the device's clock is wrong.
   const phaseAgeMs = Math.max(0, Date.parse(status.value.updatedAt) - Date.parse(status.value.since));
   return Math.min(absence ? Date.parse(absence.until) : sentAtMs, status.receivedAtMs - phaseAgeMs);
 }
@@ -204,7 +205,8 @@ function editsFor({ metadata, spec: { groups } }: Device, subject: string, past:
     const atMs = Date.parse(at);
     if (edit === undefined || atMs > untilMs) return [];
     const isOfDevice = edit.device === undefined || edit.device === metadata.name;
-    // If the spec lists no groups, they may come from an identity provider, so any group's edit may concern the device.
+    // A device whose spec lists no groups might get them from an identity provider. Its groups are then unknown here,
+    // so include the edits of every group.
     const isOfGroup = edit.group === undefined || groups.length === 0 || groups.includes(edit.group);
     return isOfDevice && isOfGroup ? [{ subject, title: `the ${valueChangeText(edit)} in ${subject}`, atMs }] : [];
   });

@@ -17,7 +17,7 @@ export interface RollbackTarget {
   readonly generation: number;
   readonly version: string;
   readonly content: VersionContent | undefined;
-  /** True if this version comes from the stored list of good versions, whose download URLs are kept up to date. */
+  /** True if this version comes from the stored list of stable versions, whose download URLs are kept up to date. */
   readonly isListed?: boolean;
 }
 
@@ -27,13 +27,13 @@ export function rollbackTargetOf({ artifacts, generation, podmanV0, version }: R
 
 interface RollbackTargets {
   /**
-   * The version that `undo` restores. This is normally the newest known good version. If the current version is itself
-   * known to be good, it is the good version before that.
+   * The version that `undo` restores: normally the newest stable version. If the current version is itself stable,
+   * `undo` restores the stable version that precedes the current one.
    */
   readonly lastGood: RollbackTarget | undefined;
   /** The stable versions, newest first. */
   readonly stable: readonly RollbackTarget[];
-  /** Why some stable versions may be missing. */
+  /** The error that occurred while reading the stable versions. If set, `stable` might be incomplete. */
   readonly problem: string | undefined;
 }
 
@@ -71,9 +71,9 @@ async function readUnlisted(resource: StagedResource, fleet: FleetAccess): Promi
     const earlier = stableFromHistory(records, present).filter(({ version }) => version !== present);
     return { found: earlier.map(rollbackTargetOf), problem };
   }
-  // The history shows no earlier version, so it might have been lost. Fall back to the legacy list of good versions,
-  // unless that list includes the current version. In that case, the user might already have undone another version on
-  // the list, and only the history could tell which.
+  // The history shows no earlier version, so the history might have been lost. Fall back to the legacy list of stable
+  // workloads, unless that list includes the current version. Suppose that it lists v1 and v2, and v1 is current. The
+  // user might have undone v2, and only the history could tell. Offering v2 could then bring a bad version back.
   const good = (await fleet.goodWorkloads(name, uid)).found
     .map((entry) => ({ generation: entry.generation, version: versionOf(entry), content: contentOf(entry) }));
   return { found: good.some(({ version }) => version === present) ? [] : good, problem };
@@ -86,7 +86,7 @@ export async function offersUndo(resource: StagedResource, fleet: FleetAccess): 
   return await mayBeAtFault(resource, fleet) && (await readRollbackTargets(resource, fleet)).lastGood !== undefined;
 }
 
-/** Whether devices have had trouble with the change that is being rolled out. */
+/** Whether the change being rolled out might be why devices have failed, gone silent or stopped the rollout. */
 export async function mayBeAtFault(resource: StagedResource, fleet: FleetAccess): Promise<boolean> {
   const { dying, hold, phase } = resource.status?.rollout ?? {};
   // The rollout has succeeded. Later problems are blamed on the devices, not on the version.

@@ -1,6 +1,6 @@
 /**
- * Revokes devices and lifts revocations. Also keeps revocations in force when a backup is restored. The login service
- * (the NATS auth callout) enforces revocations.
+ * Revokes devices and lifts revocations. Also keeps revocations in force when a backup is restored. The auth callout
+ * enforces revocations.
  *
  * @module
  */
@@ -12,8 +12,9 @@ import { type Eviction, type KeyRecord, KEYS, type RevocationRecord, REVOCATIONS
 const EVICTION_POLL_MS = 100;
 
 /**
- * The `reason` of a temporary revocation, which only disconnects a device while its id is transferred to another key. A
- * separate field would not work: older versions of the auth callout drop unknown fields when they update the record.
+ * The `reason` of a temporary revocation, which only disconnects a device while its id is transferred to another key.
+ * The `reason` is what marks the revocation as temporary. A new field could not do that, because older versions of the
+ * auth callout drop unknown fields when they update the record.
  */
 export const HANDOVER_REASON = "its name passes to a new key";
 
@@ -23,7 +24,7 @@ export function revokedSince(record: RevocationRecord | undefined): string | und
 }
 
 /**
- * Revokes a device's access to NATS. Revoking it again keeps the original time, and makes the login service confirm
+ * Revokes a device's access to NATS. Revoking it again keeps the original time, and makes the auth callout confirm
  * again that the device is disconnected.
  */
 export async function revokeDevice(
@@ -49,7 +50,7 @@ export async function revokeDevice(
 }
 
 /**
- * Waits for the login service to report whether it has disconnected a revoked device. Returns undefined if there is no
+ * Waits for the auth callout to report whether it has disconnected a revoked device. Returns undefined if there is no
  * report by `endMs`, a time on the monotonic clock.
  */
 export async function awaitEviction(
@@ -81,14 +82,16 @@ export async function liftRevocation(
   await bucket.delete(REVOCATIONS.key(deviceId));
 }
 
-/** Copies revocations into a bucket restored from a backup. Returns the ids of the devices that this revokes. */
+/**
+ * Copies revocations into a bucket restored from a backup. Returns the ids of the devices whose revocations were added.
+ */
 export async function keepRevocations(
   bucket: KvBucket,
   revocations: readonly Stored<RevocationRecord>[],
 ): Promise<string[]> {
   const kept: string[] = [];
   // Drop `eviction`, the note that the device was disconnected. The device might have reconnected during the restore,
-  // so the login service must disconnect it again.
+  // so the auth callout must disconnect it again.
   for (const { name, record: { eviction: _, ...record } } of revocations) {
     if (await REVOCATIONS.write(bucket, name, record)) kept.push(name);
   }

@@ -34,14 +34,15 @@ export function rolloutFields(
 ): Field[] {
   const { rule, canaries, canariesPassed, waves = [] } = rollout ?? {};
   const soak = `soak: ${soakSeconds === undefined ? defaultSoak : `${soakSeconds} s`}`;
-  // Hide waves that no device has started, because some never start. After an undo, devices that ran the old version
-  // successfully need no wave. And the wave for "unknown architecture" empties as its devices report theirs.
+  // Hide waves that no device has started, because some waves never start:
+  // - After an undo, devices that have run the old version successfully need no wave.
+  // - Devices leave the wave for "unknown architecture" when they report their architecture.
   const begun = waves.filter(({ started }) => started !== 0);
   const texts = {
     Undecided: "not chosen yet",
     CanariesFirst: `${canariesPassed} of ${canaries} passed (${soak})`,
-    // These texts avoid saying that no device has the canary label. Labeled devices may have been skipped, and the
-    // status does not record why no canaries were used.
+    // `AllAtOnce` means that the rollout uses no canaries, but the status does not record why. Devices with the canary
+    // label might exist and have been skipped. So these texts must not claim that no device has the label.
     AllAtOnce: begun.length === 0
       ? "skipped: they have run this successfully before, or there are none to use"
       : `none, so the first wave acts as the canaries (${soak})`,

@@ -26,16 +26,20 @@ import { fellSilent, hasFailedByChange, isOffAsUsual, isOnProbation, type Silenc
 /** A change is blamed if devices with it fail more than this many times as often as devices without it. */
 const UNLIKE_FACTOR = 2;
 /**
- * How far back the analysis looks at installs, in ms. For a new rollout, it normally counts back from the rollout's
- * start. Once the rollout has succeeded, it counts back from now. See {@link judgedSinceMs}.
+ * The analysis ignores installs that are older than this, in ms. An install's age is normally measured at the rollout's
+ * start. Once the rollout has succeeded, the age is measured at the current time.
  */
 export const LOOK_BACK_MS = 86_400_000;
 
 export interface Analysis {
   readonly problem?: Problem | undefined;
   /**
-   * How many devices went silent or keep crashing after the change. Set only if they make the change suspect. This
-   * field and the next three are copied into {@link RolloutRecord}, which documents them.
+   * How many devices went silent or keep crashing after the change. Set only if they make the change suspect.
+   *
+   * This field and the next three are copied into the rollout's record:
+   * - `doubtedAt`: since when it is unclear whether the change or an outage has silenced devices.
+   * - `crashes`: the devices that have crashed since they installed the change.
+   * - `outageAt`: when devices were last seen crashing both with and without the change.
    */
   readonly dying?: number | undefined;
   readonly doubtedAt?: string | undefined;
@@ -65,8 +69,8 @@ interface Comparison {
 }
 
 /**
- * Returns the cutoff time for the analysis: installs before this time are ignored. Once a rollout has succeeded, the
- * cutoff is at most {@link LOOK_BACK_MS} ago. That limit does not apply while a problem stops the rollout (`hold`).
+ * Returns the time before which the analysis ignores installs. Once a rollout has succeeded, that time is at most a day
+ * ago, unless the rollout is held.
  */
 export function judgedSinceMs({ content, hold, phase, proceededAt }: RolloutRecord, nowMs: number): number {
   const oldestMs = phase === "Succeeded" && hold === undefined ? nowMs - LOOK_BACK_MS : 0;
@@ -93,7 +97,8 @@ export function analyze(record: RolloutRecord, facts: RolloutFacts): Analysis {
   const outageMs = isOutage ? baselineCrashes.sinceMs : pastOutageMs;
   const crashes = nextCrashes(record.crashes ?? [], changed, outageMs, facts.nowMs);
   const remembered = new Set(crashes.map(({ id }) => id));
-  // A device that has rolled back serves again, so it does not count as crashed. `brakeProblem` counts its failure.
+  // A device that has rolled back runs its previous version again, so it does not count as crashed. `brakeProblem`
+  // counts it as a failed install instead.
   const crashed = changed.filter(([id, { fault }]) =>
     (fault === "crash" && !isOutage) || (remembered.has(id) && fault !== "change")
   );
@@ -156,8 +161,9 @@ function judgeCrashes(
  * Returns the devices that went offline soon after they installed the change, except those that are usually off at this
  * hour.
  *
- * If offline devices have already stopped the rollout, the result includes those that only just came back. Otherwise a
- * power cycle would resume the rollout, and the change would spread until they failed again.
+ * If offline devices have already stopped the rollout, the result includes those that only just came back. Otherwise
+ * the rollout would resume as soon as someone rebooted the hung devices. The change would then spread until those
+ * devices hung again.
  */
 function silentAmong(changed: readonly Member[], { hold }: RolloutRecord, { nowMs }: RolloutFacts): Member[] {
   const isHeld = hold?.reason === "DevicesSilent";
@@ -176,12 +182,14 @@ function judgeSilence(
   const { change: { title }, nowMs, overdueMs } = facts;
   const counted = new Set(silent);
   const expected = changed.filter((member) => counted.has(member) || !isOffAsUsual(member[1], nowMs));
-  // Normally the change is suspected when over a tenth of its devices go offline. In the `Observing` phase it takes a
-  // majority, because too few unchanged devices remain to show how many would go offline anyway.
+  // Normally the change is suspected when over a tenth of its devices go offline. After the last wave (the `Observing`
+  // phase), over half must go offline. By then, too few unchanged devices remain to show how many would go offline
+  // anyway.
   const limit = record.phase === "Observing" ? areMost : areMany;
   for (const group of blamedGroups(expected, silent, facts, limit)) {
-    // Compare only with devices that went silent at about the same time as this group. Otherwise shops that close later
-    // in the day would look like a general outage, and the stopped rollout would resume.
+    // Look for a general outage only around the time at which this group went silent. Suppose that a bad change
+    // silences devices at noon, and shops switch off unchanged devices in the evening. Counting those would suggest a
+    // general outage, and the held rollout would resume.
     const times = group.hit.map(([, { comeback, silentSinceMs }]) => silentSinceMs ?? comeback?.leftAtMs ?? 0);
     times.sort((a, b) => a - b);
     const [fromMs, toMs] = [(times[0] ?? 0) - overdueMs, (times.at(-1) ?? 0) + overdueMs];
@@ -189,8 +197,9 @@ function judgeSilence(
     const targets = measureSilence(baseline);
     const baselines = [targets, measureSilence(baseline.filter(group.includes)), measureSilence(facts.others())];
     if (baselines.some((one) => shareOf(countOf(group)) <= UNLIKE_FACTOR * shareOf(one))) continue;
-    // In a network or power outage, these devices may just be the first to be marked offline. So before blaming the
-    // change, pause the rollout for `overdueMs` to see whether other devices go silent too.
+    // A network or power outage might just have begun, with this group as the first devices to be marked offline. So
+    // before blaming the change, pause the rollout for 1.5 heartbeat intervals (`overdueMs`) to see whether other
+    // devices go silent too.
     const { doubtedAt = instantAt(nowMs) } = record;
     const mayBeOutage = !holdRule(record.hold)?.isUrgent;
     if (mayBeOutage && nowMs - Date.parse(doubtedAt) < overdueMs) return { dying: group.hit.length, doubtedAt };
@@ -222,8 +231,11 @@ function brakeProblem(
 }
 
 /**
- * Detects a bad change in a very small rollout. Returns `dying`, the number of offline or crashing devices, if they are
- * too few to stop the rollout but are most of the `changed` devices. Such a change has not succeeded.
+ * Detects a bad change in a very small rollout. For example, if two of three updated devices crash, they are too few to
+ * stop the rollout, but the change has not succeeded.
+ *
+ * @param dying The number of updated devices that are offline or crashing
+ * @returns `dying` if those devices are too few to stop the rollout, but are most of the updated (`changed`) devices
  */
 function fewDying(dying: number, changed: number): number | undefined {
   return dying < BRAKE_FAILURES_MIN && 2 * dying > changed ? dying : undefined;

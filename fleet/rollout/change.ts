@@ -26,11 +26,11 @@ export interface Change {
   readonly processText: string;
   readonly uid: string;
   /**
-   * Names what changes: the agent, a deployment's containers, or a deployment's secrets and labels. See
-   * {@link TakenChange}.
+   * Names what changes: the agent, a deployment's containers, or a deployment's secrets and labels. Only a change with
+   * a different subject can take the blame for this rollout's failures.
    */
   readonly subject: string;
-  /** A digest of the version and the revision. A new identity starts a new rollout. */
+  /** A digest of the version being rolled out and of `spec.revision`. A new identity starts a new rollout. */
   readonly identity: string;
   /** Identifies the version being rolled out. It does not change when the rollout is retried. */
   readonly content: string;
@@ -42,7 +42,7 @@ export interface Change {
    * change: it updated all devices at once and recorded no progress.
    */
   readonly summary: RolloutStatus | "unguarded" | undefined;
-  /** Whether this version is on the resource's list of known good versions. */
+  /** Whether this version is on the resource's list of stable versions. */
   readonly isStable?: boolean;
   /** Whether the rollout can succeed with no device to update, as when all devices already have an edited secret. */
   readonly needsNoTargets?: boolean;
@@ -63,25 +63,29 @@ export interface RolloutFacts {
   readonly change: Change;
   readonly targets: Targets;
   /**
-   * For the devices outside the rollout, says whether and since when each is silent. These devices reveal a general
-   * outage even if every target has the change. Former targets that installed the change are excluded.
+   * Lists the devices outside the rollout, each with the time at which it went silent, if it did. Once every target has
+   * the change, these devices can still reveal a general outage. Former targets that installed the change are excluded.
    */
   readonly others: () => Iterable<Silence>;
-  /** Lists the changes that a device has installed. Called only while devices are in trouble, to find other causes. */
+  /**
+   * Lists the changes that a device has installed. Called only when devices have failed or gone silent, to check
+   * whether another change is to blame.
+   */
   readonly changesOn: (deviceId: string) => readonly TakenChange[];
   /**
    * How long a device can go without a heartbeat before it is overdue, in ms: 1.5 heartbeat intervals. Uses include:
    * - Devices that fall silent within this time of each other might be victims of the same outage.
-   * - The default trial period (soak) is this time multiplied by {@link Change.defaultSoakFactor}.
+   * - The default trial period (soak) is this time, multiplied by `defaultSoakFactor` for a deployment.
    */
   readonly overdueMs: number;
   /**
-   * Returns words that say how a device left the fleet, such as "was revoked". Undefined if it has not been retired.
+   * Returns a phrase for messages that says how a device left the fleet, such as "was revoked". Undefined if it has not
+   * been retired.
    */
   readonly retirement: (deviceId: string) => string | undefined;
   /**
-   * Canaries whose Device resource or groups cannot be read. The change might apply to them, so the rollout treats them
-   * as offline instead of ignoring them.
+   * Canaries whose Device resource or groups cannot be read. The rollout cannot tell whether they are targets. Ignoring
+   * them could skip a real canary, so it treats them as offline canaries.
    */
   readonly unreadable?: readonly string[];
   /**
@@ -108,7 +112,7 @@ export function soakMsOf(
   return settings.soakSeconds === undefined ? overdueMs * defaultSoakFactor : settings.soakSeconds * 1_000;
 }
 
-/** Whether the change returns to a version that is listed as good, or that has run well on a targeted device before. */
+/** Whether the change goes back to a stable version, or to a version that has run well on a target before. */
 export function isRollback({ change, targets }: Pick<RolloutFacts, "change" | "targets">): boolean {
   return change.isStable === true || targets.values().some(({ prior }) => prior === "ranWell");
 }

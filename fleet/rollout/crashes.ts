@@ -18,7 +18,7 @@ const OUTAGE_SPREAD_MS = 120_000;
  * restart, and must then stay up for a while. This value covers both.
  */
 const RECOVERY_MS = 600_000;
-/** How often `outageAt` is updated while an outage lasts, in ms. */
+/** How often a rollout records that an outage is still going on (in its `outageAt` field), in ms. */
 const OUTAGE_NOTE_MS = 60_000;
 
 /**
@@ -55,9 +55,11 @@ export function nextCrashes(
 }
 
 /**
- * Returns the devices from which a crash rate can be calculated. Normally that is all of `changed`. But once `crashes`
- * is full, it keeps only the devices with the lowest id hashes. This function then applies the same cutoff, which gives
- * a random sample.
+ * Returns the devices from which a crash rate can be calculated. Normally that is every device with the change.
+ *
+ * The list of crashed devices (`crashes`) has a size limit. Once full, it keeps the devices with the lowest id hashes,
+ * so crashes of the other devices are unknown. This function then returns only the devices up to the highest listed
+ * hash, which are a random sample.
  */
 export function sampleOf(crashes: Crashes, changed: readonly Member[]): readonly Member[] {
   const last = crashes[CRASHES_MAX - 1];

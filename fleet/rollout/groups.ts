@@ -1,6 +1,7 @@
 /**
- * Decides whether a change is to blame for devices that are in trouble. Devices are judged in groups, such as by
- * architecture, so that healthy devices of one kind cannot hide the failures of another.
+ * Decides whether a change is to blame for devices that are *in trouble*, which means that they have failed to install
+ * it, have crashed or have gone silent. Devices are judged in groups, such as by architecture, so that healthy devices
+ * of one kind cannot hide the failures of another.
  *
  * @module
  */
@@ -10,25 +11,25 @@ import { SITE_LABEL, SOON_AFTER_MS, type Target, UNNOTICED_MS } from "./target.t
 import { addCount } from "./timeline.ts";
 
 /**
- * It takes at least this many devices in trouble to blame a change for harming a group. One or two might simply be
- * broken.
+ * A change is blamed for harming a group only if at least this many devices have failed or gone silent. One or two
+ * devices might simply be broken.
  */
 export const BRAKE_FAILURES_MIN = 3;
-/** {@link areMany} requires trouble on more than one in this many devices. */
+/** Failed or silent devices count as "many" only if they are more than 1/N of the devices being judged. */
 const BRAKE_ONE_IN = 10;
 
-/** The number of devices being judged (`size`), and how many of them are in trouble (`hit`). */
+/** The number of devices being judged (`size`), and how many of them have failed or gone silent (`hit`). */
 export interface Share {
   readonly size: number;
   readonly hit: number;
 }
 
-/** Whether at least three devices, and over a tenth of all, are in trouble. */
+/** Whether at least three devices, and over a tenth of all, have failed or gone silent. */
 export function areMany({ hit, size }: Share): boolean {
   return hit >= BRAKE_FAILURES_MIN && hit * BRAKE_ONE_IN > size;
 }
 
-/** Whether at least three devices, and over half of all, are in trouble. */
+/** Whether the affected devices (`hit`) number at least three, and are over half of all devices (`size`). */
 export function areMost({ hit, size }: Share): boolean {
   return hit >= BRAKE_FAILURES_MIN && hit * 2 > size;
 }
@@ -48,7 +49,7 @@ export interface Group {
   readonly trait?: string;
   readonly includes: (target: Target) => boolean;
   readonly members: readonly Member[];
-  /** The members that are in trouble. */
+  /** The members that have failed, crashed or gone silent. */
   readonly hit: readonly Member[];
 }
 
@@ -95,7 +96,7 @@ export function* blamedGroups(
   }
 }
 
-/** Tests whether a device was exposed to another possible cause of trouble, such as a site outage. */
+/** Tests whether a device was exposed to something else that could make it fail or go silent, such as a site outage. */
 type Cause = (member: Member) => boolean;
 
 /**
@@ -123,17 +124,19 @@ function withoutDarkSite(devices: JudgedDevices, facts: RolloutFacts): JudgedDev
   return { members: members.filter((member) => !isThere(member)), hit: hit.filter((member) => !isThere(member)) };
 }
 
-/** Whether another change explains the group's trouble. */
+/** Whether another change explains why the group's devices have failed or gone silent. */
 function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
-  // Harm takes a while to show, so a device that was updated moments ago proves nothing by looking healthy. It counts
-  // only if it was updated at least five minutes ago, or no later than one of the devices in trouble.
+  // Harm takes a while to show, so a device that was updated moments ago proves nothing by looking healthy. A healthy
+  // device counts as evidence only if it was updated at least five minutes ago, or no later than a device that has
+  // already failed or gone silent.
   const tookByMs = group.hit.reduce(
     (last, [, { tookAtMs = 0 }]) => Math.max(last, tookAtMs),
     facts.nowMs - UNNOTICED_MS,
   );
-  // If the whole group also got a second change, only devices outside the group can show which change is at fault.
-  // Those devices are less comparable, and could make this rollout look innocent by mistake. So use them only once the
-  // rollout has reached the whole group, when a mistake can do the group no further harm.
+  // Suppose that every device in the group also got a second change, such as a new agent. Then only devices outside the
+  // group can show which change is at fault. But they are of another kind, so they might stay healthy even if this
+  // rollout harms the group. So compare with them only once the rollout has reached the whole group. Clearing the
+  // rollout by mistake can then do the group no further harm.
   const isComplete = () => !facts.targets.values().some((one) => group.includes(one) && one.tookAtMs === undefined);
   return otherChanges(group, facts).some((cause) => {
     const compared = group.members.every(cause) && isComplete() ? all : group;
@@ -142,8 +145,9 @@ function isCleared(group: Group, all: Group, facts: RolloutFacts): boolean {
 }
 
 /**
- * Finds other changes that could have caused the group's trouble. A change is a suspect if most of the troubled devices
- * installed it after this rollout's change, or up to an hour before. Changes that work well alone are left out.
+ * Finds other changes that could have made the group's devices fail or go silent. A change is a suspect if most of
+ * those devices installed it after this rollout's change, or up to an hour before. It is no suspect if it works well on
+ * devices that this rollout has not reached.
  */
 function otherChanges(group: Group, facts: RolloutFacts): Cause[] {
   const [{ hit }, { change, changesOn }] = [group, facts];
@@ -174,8 +178,8 @@ type TakenAt = (deviceId: string) => number | undefined;
  */
 function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { targets }: RolloutFacts): boolean {
   const hasChange = ([id]: Member) => takenAt(id) !== undefined;
-  // Ignore devices that crashed but have recovered. Past crashes are recorded only for devices that the rollout has
-  // reached, so counting them would skew the comparison with the other devices.
+  // Count only the devices that are down now, and not those that crashed and recovered. They are compared below with
+  // devices that the rollout has not reached, and no past crashes are recorded for those.
   const down = hit.filter(([, { isOnline, stage }]) => !isOnline || stage === "failed").filter(hasChange);
   const tookByMs = down.reduce((last, [id]) => Math.max(last, takenAt(id) ?? 0), 0);
   const alone = targets.entries().filter(([id, target]) =>
@@ -189,8 +193,8 @@ function runsWellAlone(takenAt: TakenAt, { hit, includes, members }: Group, { ta
 }
 
 /**
- * Whether another cause, such as a site outage, explains the trouble better than the rollout does. The updated devices
- * that were not exposed to that cause must pass two tests:
+ * Whether another cause, such as a site outage, explains the failed or silent devices (those "in trouble") better than
+ * the rollout does. The updated devices that were not exposed to that cause must pass two tests:
  * - At most a tenth of them are in trouble.
  * - Enough of them are healthy that one would have failed at the exposed devices' failure rate. For example, if a
  *   quarter of the exposed devices are in trouble, four healthy devices are needed.

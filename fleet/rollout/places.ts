@@ -15,8 +15,9 @@ import { isTurnOf, placesOf } from "./gate.ts";
 import { fellSilent, isPresent, type Target, UNNOTICED_MS } from "./target.ts";
 
 /**
- * A cohort "adopts" devices that turn out to have the change already, by adding them to its lists. It stops adopting
- * once it lists this many devices, to leave room for those that the first wave has yet to select.
+ * A cohort (a group of similar devices) "adopts" devices that already have the change, by recording them as members of
+ * its wave. It stops adopting once the wave has this many members, to leave room for the devices that the first wave
+ * has yet to select.
  */
 const ADOPTED_MAX = WAVE_SIZE_MAX - 2 * FIRST_WAVE_SIZE;
 
@@ -133,15 +134,16 @@ function withResults(cohort: Cohort, facts: WaveFacts): Cohort {
     ...cohort,
     started: open.map(({ id }) => id),
     succeeded: [...cohort.succeeded, ...passed.map(({ id }) => id)],
-    // `soaks` tracks each device's trial period, and has room for only ten devices. Keep the newest ten: the earlier a
-    // device started, the more likely it is that another device has since taken over its place in the wave.
+    // `soaks` tracks each device's trial period, and has room for only ten devices. Drop the devices that started
+    // first. They matter least, because they are the most likely to have lost their place in the wave.
     soaks: soaks.slice(-FIRST_WAVE_SIZE),
   };
 }
 
 /**
- * Whether a device is unavailable to the rollout. A device that postpones the change still counts as available for
- * `overdueMs`. Otherwise the change would be withdrawn from it and offered again in quick succession.
+ * Whether a device is unavailable to the rollout. A device that postpones the change becomes unavailable only after
+ * `overdueMs` (1.5 heartbeat intervals). Without that delay, a brief postponement would make the rollout withdraw the
+ * change from the device, and offer it again moments later.
  */
 export function isAway(target: Target, { nowMs, overdueMs }: RolloutFacts): boolean {
   const { deferral } = target;
@@ -154,10 +156,11 @@ export function isIdle(target: Target | undefined, facts: RolloutFacts): boolean
 }
 
 /**
- * Counts the first-wave devices that can still pass their trial period. The status might show them as done already.
+ * Counts the first-wave devices that can still pass their soak (trial period). The status might show them as done
+ * already.
  *
- * A device that went offline or on hold during its trial is normally not counted. It is counted if no other device is
- * trying the change or has passed, until a user ends that wait with `proceed`.
+ * A device that went offline or on hold during its soak is normally not counted. But if no other device is trying the
+ * change or has passed, the rollout must wait for that device. It then counts, unless a user has run `proceed`.
  */
 export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): number {
   const first = cohorts.filter((cohort) => mustSoak(cohort, facts));
@@ -179,8 +182,8 @@ export function stillSoaking(cohorts: readonly Cohort[], facts: WaveFacts): numb
 /**
  * Summarizes the current wave for the status of a release or deployment.
  *
- * @param soaking How many devices are still in their trial period, from {@link stillSoaking}. The length of
- * `cohort.soaks` would be wrong, because it includes failed devices
+ * @param soaking How many devices are still in their soak (trial period). The cohort's own list, `cohort.soaks`, cannot
+ * give that number, because it also includes failed devices
  */
 export function waveStatus(cohort: Cohort, soaking = 0): WaveStatus {
   const { name, size, soaks, started, succeeded, wave } = cohort;

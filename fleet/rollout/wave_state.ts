@@ -81,9 +81,9 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
   const all = cohorts.flatMap((cohort) => judgePlaces(cohort, facts));
   const excused = cohorts.reduce((sum, { excused = 0 }) => sum + excused, 0);
   const hasPass = all.some(({ role }) => role === "passed");
-  // Devices with an inconclusive result, such as a failed download, make room in the wave for others. But the change
-  // itself could be causing those results. So replace no healthy device until one device has succeeded, and at most
-  // `size` healthy devices afterwards.
+  // A device with an inconclusive result, such as a failed download, is "spared": another device gets its place in the
+  // wave. But if the change itself causes those results, that would spread it to ever more devices. So spare no healthy
+  // device until one device has succeeded, and at most `size` healthy devices afterwards.
   const spared = selectSpared(all, record, hasPass && !isHoldInherited(record) ? size : 0);
 
   const listed = new Set(record.cohorts?.flatMap(placesOf));
@@ -92,9 +92,9 @@ function waveOf(cohorts: readonly Cohort[], record: RolloutRecord, facts: WaveFa
     target.stage === "due" && names.includes(target.cohort) && target.prior !== "ranWell" && !target.isOnHold &&
     !listed.has(id) && isTurnOf(record, id, target.skipsCanaries);
   const candidates = facts.targets.entries().filter(needsPlace).toArray();
-  // An impaired device was already failing, or cannot run the change. When the wave replaces one, that device can still
-  // start the change later, so endless replacements could spread a bad change. After picking `size` devices, the wave
-  // therefore admits impaired ones only if a device has succeeded.
+  // An impaired device is one that was already failing, or cannot run the change. The wave can give its place to
+  // another device, but the impaired device can still start the change later. Repeating that without a limit could
+  // spread a bad change. So after picking `size` devices, the wave admits impaired ones only if a device has succeeded.
   const takesImpaired = hasPass || all.length - excused < size;
   return {
     cohorts,
@@ -179,7 +179,7 @@ export function lostIn(wave: Wave): Place[] {
 
 /**
  * Whether enough of a wave's devices have succeeded. Normally 80% must. 50% is enough if the wave has stopped waiting
- * for every device that has not succeeded (see {@link lostIn}).
+ * for all the others, because they have failed or are unreachable.
  */
 export function hasPassed(wave: Wave): boolean {
   const unfinished = wave.places.length - placesWithRole(wave, "passed").length;

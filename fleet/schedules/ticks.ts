@@ -10,7 +10,7 @@ import { type FleetError, isFleetError } from "../../contracts/core/errors.ts";
 import type { Recurrence } from "../../contracts/tasks/task_schedule.ts";
 import { SHORT_WEEKDAYS } from "../../contracts/core/weekdays.ts";
 
-/** The maximum delay with which a scheduled run is still started, in percent of the time until the next one is due. */
+/** How late a scheduled run is allowed to start, in percent of the time between that run and the next one. */
 const TICK_LATE_MAX_PERCENT = 25;
 /**
  * The maximum delay with which a scheduled run is still started, in ms. `TICK_LATE_MAX_PERCENT` alone would let a

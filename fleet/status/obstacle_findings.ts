@@ -49,7 +49,7 @@ export function* releaseObstacles(release: AgentRelease, view: FleetView, nowMs:
       command: shell`fleetctl get releases`,
     };
   }
-  // Skip this problem if all of these devices merely lack an updater, because that is reported separately.
+  // Skip this finding if every ineligible device merely lacks an updater, because another finding reports that.
   if (ineligible > view.releaseCounts.of(name).count("awaitingUpdater")) {
     yield {
       ...common,

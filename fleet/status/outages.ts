@@ -60,8 +60,8 @@ export interface Outages {
   /** The largest group of devices that recently stopped reporting at about the same time. */
   readonly burst: Burst | undefined;
   /**
-   * How many of the devices that went silent together cannot be explained by one site's outage. The silent devices of
-   * the site with the largest urgent outage are subtracted.
+   * The number of devices in `burst`, minus the silent devices of the site with the largest urgent outage. An outage of
+   * one site cannot explain these remaining devices.
    */
   readonly scattered: number;
   /** Whether so many devices went silent across sites that the control plane is the likely cause. */
@@ -107,8 +107,8 @@ function isTotalSilence(fleet: StateCounts, nowMs: number): boolean {
   const lastSilenceMs = fleet.silences.lastMs ?? -Infinity;
   const departureMs = lastDepartureMs(fleet);
   if (nowMs - Math.max(lastSilenceMs, departureMs) < SILENCE_URGENT_AFTER_MS) return false;
-  // If an always-on device was among the last to go silent, this is an outage now. Otherwise wait a day, because the
-  // last devices to go are labeled as intermittent, and are expected to be offline at times.
+  // Devices labeled as intermittent are expected to be offline at times. If only such devices were among the last to go
+  // silent, wait a day before reporting an outage. If an always-on device was among the last, report it now.
   return lastSilenceMs >= departureMs - FLEET_SILENT_WINDOW_MS || nowMs - departureMs >= ALL_AWAY_URGENT_AFTER_MS;
 }
 
@@ -123,11 +123,14 @@ interface DeploymentStates {
   readonly targets: number;
   /** Whether the deployment has ever run well. Someone who is still trying out a new one needs no urgent alert. */
   readonly hasRun?: boolean;
-  /** The best state that any of the deployment's devices is in; see {@link bestStateOf}. */
+  /** `up` if any of the deployment's devices is up, else `excused` if any is not expected to be up, else `down`. */
   readonly bestState?: DeviceState;
 }
 
-/** Whether a deployment has an outage, which is urgent once it has lasted for {@link DOWN_URGENT_AFTER_MS}. */
+/**
+ * Whether a deployment has an outage. Either it is down on many of its targets, or it once ran well and is now down on
+ * all of them. The outage becomes urgent after 15 minutes ({@link DOWN_URGENT_AFTER_MS}).
+ */
 export function isDeploymentOut({ bestState, down, hasRun = false, targets }: DeploymentStates): boolean {
   return areMany(down, targets, DEPLOYMENT_FAILING_PERCENT) || (down > 0 && hasRun && bestState === "down");
 }

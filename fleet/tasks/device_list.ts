@@ -33,9 +33,10 @@ export function targetsOfRun(run: TaskRun, plan: TaskPlan, found: TaskOnDevices[
   const target = (deviceId: string, isCanary: boolean): TaskDevice => {
     const documents = found.get(deviceId) ?? NO_DOCUMENTS;
     const { hadIntent, hasIntent, status } = documents;
-    // An intent is a device's order to start. Intents and their deletion markers expire from NATS while the task still
-    // exists. So also check `released`, the number of devices told to start. If it covers this device's whole wave (the
-    // canaries, or all targets), this device was told too.
+    // Work out whether the device was told to start. Its intent (the NATS document that offers the upgrade) proves
+    // that, and so does the intent's deletion marker. But both can expire while the task still exists. So also check
+    // `released`, the number of devices told to start. A canary was told if that number covers all canaries, and any
+    // other device if it covers all targets.
     const waveEnd = isCanary ? plan.canaries.length : plan.manifest.targets;
     const wasReleased = hasIntent || hadIntent || released >= waveEnd;
     const reported = status.kind === "value" ? status : null;

@@ -55,7 +55,10 @@ export function windowStatusOf(waits: Waits): WindowStatus | undefined {
   });
 }
 
-/** Chooses the devices that download next, ahead of their window. Every operator process picks the same ones. */
+/**
+ * Chooses the devices that download the new images next, before their change window opens. Every operator process picks
+ * the same ones.
+ */
 export function nextDownloads(waits: Waits, maxInFlight: number, nowMs: number): string[] {
   const online = [...waits].filter(([, { isOnline }]) => isOnline);
   const busy = online.filter(([, { download }]) => download === "pulling").map(([id]) => id);
@@ -138,8 +141,9 @@ export function forecast(waits: Waits, { nowMs, record, soakMs, spec }: Forecast
     ? nowMs
     : Math.max(...simulations.map(({ simulation }) => simulation.atMs)) + soakMs;
   for (const { simulation, members } of simulations) {
-    // `openedMs` includes the canaries' trial period (`soakMs`). If the canaries fill the first wave, `simulate` adds
-    // that same period again, so subtract it here.
+    // The other devices can start at `openedMs`, when the canaries have finished their soak (trial period). But
+    // `simulate` itself adds a soak after a full wave. If the canaries fill the first wave, subtract one soak so that
+    // it is not counted twice.
     const isSoaked = canaries.length > 0 && simulation.started === FIRST_WAVE_SIZE;
     simulation.atMs = isSoaked ? openedMs - soakMs : openedMs;
     simulate(simulation, members.filter((wait) => !isFirst(wait)));

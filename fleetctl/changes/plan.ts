@@ -149,7 +149,7 @@ export function keyOf({ kind, metadata }: FleetState[number]): string {
   return qualifiedName(kind, metadata.name);
 }
 
-/** Whether the spec or the labels differ. */
+/** Whether `after` has a different spec or different labels than `before`. */
 export function isEdited(before: FleetState[number] | undefined, after: FleetState[number]): boolean {
   if (before === after) return false;
   return !sameJson(before?.spec, after.spec) || !sameJson(before?.metadata.labels, after.metadata.labels);

@@ -56,7 +56,7 @@ function warnOfMisspelledExtension(parent: Field): void {
 }
 
 /**
- * Reports an unknown key as an error that the user cannot override. If a misspelled key for a maintenance window were
+ * Reports an unknown key as an error that the user cannot override. If a misspelled key for a change window were
  * ignored, devices would install changes at any time.
  */
 function refuseUnknownKey(field: Field, known: readonly string[]): void {

@@ -47,7 +47,7 @@ export const EVICTOR_USER = "evictor@fleet";
 
 /**
  * A dummy NATS user. Devices log in by signing a nonce, but NATS sends one only if some configured user has a public
- * key (nkey). Nobody can log in as this user: its private key was discarded, and the login service would still have to
+ * key (nkey). Nobody can log in as this user: its private key was discarded, and the auth callout would still have to
  * approve.
  */
 export const NONCE_USER = {
@@ -94,9 +94,9 @@ function readSubjects(api: string, bucket: BucketName): string[] {
   const stream = streamName(bucket);
   return [
     `${api}.DIRECT.GET.${stream}.>`,
-    // Allows reading from the NATS server that leads the bucket's replicas. A lagging replica could still show a device
-    // in a group that it has left, which could wrongly authorize an upgrade. The operator also uses this subject,
-    // together with PURGE, to delete obsolete entries.
+    // Allows reading from the bucket's leader instead of from any replica. A lagging replica could still show a device
+    // in a group that it has left, and so wrongly authorize an upgrade.
+    // The operator also needs this subject, together with PURGE, to delete obsolete entries.
     `${api}.STREAM.MSG.GET.${stream}`,
     // A client asks for the stream's info to detect that its server is cut off from the cluster. Without this
     // permission, it would stay on that server.

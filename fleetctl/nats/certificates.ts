@@ -105,7 +105,7 @@ export async function createSelfSigned(key: string, deviceId: string): Promise<s
   return `${certificate.toString("pem").trimEnd()}\n`;
 }
 
-/** Why a server cannot use a certificate for these hosts at that time; null if it can. */
+/** Why a server cannot use a certificate for `hosts` at the time `atMs`; null if it can. */
 export async function certificateProblem(
   { cert, key }: CertifiedKey,
   hosts: readonly string[],

@@ -14,7 +14,12 @@ const QUOTED = String.raw`"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'`;
 const LITERAL = new RegExp(`^(?:${QUOTED})$`);
 /** Plain text, or an expression in braces. */
 const PIECE = new RegExp(String.raw`([^{]+)|\{((?:${QUOTED}|[^{}"'])*)\}`, "gy");
-/** Matches one step of a path: the first dot of `..`, `.field`, `[?(filter)]`, `[0]`, or a bare dot as in `.[0]`. */
+/**
+ * Matches one step of a path, which is one of:
+ * - The first dot of `..` (recursive descent).
+ * - A field, filter or subscript: `.field`, `[?(filter)]` or `[0]`.
+ * - A bare dot, as in `.[0]`.
+ */
 const STEP = new RegExp(
   String.raw`(\.(?=\.[^.]))|\.((?:[\w/-]|\\\.)+|\*)|\[\?\(((?:${QUOTED}|[^()"'])+)\)\]|\[([^\]]+)\]|\.(?=\[|$)`,
   "gy",
@@ -88,7 +93,8 @@ function parseStep([, descent, field, filter, subscript]: RegExpExecArray): Path
 function parseSubscript(text: string): Path {
   if (text === "*") return children;
   if (LITERAL.test(text)) {
-    // kubectl reads ['metadata.name'] as a path; standard JSONPath reads ['example.com/rack'] as one key.
+    // Try a quoted subscript as one key first, as standard JSONPath does for ['example.com/rack']. If no such key
+    // exists, read it as a path, as kubectl does for ['metadata.name'].
     const [asKey, asPath] = [member(unquote(text)), parsePath(`.${text.slice(1, -1)}`)];
     return (value) => asKey(value).length > 0 ? asKey(value) : asPath(value);
   }

@@ -10,7 +10,8 @@ import type { DeploymentCache } from "./deployment_cache.ts";
 
 /**
  * Whether an update to a device's desired state must be written even though its NATS bucket is full. Only two kinds of
- * update can wait for space: adding a deployment, and replacing one with a larger, unproven version.
+ * update can wait for space: adding a deployment, and replacing a deployment's workload with a larger one that is not a
+ * stable version.
  */
 export function isEssentialEntry(
   cache: Pick<DeploymentCache, "desiredState" | "reports">,

@@ -2,8 +2,9 @@
  * Caches the `device-logins` bucket for the auth callout, the service that approves NATS logins. Known devices can thus
  * log in without a read of the bucket, even while it is unreachable.
  *
- * One watch feeds all caches, so they see writes in order. Replacing a device's key relies on that order: it blocks the
- * old key, revokes the device to disconnect it, and then lifts the revocation.
+ * One watch feeds all caches, so they see writes in order. Replacing a device's key relies on the order of three
+ * writes. The first blocks the old key, the second revokes the device to disconnect it, and the third lifts the
+ * revocation.
  *
  * @module
  */

@@ -117,7 +117,8 @@ export class Releases {
   /**
    * Called when a device changes. Schedules a reconcile of each release that tracks the device.
    *
-   * @param selected One more release to reconcile, because the device might now be its target
+   * @param selected The name of a release that might now target the device. It is reconciled even if it does not track
+   * the device yet
    */
   onDevice(id: string, selected?: string): void {
     for (const name of [...this.#standings.namesOf(id), ...selected === undefined ? [] : [selected]]) {
@@ -128,7 +129,9 @@ export class Releases {
 
   /**
    * Checks that the cached release and its rollout are still up to date. A stale cache could otherwise start an upgrade
-   * for a release that has been paused, stopped or deleted. See `SharedDocuments.matchesBucket`.
+   * for a release that has been paused, stopped or deleted.
+   *
+   * @param isStrict Forces a new read of the rollout from NATS. Otherwise a read from the last second is reused
    */
   async matchesStore(release: AgentRelease, isStrict: boolean): Promise<boolean> {
     const { name } = release.metadata;
@@ -139,7 +142,9 @@ export class Releases {
   }
 
   /**
-   * Advances a release's rollout and writes its status, or cleans up after a deleted release. See {@link Reconcile}.
+   * Advances a release's rollout and writes its status, or cleans up after a deleted release.
+   *
+   * @returns the delay in ms after which to reconcile the release again, or null for no such repeat
    */
   async reconcile(name: string): Promise<number | null> {
     const { fleet } = this.#context;
@@ -154,8 +159,8 @@ export class Releases {
   }
 
   /**
-   * Rebuilds a release's stable versions from its history. That is needed if their list was lost, or if an earlier
-   * version of the operator rolled the release out.
+   * Rebuilds a release's stable versions from its history. That is needed if the stored list was lost, or if the
+   * release was rolled out by an older `fleet-operator`, which stored no such list.
    */
   async #rebuildStableVersions({ metadata, spec }: AgentRelease): Promise<StableVersion[]> {
     const own = (await this.#history.recordsOf(metadata.name)).filter(({ uid }) =>
@@ -171,8 +176,9 @@ export class Releases {
   #targets(release: AgentRelease, polled: Iterable<string>): Promise<Targets> {
     const { generation, name, uid } = release.metadata;
     const digests = this.rollouts.stableOf(release)?.map(({ digest }) => digest) ?? [];
-    // List the stable versions for the cache key `basis` below. Changing that key recomputes every device's state.
-    // Leave out the current version, because no device's state changes when it becomes stable.
+    // Each device's state in the rollout is cached, and is recomputed when the cache key `basis` changes. The states
+    // depend on the stable versions, so the key includes those. It omits the version being rolled out, because no
+    // device's state changes when that version becomes stable.
     const earlier = digests.filter((digest) => digest !== releaseVersion(release.spec, generation).digest);
     return this.#standings.refresh(name, {
       basis: [uid, generation, earlier].join(),
@@ -215,15 +221,16 @@ export class Releases {
     });
     const retryMs = await this.#status.write(release, status);
     if (!isPlacing) return retryMs;
-    // Start the throttle even if nothing was written. It also delays the next call of `#isPlacing`, which is costly
-    // because it can scan all targets.
+    // Start the delay between status writes even if nothing was written. Each try to write calls `#isPlacing`, which
+    // can scan all targets, so the delay also limits those scans.
     this.#status.throttle.mark(release.metadata.uid);
     return statusWriteIntervalMs;
   }
 
   /**
-   * Whether the release only looks finished, because its devices have not been reconciled for the current spec yet.
-   * Without this check, a CI pipeline would take the previous version's result for that of the new one.
+   * Whether the release seems finished although some targets have not been reconciled for its current spec. Just after
+   * a user sets a new version, for example, the devices still show as up to date. Without this check, a CI pipeline
+   * would conclude that the new version has succeeded.
    */
   #isPlacing(release: AgentRelease): boolean {
     const { fleet } = this.#context;
@@ -234,9 +241,11 @@ export class Releases {
     const hadEnded = status?.conditions?.some(({ type, status }) =>
       type === "Stalled" || (status === "False" && (type === "Progressing" || type === "Reconciling"))
     );
-    // Skip the costly scan of all targets below if this spec's upgrades had already ended or begun their trial period
-    // (`Soaking`), and the number of targets has not grown. Losing targets needs no scan. When another release takes
-    // them over, the count falls bit by bit, and each of the resulting status writes would otherwise scan again.
+    // Skip the costly scan of all targets below if the stored status is still valid. That status must say that this
+    // spec's upgrades have ended or are `Soaking`, and the number of targets must not have grown since.
+    //
+    // A smaller number is accepted on purpose. When another release takes over the targets, the number falls in many
+    // small steps. Each step writes the status, so requiring an equal number would cause one scan per step.
     const isRecounted = status?.observedGeneration === generation && status.targets >= targets;
     if (isRecounted && (hadEnded || conditionOf(release, "Progressing")?.reason === "Soaking")) return false;
     // Just after the operator starts, it does not know all of the release's targets yet.
@@ -267,7 +276,8 @@ export class Releases {
     const groups = [...before?.spec.allowedGroups ?? [], ...resource?.spec.allowedGroups ?? []];
     for (const id of fleet.devicesIn(groups)) this.#devices().enqueue(id, "low");
     if (wasUnreadable && problem === undefined) {
-      // The release's former groups are unknown, so search the fleet for the devices that were waiting for the release.
+      // The release was unreadable until now, so we do not know which groups it targeted. Search the whole fleet for
+      // the devices that were waiting for it.
       for (const id of fleet.idsWhere(({ device }) => device?.status?.desiredRelease === name)) {
         this.#devices().enqueue(id);
       }

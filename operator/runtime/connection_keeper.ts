@@ -1,5 +1,5 @@
 /**
- * Tracks the connection to the broker, and the broker's clock.
+ * Tracks the connection to the broker (the NATS servers), and the broker's clock.
  *
  * Missing buckets are created on every connect and once a minute, because a broker loses its in-memory buckets when it
  * restarts, and only the operator creates them. Reconciliation pauses while the broker is unreachable, because every
@@ -86,8 +86,8 @@ export class ConnectionKeeper {
     const { bus, ensureBuckets, log, onAway, onReady, time } = this.#options;
     if (!bus.connected) return false;
     try {
-      // Opening a bucket reads from it, which fails if the NATS cluster has no leader. `ensureBuckets` would not notice
-      // that, because servers report a bucket's configuration even without a leader.
+      // Open a bucket to test that the NATS cluster has a leader: opening reads from the bucket, which fails without
+      // one. `ensureBuckets` is no such test, because servers report a bucket's configuration even without a leader.
       await bus.bucket(BUCKETS.resources).catch((error) => {
         if (isFleetError(error, "E_BUS_NO_LEADER")) throw error;
       });

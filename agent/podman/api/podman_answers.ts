@@ -72,7 +72,7 @@ export const cgroupInfo = object({
 
 /**
  * Whether a container with a memory limit would fail to start for lack of the memory controller. False with cgroups v1
- * or without systemd, where a rootless container may start without its limit.
+ * or without systemd, because a rootless container might start there anyway, with its limit ignored.
  */
 export function lacksMemoryController({ host }: Decoded<typeof cgroupInfo>): boolean {
   if (host.cgroupVersion === "v1" || host.cgroupManager !== "systemd") return false;

@@ -60,7 +60,7 @@ export class LogLimit {
   }
 
   /**
-   * The size of a file, or 0 if it is unreadable. Every pass of the workload loop calls this method, so it is
+   * The size of a file, or 0 if it is unreadable. Every pass of the container loop calls this method, so it is
    * synchronous: each asynchronous call would wake two threads of the runtime.
    */
   #sizeOf(file: string): number {

@@ -2,7 +2,8 @@
  * Podman's files on the disk, for what its API does not offer: syncing them, telling whether a power failure has cut
  * them short, and finding the layers that belong to no image.
  *
- * Podman syncs its lists of layers and images, but not the files that it unpacks.
+ * Podman syncs its lists of layers and images, but not the files that it unpacks. After a power failure, it can
+ * therefore list an image whose files are incomplete.
  *
  * @module
  */
@@ -87,7 +88,10 @@ async function isDamaged({ driver, root }: StorageLocation, layer: string, signa
   return await isTruncated(folder, `${root}/${driver}-layers/${layer}.tar-split.gz`, signal);
 }
 
-/** Whether any layer that no container uses has an empty `link` file. Podman 5 cannot stack layers on such a layer. */
+/**
+ * Whether a layer is both unused by containers and damaged. Damaged here means that its overlay `link` file is empty.
+ * Podman 5 cannot stack other layers on such a layer.
+ */
 export async function hasStrayDamagedLayer({ driver, root }: StorageLocation): Promise<boolean> {
   const parents = await links(`${root}/${driver}-layers/layers.json`, "parent");
   const unused = new Set(parents.keys());
@@ -116,7 +120,7 @@ export interface StoredLayer {
 interface StrayStack {
   /** All layers of the stack, lowest first. */
   readonly layers: readonly StoredLayer[];
-  /** The upper layers, which only this stack uses. */
+  /** The layers at the top of the stack that nothing outside the stack uses. */
   readonly unshared: readonly StoredLayer[];
 }
 

@@ -69,8 +69,9 @@ export async function userLogin(
     if (text === undefined) continue;
     let login: RegistryLogin | undefined;
     for (const name of namespacesOf(source)) login ??= loginOf(text, name, path);
-    // Podman prefers a credential helper to a stored login, but the agent does not run helpers. Throwing leaves the
-    // download to Podman. Without the helper's login, the agent could hit a rate limit that does not apply to Podman.
+    // Throw if the registry has a credential helper, which leaves the download to Podman. Podman would use the helper's
+    // login instead of a stored one, but the agent does not run helpers. Without that login, the agent could hit a rate
+    // limit that does not apply to Podman.
     if (JSON.parse(text)?.credHelpers?.[source.registry] !== undefined) {
       throw unusableFileError(path, `its login for ${source.registry} is stored in a credential helper`);
     }

@@ -1,9 +1,9 @@
 /**
- * Decides what to change in a volume because of the mounts inside it. Pure.
+ * Decides what to change in a volume because of the mounts inside it. This module does no I/O.
  *
- * To mount a file inside a volume, the runtime creates an empty file there, and the folders that lead to it. They
- * belong to root, and they outlive the container. Podman does not tell where it has mounted a secret, so each container
- * carries a record of its mounts.
+ * To mount a file inside a volume, the runtime creates an empty file there, and the folders that lead to it. That file
+ * and those folders belong to root, and outlive the container. Podman does not tell where it has mounted a secret, so
+ * each container carries a record of its mounts.
  *
  * @module
  */
@@ -86,10 +86,11 @@ export function editsBeforeRemoval(leaving: MountingContainer, others: readonly 
 }
 
 /**
- * Returns the edits that remove stopped containers' mount points (empty files and folders) from a new container's
- * volumes, so that the new container does not see them. The stopped containers exist because an update keeps some old
- * containers until the new ones pass their trial. If an old container starts again, the runtime recreates its mount
- * points.
+ * Returns the edits that clean a new container's volumes before it first starts.
+ *
+ * An update keeps some old containers, stopped, until the new ones pass their trial. The old containers have left mount
+ * points (empty files and folders) in the volumes. The edits remove those, so that the new container does not see them.
+ * If an old container starts again, the runtime recreates its mount points.
  */
 export function editsBeforeFirstStart(starting: MountingContainer, others: readonly MountingContainer[]): VolumeEdit[] {
   const names = new Set(starting.volumes.values());

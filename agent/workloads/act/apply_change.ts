@@ -39,8 +39,8 @@ const MIGRATION_WAIT_MS = 60 * 60_000;
  */
 const REMOVE_TRIES_MAX = 3;
 /**
- * {@link settle} plans and executes steps in a loop. It gets this many iterations, plus one per container: one to
- * remove containers, one to restore containers, and one in case a removal fails.
+ * The base number of times that {@link settle} can plan and execute steps: once to remove containers, once to restore
+ * containers, and once more in case a removal fails. Each container raises the limit by one.
  */
 const SETTLE_PLANS_MAX = 3;
 /**
@@ -79,7 +79,7 @@ export interface ChangeOptions extends ApplyOptions {
    * waiting for a health check or a job.
    */
   readonly cancelled: AbortSignal;
-  /** Aborts when the workload loop ends. An unfinished switch is then undone, or left for the next loop to resume. */
+  /** Aborts when the container loop ends. An unfinished switch is then undone, or left for the next loop to resume. */
   readonly signal: AbortSignal;
 }
 
@@ -133,9 +133,9 @@ async function switchWorkload(
   const isRecorded = await options.begin();
   const isRemoved = (one: Outgoing) =>
     one.removal === "first" || one.removal === "early" && isRecorded && !spared.has(one);
-  // An agent shutdown normally undoes an unfinished switch. That is unsafe if the workload does not allow rollbacks or
-  // the switch was resumed, because the old containers could find their data half migrated. It is also wrong if the
-  // switch is itself a rollback, because the old containers are then the ones that crash.
+  // An agent shutdown normally undoes an unfinished switch, by starting the old containers again. Avoid that if:
+  // - The workload forbids rollbacks, or the switch was resumed. The old containers could find half-migrated data.
+  // - The switch is itself a rollback. The old containers are then the ones that crash.
   const mustGoOn = !change.workload.rollBack || change.isResumed || change.isGoingBack;
   const outlivesLoop = mustGoOn && isRecorded &&
     change.outgoing.every((one) => isRemoved(one) || one.removal === "last");

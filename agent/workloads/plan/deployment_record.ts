@@ -61,9 +61,9 @@ export function isNamed({ container, owner }: Owned): boolean {
 }
 
 /**
- * Guesses from a container's name whether it is in service. A container with its final name is. One with a temporary
- * name can be too, if no other container exists for the same item of the spec: an older agent might have stopped just
- * before renaming it.
+ * Guesses from a container's name whether it is in service. A container with its final name counts as in service. A
+ * container with a temporary name can count too, because an older agent might have stopped just before renaming it. It
+ * must then be the only container for its item of the spec.
  */
 export function seemsInService(one: Owned, { switching }: DeploymentRecord, own: readonly Owned[]): boolean {
   if (isNamed(one)) return true;
@@ -120,8 +120,8 @@ function isOutdated({ current, switching }: DeploymentRecord, desired: Workload 
   if (current === undefined) return false;
   const right = new Set(own.filter((one) => belongsTo(current, one)).map(({ owner }) => owner.container));
   const strangers = own.filter((one) => isNamed(one) && !right.has(one.owner.container));
-  // A container that does not match the record (a stranger) normally proves that the record is outdated. The exception
-  // is a container that an unfinished update has dropped from the spec, because the update removes those last.
+  // A container that does not match the record (a stranger) normally proves that the record is outdated. But during a
+  // switch, a container that the new spec no longer lists is expected, because the switch removes such containers last.
   if (strangers.some(({ owner }) => switching === undefined || containerOf(current, owner) !== undefined)) return true;
   if (desired === undefined || switching?.next !== undefined || sameContainers(current, desired)) return false;
   return own.length === desired.containers.length && own.every((one) => isNamed(one) && belongsTo(desired, one));
@@ -140,9 +140,10 @@ function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Ow
   const record = defined({ ...kept, takenBack: undefined, watch: isWithdrawn ? undefined : kept.watch });
   if (isSame) return { ...record, current: { ...current, ...desired } };
   // Record `desired` as the current workload if there is nothing to replace. Either no containers exist, or an older
-  // agent created matching ones without keeping a record.
-  // If that agent's containers do not match, their spec stays unknown. Once they have been replaced, a late crash
-  // therefore cannot be rolled back.
+  // agent, which kept no record, has created containers that match `desired`.
+  //
+  // If the older agent's containers do not match, their spec is unknown and `current` stays unset. The device then has
+  // nothing to roll back to if their replacements crash after the trial.
   const isFirst = own.length === 0 ||
     current === undefined && own.every((one) => belongsTo(desired, one) || !seemsInService(one, kept, own));
   if (!isFirst || switching !== undefined) return record;
@@ -150,8 +151,8 @@ function withDesired(kept: DeploymentRecord, desired: Workload, own: readonly Ow
 }
 
 /**
- * Drops the saved previous workload if it uses a secret that was delivered when this device had a different ID. This
- * also cancels any rollback to that workload.
+ * Forgets the previous workload if it uses a secret that this device received under a former device ID. The device can
+ * then no longer roll back to that workload, so any pending rollback is cancelled too.
  */
 export function withoutFormerSecrets(record: DeploymentRecord, deviceId: string): DeploymentRecord {
   if (!record.previous?.containers.some((container) => hasFormerSecret(container, deviceId))) return record;
@@ -207,8 +208,9 @@ export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: nu
   const done = { deploymentId, name, current: next, switching: { stopped: [] } };
   if (takenBack !== undefined) return { ...done, takenBack };
   const hasCrashed = Object.values(record.watch?.containers ?? {}).some(({ restarts }) => restarts > 0);
-  // Choose the workload to roll back to: the one being replaced, unless it is unhealthy or has crashed. In that case,
-  // keep its own rollback target if it was applied recently. Otherwise there is nothing to roll back to.
+  // Choose the workload to roll back to if `next` crashes. Normally that is `current`, which `next` replaces. If
+  // `current` is unhealthy or has crashed, use the workload before it, provided that `current` is recent enough to
+  // still be watched for crashes (`record.watch`). Otherwise there is nothing to roll back to.
   const previous = current?.wasHealthy && !hasCrashed ? current : record.watch && record.previous;
   if (previous === undefined || sameContainers(previous, next)) return done;
   return { ...done, previous, ...next.rollBack && { watch: { endsMs: nowMs + WATCH_MS, containers: {} } } };
@@ -216,7 +218,10 @@ export function commitSwitch(record: DeploymentRecord, next: Workload, nowMs: nu
 
 /** The observed state of a deployment's current containers. */
 export interface SeenInService {
-  /** The workload's containers. If one failed and Podman did not restart it, `failedRunS` is when that run started. */
+  /**
+   * The workload's containers. `failedRunS` is set for a container that has failed and that Podman has not restarted.
+   * It is the start time of the failed run.
+   */
   readonly containers: readonly (Owned & { readonly failedRunS: number | undefined })[];
   /** Whether the workload is healthy. Undefined while that is not clear yet, such as just after a boot. */
   readonly isHealthy: boolean | undefined;
@@ -249,9 +254,11 @@ export function afterListing(
     const { id, startedAtS } = container;
     if (startedAtS === 0) continue;
     const last = Object.hasOwn(containers, name) ? containers[name] : undefined;
-    // A new start time means a crash only if Podman restarted the container or the previous run failed. Reboots and
-    // manual starts reset Podman's restart count, so they are ignored. We deliberately do not blame the container for a
-    // reboot: power cuts are common, and a rootless container can rarely bring a device down.
+    // A new start time counts as a crash only if Podman's restart count is above zero, or the previous run failed. A
+    // reboot or a manual start also changes the start time, but resets that count to zero.
+    //
+    // We deliberately do not blame the container for a reboot: power cuts are common, and a rootless container can
+    // rarely bring a device down.
     const hasCrashed = last?.id === id && last.startedAtS !== startedAtS &&
       ((container.restarts ?? 0) > 0 || last.startedAtS === failedRunS);
     const restarts = (last?.restarts ?? 0) + Number(hasCrashed);
@@ -262,8 +269,8 @@ export function afterListing(
   const crashed = `${crashing.owner.container}: kept crashing after the change`;
   const error = bounded(withMemoryNote(crashed, crashing.container, containerOf(current, crashing.owner)));
   const revision = revisionOf(current);
-  // Extend the period in which crashes cause a rollback, so that a failed rollback is retried for as long as the
-  // crashes continue.
+  // Crashes cause a rollback only until `watch.endsMs`. Extend that deadline, so that a failed rollback is retried for
+  // as long as the crashes continue.
   return {
     ...record,
     current,
@@ -276,7 +283,7 @@ export function afterListing(
 export interface KeptImages {
   /** Images that must stay: the images in service, and the rollback target of a recent change. */
   readonly needed: ReadonlySet<string>;
-  /** Images of earlier workloads. They may be removed, because they only save a download in case of an undo. */
+  /** Images of earlier workloads. Removing them is safe: an undo would just have to download them again. */
   readonly spare: ReadonlySet<string>;
 }
 

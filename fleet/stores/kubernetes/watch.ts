@@ -11,7 +11,9 @@ import type { KubeClient, KubeEvent, KubeObject, KubePage } from "./client.ts";
 import { DeletionLedger, isContinuous, LEDGER_KINDS, type LedgerOptions } from "./deletion_ledger.ts";
 import { collectionPath, pluralOf, storeChangeOf } from "./objects.ts";
 
-/** How often the API server sends an open watch a bookmark (an event with only the current version), in ms. */
+/**
+ * How often the API server sends an open watch a bookmark (an event with only the current `resourceVersion`), in ms.
+ */
 const BOOKMARK_INTERVAL_MS = 60_000;
 
 /**
@@ -22,8 +24,9 @@ const CHECK_TIMEOUT_MS = 10_000;
 
 export interface WatchOptions {
   /**
-   * Enables the {@link DeletionLedger}, which a caller needs if it acts on deletions. Without it, a watch misses some
-   * deletions, and reports some resources as deleted that were only lost, for example in a restore of etcd.
+   * Enables the {@link DeletionLedger}, which records in NATS which resources exist and which were deleted. A caller
+   * needs the ledger if it acts on deletions. Without it, a watch misses some deletions, and reports some resources as
+   * deleted that were only lost, for example in a restore of etcd.
    */
   readonly ledger?: LedgerOptions;
   /** Called with the error each time a running watch fails, and without one when it has recovered. */
@@ -57,7 +60,8 @@ export async function* watchKind<K extends ResourceKind>(
     } catch (error) {
       if (signal.aborted) return;
       if (!hasListed || !isFleetError(error)) throw error;
-      // Kubernetes routinely expires old resource versions. That only calls for a new list, so it is not reported.
+      // Do not report that the watch's `resourceVersion` has expired. That is routine in Kubernetes, and listing the
+      // resources again fixes it.
       if (error.code !== "E_STORE_EXPIRED") {
         isFailing = true;
         options.onWatchState?.(kind, error);
@@ -99,16 +103,18 @@ async function* listAndWatch<K extends ResourceKind>(
   let bookmarkedMs = client.clock.monotonicMs();
   const recordBookmark = async (at: string) => {
     bookmarkedMs = client.clock.monotonicMs();
-    // The ledger is stored in NATS. Ignore a failed write, because the next bookmark event writes again. Throwing would
-    // make an outage of NATS restart the watch and list all resources.
+    // Save the bookmark's `resourceVersion` in the deletion ledger, which is stored in NATS. Ignore a failed write,
+    // because the next bookmark event writes again. Throwing would make an outage of NATS restart the watch and list
+    // all resources.
     await ledger?.recordBookmark(at).catch(() => {});
   };
   const mayResume = async (from: string) => {
     const reached = await trail.confirm(what, from, signal);
     if (reached === undefined) return false;
     await ledger?.requireSameCollection();
-    // The ledger detects a restore of etcd by the resource versions that it saves at each bookmark event. Save them
-    // here too, or they would go stale if the connection always broke before its first bookmark.
+    // Record a bookmark ourselves if the server's is overdue. The deletion ledger saves each bookmark's
+    // `resourceVersion`, and uses it to detect a restore of etcd. If every connection broke before its first bookmark,
+    // the saved value would otherwise go stale.
     if (client.clock.monotonicMs() - bookmarkedMs >= BOOKMARK_INTERVAL_MS) await recordBookmark(reached);
     return true;
   };
@@ -157,9 +163,9 @@ class WatchTrail {
   }
 
   /**
-   * Checks that etcd has not been restored from a backup. The server's `resourceVersion` must have reached `version`,
-   * and the server must still reflect the last write and deletion that the watch saw. Each request reads only one
-   * object.
+   * Checks that etcd has not been restored from a backup. The server's `resourceVersion` must be at least `version`,
+   * the point from which the watch would resume. The server must also still reflect the last write and deletion that
+   * the watch saw. Each request reads only one object.
    *
    * @returns the server's `resourceVersion`, or undefined if the caller must list the resources again
    * @throws {FleetError} if the server does not answer

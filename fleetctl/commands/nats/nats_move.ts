@@ -98,8 +98,9 @@ async function readAuthorities(file: string, { world }: CommandRunner): Promise<
   } catch (error) {
     throw refusal(`it has a damaged certificate (${errorText(error)})`);
   }
-  // Reject a certificate that is not a CA, because devices would adopt it without an error. They do test the new
-  // settings, but that test passes while the server still presents its old certificate, which they already trust.
+  // Reject a certificate that is not a CA here, because devices would not notice the mistake. A device tests the new
+  // settings by connecting to the server. But the server still presents its old certificate, which the device already
+  // trusts, so the test would pass.
   const other = certificates.find(({ ca }) => !ca);
   if (other !== undefined) {
     const [subject, issuer] = [nameText(other.subject), nameText(other.issuer)];

@@ -191,8 +191,10 @@ async function importCommand(
 }
 
 /**
- * Marks an imported deployment's groups and labels as already applied. Devices that no longer match then remove its
- * containers without the usual safety delay. A delay that had begun before the export still applies.
+ * Marks an imported deployment's groups and labels as already applied.
+ *
+ * When a deployment stops targeting devices, a safety delay can keep its containers running on them. This mark skips
+ * the delay, so those devices remove the containers. A delay that had begun before the export still applies.
  */
 function withTargetsInForce(item: MovedResource): MovedResource {
   if (item.kind !== "FleetDeployment") return item;
@@ -214,8 +216,8 @@ async function writeImport({ dryRun, extra, isMove, items }: ImportPlan, context
   const { fleet, fleet: { store }, terminal } = context;
   const would = dryRun ? "would be " : "";
   let [deleted, imported] = [0, 0];
-  // Interrupts are also deferred between the batches. Otherwise an interrupt there would end the command without a
-  // summary.
+  // Defer Ctrl-C for the whole import, and not just during each batch of writes. Otherwise a Ctrl-C between two batches
+  // would end the command without a summary of what was written.
   using _ = dryRun ? undefined : context.deferInterrupt?.();
   try {
     await runBatch({
@@ -246,7 +248,7 @@ async function writeImport({ dryRun, extra, isMove, items }: ImportPlan, context
     throw error;
   }
   if (isMove) await terminal.out(`fleet ${would}moved to ${storeName(store)}; operators on other stores stand by\n`);
-  // If the user pressed Ctrl-C while the fleet was switching to this store, the command still exits as interrupted.
+  // The import has finished, but exit as interrupted if the user pressed Ctrl-C during the switch to this store.
   context.signal?.throwIfAborted();
 }
 
@@ -307,9 +309,11 @@ async function importOne<K extends ResourceKind>(store: ResourceStore, item: Mov
 }
 
 /**
- * Prepares an imported item to overwrite a stored resource. An annotation preserves the item's original UID and
- * generation. It holds that generation as an offset from `metadata.generation`, so the offset is recomputed for the
- * generation that this write will produce.
+ * Prepares an imported item to overwrite a stored resource.
+ *
+ * An annotation preserves the UID and generation that the item had when it was exported. The annotation stores the
+ * generation as an offset from `metadata.generation`. The stored resource has its own `metadata.generation`, so this
+ * function recomputes the offset from the value that the field will have after the write.
  */
 function prepareReplacement<K extends ResourceKind>(
   stored: MaybeReadable<K>,

@@ -254,14 +254,15 @@ function failuresOf(resource: Resource | undefined): string | undefined {
 }
 
 /**
- * Whether all of a deployment's unready devices have gone back to their previous containers. Waiting is then pointless,
- * because they do not retry for at least an hour. A release needs no such check, because its status says `Stuck`.
+ * Whether all of a deployment's unready devices have rolled back to their previous containers. Waiting is then
+ * pointless, because they do not retry for at least an hour. A release needs no such check, because its status says
+ * `Stuck`.
  */
 async function hasRolledBack(resource: Resource | undefined, fleet: FleetAccess): Promise<boolean> {
   if (resource?.kind !== "FleetDeployment" || deploymentState(resource) !== "Degraded") return false;
   const { failed, pending } = resource.status ?? {};
-  // First check the one failed device that the deployment's status quotes. If it has not rolled back, then not all
-  // have. This avoids reading every device's report while devices are still retrying.
+  // Start with a cheap check. The deployment's status quotes one failed device, and if that device has not rolled back,
+  // the answer is false. This avoids reading every device's report while devices are still retrying.
   if (pending !== 0 || !isRolledBack(lastFailureOf(resource.status))) return false;
   const { found } = await fleet.deployments({ deploymentId: resourceIdentity(resource.metadata).uid });
   const unready = targetsOfDeployment(resource, found, new Map()).filter(({ state }) => state !== "ready");
