@@ -90,7 +90,8 @@ export class JoiningFiles {
   }
 
   async writeMembership({ fleetId, deviceId, receipt }: Membership): Promise<void> {
-    // A revoked device pauses between its refused logins. Once it has joined again, it should log in without waiting.
+    // Delete the saved delay between logins. A device builds up that delay while it is revoked and its logins are
+    // refused. Now that it has joined again, it should log in without waiting.
     await this.#fs.remove(this.#pause);
     await this.#write(this.#membership, JSON.stringify({ fleetId, deviceId, receipt }));
   }

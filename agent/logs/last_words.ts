@@ -4,8 +4,8 @@
  * Each container name has one file, `SEQUENCE-DIGEST.json`. SEQUENCE counts up, so the oldest file can be found without
  * a clock. DIGEST is a hash of the deployment's and container's names, which could be too long for a file name.
  *
- * The lines are saved before every removal, not only in a rollback. That way, the code that changes containers does not
- * need to know about logs.
+ * The lines are saved whenever a container is removed, whether or not in a rollback. Because the reason does not
+ * matter, the code that changes containers does not need to know about logs.
  *
  * @module
  */
@@ -103,9 +103,10 @@ export class LastWords {
 }
 
 /**
- * Describes how a container exited, as part of a sentence. Podman resets the exit code at each restart, so a container
- * that crashed in a loop may show 0. A container that the agent stopped shows the code of the stop signal, which is
- * left out because it would look like an out-of-memory kill.
+ * Describes how a container exited, as part of a sentence. Two exit codes would mislead, and are left out:
+ *
+ * - 0. Podman resets the code at each restart, so even a container that crashed in a loop can show 0.
+ * - The stop signal's code, if the agent stopped the container. It would look like an out-of-memory kill.
  */
 function exitText(exitCode: number, { failedWith, wasStopped }: Ending): string {
   const isFromStop = wasStopped && STOPPED_EXIT_CODES.includes(exitCode);

@@ -62,8 +62,9 @@ export const NOTHING_ADOPTED: Adopted = {
 };
 
 /**
- * Returns the adopted settings after a server move. The move's addresses and CAs are added to the existing ones, or
- * replace them if `withdraw` is set. If the move lists no CAs, the device keeps trusting the same CAs.
+ * Returns the server addresses and CAs that a device uses after a `fleetctl nats move`. The move's addresses and CAs
+ * are added to the existing ones. If the move has `withdraw` set, they replace the existing ones instead. If the move
+ * lists no CAs, the device keeps trusting the same CAs.
  */
 export function afterMove(
   before: Adopted,
@@ -137,9 +138,9 @@ export class AddressBook {
   }
 
   /**
-   * Durably stores the adopted settings.
+   * Durably stores the server addresses and CAs that the device got from `fleetctl nats move`.
    *
-   * @throws {FleetError} `E_FS_*`, `E_FSYNC`; the book is then unchanged
+   * @throws {FleetError} `E_FS_*`, `E_FSYNC`. This object then keeps its previous addresses and CAs
    */
   async save(adopted: Adopted): Promise<void> {
     const stored = defined({ configured: this.nats.servers, caSha256: await this.#caSha256(), adopted });

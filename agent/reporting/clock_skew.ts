@@ -18,8 +18,8 @@ export const CLOCK_JUMP_MS = 1_000;
  */
 const NOTABLE_SKEW_MS = 60_000;
 /**
- * How long a measured skew below `NOTABLE_SKEW_MS` stays valid, as a multiple of `Rereads.intervalMs`. That comes to 4
- * hours, or 2 days on a metered link.
+ * How long a measured skew below `NOTABLE_SKEW_MS` stays valid: 4 hours, or 2 days on a metered link. The unit is the
+ * interval at which the agent rereads data from NATS (`Rereads.intervalMs`).
  */
 const SMALL_SKEW_INTERVALS = 8;
 
@@ -38,8 +38,10 @@ export class ClockSkew {
   }
 
   /**
-   * Estimates the server's time from the last measurement. Either of the device's clocks can have fallen behind since:
-   * the wall clock can be set back, and the monotonic clock stops during a suspend. So the later of the two is used.
+   * Estimates the server's time by subtracting the last measured skew from the device's time.
+   *
+   * The device's time is computed from both the wall clock and the monotonic clock, and the later result is used.
+   * Either clock can fall behind: someone can set the wall clock back, and the monotonic clock stops during a suspend.
    */
   serverNowMs(): number {
     const { clock } = this.#options;

@@ -31,13 +31,13 @@ export interface ControlPlaneSources {
   readonly store: ResourceStore;
   readonly nowMs: () => number;
   /**
-   * Asks NATS whether the operator is suspended because a backup was restored. Resolves to undefined if this user lacks
-   * permission to ask.
+   * Asks NATS whether a restore hold is set, which stops the operator from writing after a restore. Resolves to
+   * undefined if this user lacks permission to ask.
    */
   readonly readRestoreHold?: (() => Promise<RestoreHold | undefined>) | undefined;
 }
 
-/** How long an operator may take to create the resource of a new device, in ms. */
+/** The time that `fleet-operator` gets to create a new device's resource before it counts as missing, in ms. */
 const REGISTRATION_MS = 5_000;
 
 /**
@@ -85,8 +85,9 @@ async function readAlarms(bus: Pick<Bus, "bucket">, brokerNowMs: number): Promis
 }
 
 /**
- * Returns a function that asks NATS whether the operator is suspended because a backup was restored. It works even if
- * no operator is running. Read-only users lack permission to ask, and get undefined.
+ * Returns a function that asks NATS whether a restore hold is set, which stops the operator from writing after a
+ * restore. The function works even if no operator is running. Read-only users lack permission to ask, and get
+ * undefined.
  */
 export function restoreHoldReader(core: BusCore): () => Promise<RestoreHold | undefined> {
   // Stop asking once permission is denied. The NATS server logs every denied request, and a dashboard would send one
@@ -140,8 +141,8 @@ async function unregisteredDevices({ bus, nowMs, store }: ControlPlaneSources): 
     else if (accepts(deviceId, key) && nowMs() - receivedAtMs >= REGISTRATION_MS) ids.add(key);
   });
   const names = [...ids].sort().slice(0, ALARM_NAMES_MAX);
-  // Look up one device to confirm that it is missing. The caller found no devices in the store, but its list may be out
-  // of date, and omits unreadable resources.
+  // Before reporting these devices as missing, look up the first one in the store. The caller listed the store and
+  // found no devices. But that list could be out of date, and it omits unreadable resources.
   return names[0] !== undefined && await isAbsent(store, "Device", names[0]) ? { count: ids.size, names } : undefined;
 }
 

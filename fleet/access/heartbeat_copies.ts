@@ -83,10 +83,13 @@ class Originals {
   }
 }
 
-/** Reads a device's newest heartbeat or, for {@link CLOCK_STEP_KEY}, the marker for a jump of the broker's clock. */
+/**
+ * Reads a device's newest heartbeat. If `key` is {@link CLOCK_STEP_KEY}, it instead reads the marker that records a
+ * jump of the NATS server's clock.
+ */
 export async function getHeartbeat(bucket: Pick<KvBucket, "get">, key: string): Promise<BusEntry | null> {
-  // The operator first copies an old heartbeat and then purges the original. Reading the original first therefore finds
-  // one of the two, even if that happens between these reads.
+  // Read the original first, and the copy second. The operator writes the copy before it purges the original. So if the
+  // original has just been purged, the copy is already there.
   const entry = await bucket.get(key) ?? await bucket.get(copyKey(key));
   return entry && originalOf(entry);
 }

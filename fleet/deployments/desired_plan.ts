@@ -5,8 +5,8 @@
  * removed from a device only on evidence: it exists but no longer targets the device, its deletion was observed, or
  * another deployment has taken its name.
  *
- * A *generation marker* tells a device that its desired state is complete, so that it can remove everything else. A
- * device does not get its first marker while there is any sign of data loss.
+ * A *generation document* tells a device that its desired state is complete, so that it can remove everything else. A
+ * device does not get its first one while there is any sign of data loss.
  *
  * @module
  */
@@ -48,12 +48,12 @@ export interface EntryFacts {
 }
 
 /**
- * Describes the stored marker that declares a device's desired state complete. The marker is written last, and tells
- * the device how many deployments to expect.
+ * Describes the stored generation document, which declares a device's desired state complete. It is written last, and
+ * tells the device how many deployments to expect.
  */
 export interface GenerationFacts {
   readonly revision: number;
-  /** The marker's content. Null if it cannot be decoded. */
+  /** The content of the generation document. Null if it cannot be decoded. */
   readonly value: NextGeneration | null;
 }
 
@@ -88,7 +88,10 @@ export interface DesiredPlan<D extends PlacedDeployment = PlacedDeployment> {
    * now.
    */
   readonly withheld: readonly PlacedDeployment[];
-  /** Whether the device might already be running a deployment in `withheld`. Its reports alone cannot rule that out. */
+  /**
+   * Whether the device might already run a deployment that is left out of its desired state for now (`withheld`). The
+   * device's reports alone cannot rule that out.
+   */
   readonly mayRunWithheld: boolean;
   /** How many deployments the device does not get because it already has the maximum number. */
   readonly refused: number;
@@ -160,28 +163,29 @@ function byAge(a: PlacedDeployment, b: PlacedDeployment): number {
 }
 
 /**
- * Whether to delete a device's generation marker, the document that declares its list of deployments complete. While
- * the marker exists, the device removes every deployment that is not listed.
+ * Whether to delete a device's generation document, which declares its list of deployments complete. While that
+ * document exists, the device removes every deployment that is not listed.
  *
- * So the marker must go before a deployment is temporarily unlisted from a device that has sent no reports. That device
- * could still be running the deployment from before a data loss.
+ * True if the plan temporarily unlists a deployment, and the device has sent no reports. Such a device could still be
+ * running the deployment from before a data loss. Deleting the document first keeps those containers running.
  */
 export function losesGeneration({ deletes, withheld }: DesiredPlan, reports: ReportedNames): boolean {
   return reports.size === 0 && withheld.some(({ uid }) => deletes.some(({ token }) => token === uid));
 }
 
-/** The content of a generation marker: a number that grows with each update, and how many entries the device has. */
+/** The content of a generation document: a number that grows with each update, and how many entries the device has. */
 export interface NextGeneration {
   readonly generation: number;
   readonly entries: number;
 }
 
 /**
- * Builds the marker that tells a device that its desired state is complete. The marker holds a version number and a
- * count of documents. Returns null if nothing has changed, and the stored marker has the right count and is newer than
- * all those documents.
+ * Builds the generation document, which tells a device that its desired state is complete. It holds a rising number
+ * (`generation`) and a count of the device's deployments. The number is at least the server's time in ms, so it keeps
+ * rising even after a data loss.
  *
- * The version number is at least the server's time in ms, so it keeps rising even after a data loss.
+ * Returns null if nothing has changed and the stored document is still valid. It is valid if it has the right count,
+ * and was written after all the deployments that it counts.
  *
  * @param hasChanged Whether the caller has just changed the device's desired state
  */
@@ -199,8 +203,9 @@ export function nextGeneration(stored: StoredDesiredState, hasChanged: boolean, 
  * Decides whether to tell a device for the first time that its desired state is complete. From then on, the device
  * removes every deployment that is not listed there.
  *
- * Returns `wait` if that could remove wanted containers: the device reports unknown deployments, as after a data loss,
- * or might be running one in `withheld`. Returns `needless` if the device has nothing to run or remove.
+ * Returns `needless` if the device has nothing to run or remove. Returns `wait` if it could remove wanted containers:
+ * - The device reports deployments that the operator does not know, as after a data loss.
+ * - The device might be running a deployment that is only temporarily unlisted (`withheld`).
  */
 export function firstGeneration(
   stored: StoredDesiredState,

@@ -30,7 +30,7 @@ export interface Report extends Pick<DeploymentStatus, "download" | "healthy" | 
   readonly error?: string;
   /** Set while the device is applying the deployment and at least one container is not up yet. */
   readonly isStarting?: true;
-  /** When the device entered this phase, by its own clock. */
+  /** When the deployment entered the reported `phase`, by the device's clock. */
   readonly spell?: number;
   /**
    * How long the deployment had been failing when the device wrote this report. The report can be much newer than the
@@ -79,8 +79,8 @@ export function reportedVersion(
 type Sent = Pick<EntryContent, "generation" | "values"> & { readonly version?: string };
 
 /**
- * Whether a report describes the workload that was sent to the device. A device that cannot read what it was sent
- * reports a failure without a generation, and that counts as a match.
+ * Whether a report describes the workload that was sent to the device. A failure report without a `generation` (the
+ * spec's edit number) also matches. It means that the device could not read what it was sent.
  */
 export function hasWorkload({ generation, version }: Sent, report: Report | undefined): report is Report {
   if (report?.generation === undefined) return report?.phase === "failed";
@@ -131,7 +131,7 @@ export function isBroken(report: Report | undefined): boolean {
   return report?.phase === "failed" && !BLAMELESS.has(report.reason);
 }
 
-/** Whether another secret or label could end the device's failure. */
+/** Whether setting or changing a secret or label could fix the device's failure. */
 export function valuesMayFix(report: Report | undefined): boolean {
   return isBroken(report) || ["SecretMissing", "LabelMissing"].includes(report?.reason ?? "");
 }
@@ -157,16 +157,18 @@ export function failingSinceMs(entry: DeviceEntry | undefined, { failedForMs = 0
  * Returns when the device switched to the containers in its report, or undefined if it has not switched.
  *
  * This time helps to decide which change made a device go offline. It can mislead in two cases:
- * - A failed download hides the previous switch, so an agent release from the past hour may be blamed instead.
- * - An undo counts as a switch, and can be blamed, even if the device had already rolled back by itself.
+ * - A device switches containers, and then fails to download the next change. The result is now undefined, so an agent
+ *   release from the past hour could be blamed instead of those containers.
+ * - A device rolls back by itself, and a user then runs `undo`. The undo still counts as a switch, and can be blamed.
  */
 export function changedAtMs(entry: DeviceEntry | undefined, report: Report): number | undefined {
   const { missed, phase, reason, receivedAtMs } = report;
   if (missed !== undefined || (phase === "failed" && !isBroken(report))) return undefined;
-  // A device that last reported `Pulling` is assumed to have switched already: a new container can take the network
-  // down before the device reports that its download has finished.
+  // If the last report says `Pulling`, assume that the device has started the new containers. One of them could have
+  // cut the network before the device could report that its download had finished.
   if (reason === "Pulling") return receivedAtMs;
-  // A retry makes the device report again, so the report can be much newer than the switch of containers. The desired
-  // state (`entry`) records when the device switched, or at least when it was told to. Use the earlier time.
+  // The report can be much newer than the switch of containers, because a retry makes the device report again. The
+  // desired state (`entry`) records when the device switched, or at least when it was told to. Use that time if it is
+  // earlier than the report.
   return Math.min(receivedAtMs, entry?.changedAtMs ?? entry?.receivedAtMs ?? Infinity);
 }

@@ -15,7 +15,7 @@ import type { Position } from "../../lib/bus/position.ts";
  */
 export const CLOCK_STEP_KEY = "_operator.clock-step";
 
-/** A clock counts as having jumped only from this difference on, in ms. Drift and network jitter are far smaller. */
+/** The smallest change of a clock that counts as a jump, in ms. Drift and network jitter are far smaller. */
 export const CLOCK_STEP_MIN_MS = 2_000;
 
 /** If the NATS clock jumped after this heartbeat, returns its reading just after the jump. Otherwise undefined. */

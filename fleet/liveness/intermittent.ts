@@ -7,7 +7,7 @@
 
 /** The label that marks a device as intermittent. */
 export const INTERMITTENT_LABEL = "intermittent";
-/** Value of {@link INTERMITTENT_LABEL}. */
+/** The value that the `intermittent` label must have to take effect. */
 export const INTERMITTENT_VALUE = "true";
 
 /**

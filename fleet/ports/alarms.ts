@@ -47,8 +47,8 @@ export type RefusingToken = Decoded<typeof refusingToken>;
 
 const SHAPES = {
   /**
-   * A restore from a backup has paused `fleet-operator`. Clients read this alarm if they lack the permission to ask the
-   * NATS server about the restore.
+   * A backup is being or has been restored, and the restore hold stops `fleet-operator` from writing. Clients read this
+   * alarm if they lack the permission to ask the NATS server about the restore.
    */
   hold: object({ hold: oneOf(["restoring", "restored"]) }),
   standby: object({ reason: detail, remedy: detail, since: instant }),
@@ -60,7 +60,7 @@ const SHAPES = {
     returning: missing,
     unconfirmedTokens: integer(0),
     notEvicted: optional(missing),
-    /** The tokens that turn away the most devices. */
+    /** The join tokens with which the most devices are being refused. */
     refusing: optional(list(refusingToken, ALARM_NAMES_MAX)),
   }),
   /**

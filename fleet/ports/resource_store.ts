@@ -1,8 +1,9 @@
 /**
- * The resource store port. Every implementation must pass the same conformance suite.
+ * The interface for storing resources, in NATS or in Kubernetes. Every implementation must pass the same conformance
+ * suite.
  *
- * Bad input throws `E_DECODE`, or `E_STORE_IMMUTABLE` for a field that cannot change; both name the field. Failures of
- * the store itself are the underlying adapter's transient errors.
+ * Bad input throws `E_DECODE`, or `E_STORE_IMMUTABLE` for a field that cannot change; both name the field. If the store
+ * itself fails, it throws the transient errors of its NATS or Kubernetes client.
  *
  * @module
  */
@@ -33,7 +34,7 @@ export interface ResourceOf {
 /** The readable parts of a resource whose spec, labels or annotations cannot be decoded. */
 export interface UnreadableResource<K extends ResourceKind = ResourceKind>
   extends StoredResource<K, Readonly<Record<string, unknown>>, NonNullable<ResourceOf[K]["status"]>> {
-  /** The field, and what is wrong with it. */
+  /** Names the field that cannot be decoded, and says what is wrong with it. */
   readonly problem: string;
 }
 
@@ -87,7 +88,7 @@ export type StoreEvent<K extends ResourceKind> =
   | { readonly kind: "restarted" }
   | { readonly kind: "current" };
 
-/** The range of {@link ResourceStore.changes}. */
+/** Tells {@link ResourceStore.changes} where to start, and how recent its answer must be. */
 export interface ChangesSpan {
   /**
    * Report changes after this `resourceVersion`, taken from the watch's last `put` event. Null reports all resources.
@@ -115,9 +116,9 @@ export interface ResourceStore {
    */
   list<K extends ResourceKind>(kind: K, onSkipped?: (change: MalformedChange<K>) => void): Promise<ResourceOf[K][]>;
   /**
-   * Passes the changes that a lagging watch has not delivered yet to `onEvent`. The watch and these events together
-   * give the state at the time of the call, or later. A resource can be reported more than once, and its last event
-   * counts.
+   * Lets the caller catch up when its watch lags. Calls `onEvent` for each change that the watch has not delivered yet.
+   * After applying these events, the caller's data is at least as new as the store was at the time of the call. A
+   * resource can be reported more than once, and its last event counts.
    *
    * @throws `E_STORE_BEHIND` (transient) if the server's data is older than `span.notOlderThan`. The caller must then
    * discard the events
@@ -161,9 +162,10 @@ export interface ResourceStore {
     resourceVersion: string,
   ): Promise<StoreWrite<K>>;
   /**
-   * Replaces the status only, if `resourceVersion` is the newest.
+   * Replaces only the status, provided that `resourceVersion` is current.
    *
-   * @throws `E_STORE_MALFORMED` for an {@link UnreadableResource}, after it has written the status
+   * @throws `E_STORE_MALFORMED` if the resource's spec, labels or annotations cannot be decoded. The status has been
+   * written even then
    */
   replaceStatus<K extends ResourceKind>(
     kind: K,
@@ -171,14 +173,14 @@ export interface ResourceStore {
     status: NonNullable<ResourceOf[K]["status"]>,
     resourceVersion: string,
   ): Promise<StoreWrite<K>>;
-  /** Deletes if `resourceVersion` is the newest or omitted. Works on malformed documents too. */
+  /** Deletes a resource, even a malformed one. If `resourceVersion` is given, it must be current. */
   delete(kind: ResourceKind, name: string, resourceVersion?: string): Promise<StoreDelete>;
   /**
    * Yields all existing resources, then a `current` event, then each change, until the signal aborts.
    *
-   * @param progress Tracks whether the watch has caught up. Only the one caller that caches these resources and writes
-   * their statuses should pass it. If a store's `resourceVersion` values have no order, the store never updates
-   * `progress`, and the watch never counts as caught up
+   * @param progress Tracks whether the watch has caught up. Only one caller should pass it: the one that caches these
+   * resources and writes their statuses. Tracking needs ordered `resourceVersion` values. A store without them never
+   * updates `progress`, so its watch never counts as caught up
    */
   watch<K extends ResourceKind>(kind: K, signal: AbortSignal, progress?: WatchProgress): AsyncIterable<StoreEvent<K>>;
   /** Releases the store's own connections, if it has any. */

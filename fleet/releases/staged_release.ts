@@ -62,7 +62,7 @@ export const releaseChange = memoize(({ metadata, spec, spec: { version }, statu
   summary: summaryIn({ metadata, status }),
 }));
 
-/** The device's last upgrade, if it has got as far as switching its agent. */
+/** Returns the device's last agent upgrade as a list of one, if it is switching agents or has succeeded. */
 export function takenUpgrade(status: DeviceStatus | undefined): TakenChange[] {
   const atMs = agentChangedAtMs(status);
   return atMs === undefined ? [] : [{ subject: SUBJECT, content: status?.upgrade?.targetVersion ?? "", atMs }];
@@ -77,8 +77,8 @@ export function isAvailable(status: Pick<DeviceStatus, "liveness" | "desiredReas
 export interface DeviceView extends Pick<Target, "heartbeatAtMs" | "process" | "reportRevision"> {
   readonly metadata: Device["metadata"];
   /**
-   * The status that the device would have if no rollout made it wait. A `desiredReason` of `Pending` therefore means
-   * only that the device needs the upgrade.
+   * The device's status, computed as if no rollout made it wait. So `desiredReason: "Pending"` means that the device
+   * needs the upgrade, and not that its turn has come.
    */
   readonly status: DeviceStatus;
   readonly intent?: { readonly identity: string | undefined; readonly receivedAtMs: number } | undefined;
@@ -159,9 +159,11 @@ function stageOf(
 }
 
 /**
- * Returns `uses` if the device counts towards `maxInFlight`, the limit on simultaneous upgrades, or `wants` if it is
- * waiting to start. A device that has postponed the requested upgrade needs no slot, even if it has already announced
- * that upgrade: it might download nothing for weeks.
+ * Returns `uses` if the device counts towards `maxInFlight`, the limit on simultaneous upgrades. Returns `wants` if the
+ * device is waiting to start.
+ *
+ * A device that has postponed the requested upgrade does not count, because it might download nothing for weeks. This
+ * is so even if its status already shows that upgrade as begun.
  */
 function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
   if (!isAvailable(status)) return undefined;
@@ -173,8 +175,8 @@ function slotOf(status: DeviceStatus, isDeferring: boolean): Target["slot"] {
 /**
  * When the device's upgrade to this release last made progress. Undefined if it has not been asked to upgrade.
  *
- * The time normally comes from the stored upgrade request. That request can be lost in a restore, or stop matching when
- * a download URL is renewed. The device's status is then used instead.
+ * The time normally comes from the intent, the NATS document that asks the device to upgrade. A restore can lose the
+ * intent, and renewing a download URL makes it differ from the release. The device's status is then used instead.
  */
 function lastProgressTimeOf(
   release: AgentRelease,
@@ -201,8 +203,8 @@ function installTimeOf({ spec }: AgentRelease, status: DeviceStatus, stage: Targ
       ? agentChangedAtMs(status)
       : undefined;
   }
-  // `failureClass` says whether the version caused the failure, but the status has it only for the device's latest
-  // upgrade. If the class is unknown, blame the version only if the device rolled back.
+  // Decide whether the new agent version caused the failure. `failureClass` answers that, but the status keeps it only
+  // for the device's latest upgrade. Without it, blame the new version only if the device rolled back.
   const isToBlame = isOwn && upgrade.failureClass !== undefined
     ? upgrade.failureClass === "version"
     : desiredReason === "RolledBack";
@@ -224,8 +226,8 @@ function restartsSince(view: DeviceView, atMs: number): boolean {
 function priorStateOf({ spec }: AgentRelease, stable: readonly StableVersion[], view: DeviceView): Target["prior"] {
   const { status } = view;
   const { agentVersion, binarySha256, earlierFailures = [], restartingSince, upgrade } = status;
-  // A device may run a different binary with the same version number. It then skips the upgrade, so it cannot test this
-  // release's binary.
+  // The device might already run a different binary that has this release's version number. It then skips the upgrade,
+  // so it cannot test this release's binary.
   const installed = upgrade?.phase === "complete" && upgrade.targetVersion === spec.version && upgrade.artifactSha256;
   const binary = agentVersion === spec.version ? installed || binarySha256 : undefined;
   if (binary !== undefined && !spec.artifacts.some(({ sha256 }) => sha256 === binary)) return "unfit";
@@ -249,8 +251,8 @@ function priorStateOf({ spec }: AgentRelease, stable: readonly StableVersion[], 
  * Derives the UUID of an upgrade attempt. The UUID stays the same until the release's spec changes or the device
  * reports another attempt.
  *
- * A rollout can withdraw an upgrade request just as the device reads it, and send it again later. The device then
- * recognizes the UUID and does not upgrade twice.
+ * A rollout can withdraw an intent (the document that asks a device to upgrade) just as the device reads it, and send
+ * it again later. The device then recognizes the UUID and does not upgrade twice.
  *
  * @param reportedId The UUID of the attempt that the device last reported
  */

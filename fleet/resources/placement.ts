@@ -15,7 +15,7 @@ export function grantedGroups({ spec }: Pick<Device, "spec">): readonly string[]
   return spec.retired === undefined ? spec.groups : [];
 }
 
-/** Whether a Device is still as the operator process registers it: without groups, and with an unedited spec. */
+/** Whether a Device is still as `fleet-operator` creates it for a new device: no groups, and an unedited spec. */
 export function isAsRegistered({ metadata, spec }: Device): boolean {
   return metadata.generation === 1 && spec.groups.length === 0 && spec.retired === undefined;
 }
@@ -41,12 +41,18 @@ export function isPlacedOn(
   return place(spec, { groups, labels: device.metadata.labels ?? {} }).placed;
 }
 
-/** Whether two rules name the same groups and labels, and either both or neither have `matchExpressions`. */
+/**
+ * Whether two rules have the same `allowedGroups` and `matchLabels`. For `matchExpressions`, only the field's presence
+ * is compared, and not its content.
+ */
 export function isSamePlacement(a: PlacementRule, b: PlacementRule): boolean {
   return summaryOf(a) === summaryOf(b);
 }
 
-/** A digest of a placement rule. Two rules have the same digest exactly if {@link isSamePlacement} is true. */
+/**
+ * Hashes a rule's groups, its `matchLabels`, and whether it has `matchExpressions`. These are exactly the parts that
+ * {@link isSamePlacement} compares.
+ */
 export function placementDigest(rule: PlacementRule): string {
   return sha256Hex(summaryOf(rule));
 }

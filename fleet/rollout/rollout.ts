@@ -28,8 +28,8 @@ export function isRolloutOf({ identity, uid }: Change, record: RolloutRecord): b
 export function newRollout(earlier: RolloutRecord | undefined, facts: StartFacts): RolloutRecord {
   const { change, nowMs } = facts;
   const isRetry = earlier !== undefined && earlier.content?.name === change.content;
-  // A rollback ignores earlier installs of the version that it returns to. The few devices that still have that version
-  // missed the update because they were switched off. Counting them would blame the version for their silence.
+  // When going back from v2 to v1, ignore installs of v1 from before this rollout. The few devices that are still on v1
+  // missed v2 because they were switched off. If they counted, v1 would seem to have taken them offline.
   const ownSinceMs = isRollback(facts) ? nowMs : nowMs - LOOK_BACK_MS;
   const sinceMs = isRetry ? judgedSinceMs(earlier, nowMs) : ownSinceMs;
   return {
@@ -58,8 +58,9 @@ export function nextRollout(stored: RolloutRecord, given: RolloutFacts): Rollout
 
   const [judged, problem] = judgeAttempts(before, facts);
   const hold = nextHold(before.hold, harm ?? problem ?? slotProblem(judged, facts), facts.targets, facts.nowMs);
-  // A rollout that has succeeded can still be stopped, but only by attempts from the last 24 hours. When it stops,
-  // record when those 24 hours began. Otherwise the failures would age out, and the rollout would resume without a fix.
+  // Failures can stop a rollout even after it has succeeded, but only attempts from the last 24 hours count. If that
+  // happens, store the start of those 24 hours, and keep counting from there. Otherwise the failures would be too old
+  // to count a day later, and the rollout would resume without a fix.
   const isLateHold = before.phase === "Succeeded" && hold !== undefined;
   const content = isLateHold ? judgedContent(facts.change, judgedSinceMs(before, facts.nowMs)) : judged.content;
   const held = defined({ ...judged, hold, content, crashes, doubtedAt, dying, outageAt });
@@ -89,8 +90,8 @@ function judgeAttempts(before: RolloutRecord, facts: WaveFacts): [RolloutRecord,
 }
 
 /**
- * Resumes a stopped rollout after a user has acknowledged the problem. Past failures no longer count, and canaries with
- * that same problem are excused. The other canaries must still pass.
+ * Resumes a held (stopped) rollout after a user has acknowledged the problem. Past failures no longer count. Canaries
+ * that have the acknowledged problem are dropped from the list of canaries. The others must still pass.
  */
 function proceed({ hold, ...record }: RolloutRecord, given: RolloutFacts): RolloutRecord {
   const facts = { ...given, soakMs: soakMsOf(given), isOutage: false };

@@ -60,12 +60,15 @@ export interface Target {
    */
   readonly hasRestarted?: boolean;
   readonly prior: PriorState;
-  /** The group of similar devices whose waves this device joins. See {@link cohortName}. */
+  /** Names the device's cohort: a group of similar devices, with one architecture, that has its own waves. */
   readonly cohort: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly isOnline: boolean;
   readonly isOnHold: boolean;
-  /** Whether the device must wait for its change window (maintenance window). See `fleet/windows/waiting.ts`. */
+  /**
+   * Whether the device must wait for its change window, the hours in which changes are allowed. See
+   * `fleet/windows/waiting.ts`.
+   */
   readonly isOutsideWindow?: boolean;
   /** The change window that the device waits for, and whether the device was offline throughout the last one. */
   readonly window?: { readonly opensMs: number; readonly wasAbsent: boolean } | undefined;
@@ -78,7 +81,9 @@ export interface Target {
    * at which it might have done so. Undefined for unchanged devices, which serve as the rollout's control group.
    */
   readonly tookAtMs: number | undefined;
-  /** Set if the device went offline soon after it installed the change, and came back. It may be silent again. */
+  /**
+   * Set if the device went offline soon after installing the change, and came back, even if it is now offline again.
+   */
   readonly comeback?: Comeback | undefined;
   /** When the device began to crash on the version that it ran before this change. */
   readonly failingSinceMs: number | undefined;
@@ -99,7 +104,7 @@ export interface Target {
 
 export type Targets = ReadonlyMap<string, Target>;
 
-/** The agent process, or the set of containers, that must stay up throughout a device's trial period. */
+/** The agent process, or the set of containers, that must stay up throughout a device's soak (trial period). */
 export interface Process {
   readonly id: number;
   readonly boot?: number | undefined;
@@ -107,7 +112,7 @@ export interface Process {
   readonly sinceMs: number;
   /**
    * Changes whenever a restart is ordered on purpose, for example by a retry or a reboot task. Such a restart does not
-   * count as a failure, but the trial period starts over.
+   * count as a failure, but the soak (trial period) starts over.
    */
   readonly order?: string | undefined;
 }
@@ -162,7 +167,7 @@ export function hasFailedByChange({ fault }: Target): boolean {
   return fault === "change" || fault === "crash";
 }
 
-/** Whether the device can take part in a rollout: it is online, and no user has suspended its updates. */
+/** Whether the device can take part in a rollout: it is online, and no user has put it on hold. */
 export function isPresent({ isOnHold, isOnline }: Target): boolean {
   return isOnline && !isOnHold;
 }

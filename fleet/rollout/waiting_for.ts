@@ -57,8 +57,8 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     return groupDelays(members.map(({ id }) => ({ id, reason: "CanariesOffInWindow" })));
   }
 
-  // Choose the devices to report. If some devices are ready but not yet allowed to start, they are waiting for the
-  // canaries or the current wave (`placed`). Only those two groups are then reported.
+  // Choose the devices to report. Some devices could be ready and merely waiting for their turn. In that case, report
+  // only the devices ahead of them: the canaries, and the devices in the current wave (`placed`).
   const placed = cohorts.flatMap(({ offered, passedAt, started }) => passedAt ? [] : [...offered, ...started]);
   const canaries = members.map(({ id }) => id);
   const rest = areOthersReady || record.phase === "Canaries" ? canaries : unfinished;
@@ -69,7 +69,8 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
     if (target === undefined || !(isUnfinished(target) || target.stage === "done")) return [];
     const delay = obstacleOf(target, nowMs);
     if (delay !== undefined) return [{ id, ...delay }];
-    // A stored trial period (`soak`) is not necessarily still running: a restart ends the trial, but leaves it stored.
+    // Check whether the stored soak (trial period) is still running. A restart of the agent or containers under test
+    // ends the soak, but does not delete its record.
     const { result, soak } = judgeAttempt(target, soaks.get(id), { nowMs, soakMs, isOutage: false });
     const isSoaking = target.stage === "done" && result !== "restarted" && result !== "passed";
     if (!isSoaking || soak === undefined) return [];
@@ -84,8 +85,8 @@ export function waitingFor(record: RolloutRecord, facts: Facts): Awaited[] | und
 
 function isUnfinished(target: Target | undefined): boolean {
   const { isOnHold = false, stage = "done" } = target ?? {};
-  // An agent release marks a device as `incapable` while a user has suspended its updates (`isOnHold`). Such a device
-  // counts as unfinished, because it will upgrade afterwards.
+  // An agent release marks a device as `incapable` while a user has put it on hold. Such a device counts as unfinished,
+  // because it will upgrade afterwards.
   return stage === "incapable" ? isOnHold : stage !== "done" && stage !== "failed";
 }
 

@@ -76,8 +76,11 @@ function rolloutHoldSinceMs(resource: StagedResource): number | undefined {
 }
 
 /**
- * Returns the deployments that could have caused a device's trouble. Normally all are suspects, because any of them can
- * crash another's container or take the device offline. But if `resource` failed to start, it is the only suspect.
+ * Returns the deployments that could have made a device fail or go offline. Normally all its deployments are suspects,
+ * because any of them can crash another's container or take the device offline.
+ *
+ * @param resource The release or deployment being investigated. If it is a deployment that failed to start, and the
+ * device is not silent, it is the only suspect
  */
 function suspectsOf(resource: StagedResource | undefined, { status }: Device, found: readonly DeploymentOnDevice[]) {
   if (resource?.kind !== "FleetDeployment" || status === undefined || isSilent(status)) return found;

@@ -1,6 +1,6 @@
 /**
- * A problem that needs a person, and the wording that several kinds of findings share. The text may come from a device
- * and is not escaped: that is the renderer's job.
+ * Defines a finding: a problem that `fleetctl status` reports because it needs a person. Also builds the text that
+ * several kinds of findings share. Some text comes from devices, so the renderer must escape it.
  *
  * @module
  */
@@ -130,8 +130,8 @@ export function suggest(first: SuggestedAction | ShellCommand): Required<Pick<Fi
 }
 
 /**
- * Like {@link suggest}, but also fills in `next` (what happens if nobody acts), and adds the dashboard buttons for any
- * commands mentioned in that text.
+ * Builds a finding's suggested `command`, and its `next` text, which says what happens if nobody acts. Also adds the
+ * dashboard buttons for that command and for any commands in the text.
  */
 export function suggestWithNext(
   first: SuggestedAction | ShellCommand,
@@ -165,7 +165,7 @@ export function failureLines(tally: Tally | undefined, fallback: string | undefi
 /**
  * Says what the silent devices have in common, if anything.
  *
- * @param silence Counts devices by {@link silenceStanding}
+ * @param silence A tally that counts silent devices as "failed", and online devices as "succeeded"
  */
 export function silenceLines(silence: Tally): string[] {
   return traitLines(silence, "are online");
@@ -177,7 +177,8 @@ export function silenceLines(silence: Tally): string[] {
  */
 export function silenceStanding(device: Device): Standing {
   const { spec, status } = device;
-  // A device on maintenance hold counts as neither silent nor online, because it might be switched off on purpose.
+  // A device that a user has put on hold counts as neither silent nor online, because it might be switched off on
+  // purpose.
   if (status === undefined || spec.retired !== undefined || hasDeviceHoldCondition(device)) return {};
   if (timedState(device).excuse !== undefined) return {};
   if (isSilent(status)) return { device, outcome: { kind: "failed", atMs: 0 } };

@@ -1,6 +1,6 @@
 /**
- * Reports problems with device logins: the login service is down, devices are refused or await approval, revoked
- * devices might still be connected, or join tokens await confirmation.
+ * Reports problems with device logins: the auth callout is down, devices are refused or await approval, revoked devices
+ * might still be connected, or join tokens await confirmation.
  *
  * @module
  */

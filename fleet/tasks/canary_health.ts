@@ -28,8 +28,8 @@ export interface CanaryDeployment {
   readonly status?: DeviceStatus | undefined;
   readonly entry: EntryContent | undefined;
   /**
-   * The canary's latest report on the deployment. `boot` is the hashed ID of the boot in which the agent wrote the
-   * report. Older agents name no boot.
+   * The canary's latest report on the deployment. `boot` is the device's hashed boot ID at the time of the report.
+   * Older agents do not send it.
    */
   readonly report: Report & { readonly boot?: number } | undefined;
 }
@@ -38,7 +38,7 @@ export interface CanaryDeployment {
 export interface FinishedCanary {
   /** When the broker received the canary's result. */
   readonly resultAtMs: number;
-  /** The hashed ID of the boot in which the canary finished. */
+  /** The hashed boot ID that the canary had when it finished the task. */
   readonly boot: number | undefined;
   /** When the canary went offline. Undefined while it is online. */
   readonly silentSinceMs: number | undefined;
@@ -61,9 +61,10 @@ export function hasRecovered(deployment: CanaryDeployment, canary: FinishedCanar
     if (!isAfterTask) return false;
     if (report.phase === "ready") return nowMs - report.receivedAtMs >= READY_FOR_MS;
   }
-  // Some reports do not prove that the containers run. Older agents name no boot, and a report about a change mentions
-  // the previous containers only if they fail. Assume that the canary has recovered once it has been online for
-  // `REPORT_WAIT_MS` after the task without reporting such a failure.
+  // This report does not prove that the containers run, for one of two reasons:
+  // - It comes from an older agent, which sends no boot ID. So it could predate the task.
+  // - It describes a change in progress, and so mentions the previous containers only if they fail.
+  // Assume recovery once the canary has been online for `REPORT_WAIT_MS` after the task without reporting a failure.
   const onlineUntilMs = canary.silentSinceMs ?? nowMs;
   return onlineUntilMs - canary.resultAtMs >= REPORT_WAIT_MS;
 }

@@ -65,8 +65,8 @@ export function windowOf({ window }: FleetDeploymentSpec, { status }: Device, no
 }
 
 /**
- * Rebuilds a device's lost desired state with {@link recover}, and adds a `startBy` deadline. Restoring a backup loses
- * the original deadline, and without one the device could install a change outside its change window.
+ * Rebuilds a device's lost desired state from the device's last report, and adds a `startBy` deadline. Restoring a
+ * backup loses the original deadline. Without one, the device could install a change outside its change window.
  */
 export function recoverInWindow(deployment: StagedDeployment, stored: WorkloadView): WorkloadView {
   const view = recover(deployment, stored);
@@ -93,9 +93,12 @@ function isFirstInstall({ entry, unknown }: WorkloadView): boolean {
 }
 
 /**
- * Whether the device should get a fix without waiting for its change window. It should if an unproven change broke it,
- * or if it could not even try to run its containers, as when an image is missing. Other failures of a proven version do
- * not count: one brief failure would then let any change bypass the window.
+ * Whether the device should get a fix without waiting for its change window. It should in two cases:
+ *
+ * - It was broken by a change that has not yet proved stable.
+ * - It could not even try to run its containers, as when an image is missing.
+ *
+ * Other failures of a stable version do not count. Otherwise one brief failure would let any change bypass the window.
  */
 function needsFix(deployment: StagedDeployment, view: WorkloadView): boolean {
   return couldNotTry(view) || isBrokenByChange(deployment, view);
@@ -107,9 +110,11 @@ function couldNotTry({ report }: WorkloadView): boolean {
 }
 
 /**
- * Whether only the agent can tell if a change would replace working containers. There are two cases. What looks like a
- * first install might not be one, if the server has lost its data. And a device that reports a failed download does not
- * say whether its old containers still work.
+ * Whether the device might have working containers that the operator does not know about. Only the agent can then tell
+ * if a change would replace them. There are two cases:
+ *
+ * - The change looks like a first install, but the server could have lost its record of an earlier one.
+ * - The device reports a failure such as a failed download, which does not say whether its old containers still work.
  */
 export function mayStillServe(view: WorkloadView): boolean {
   return isFirstInstall(view) || couldNotTry(view);
@@ -136,8 +141,10 @@ export function needsWindow(
 }
 
 /**
- * Whether installing `version` would take this device back to an earlier version that has proved itself. A proven
- * version is not always a rollback: it might have proved itself in another time zone, and still be new to this device.
+ * Whether installing `version` would take this device back to an earlier stable version.
+ *
+ * A stable version can also be a step forward. For example, devices in another time zone get their change window first,
+ * and the new version becomes stable there before this device has installed it.
  */
 function isRollback(deployment: StagedDeployment, view: WorkloadView, version: string): boolean {
   const { resource, stable, workloadGeneration } = deployment;
@@ -167,7 +174,7 @@ function downloadOf({ resource }: StagedDeployment, { device, entry, report }: W
   return report?.download?.version === content ? report.download.state : "pulling";
 }
 
-/** Computes a device's state in the deployment's rollouts, like {@link standingOf}, but respects change windows. */
+/** Computes a device's state in the deployment's rollouts, including whether it must wait for its change window. */
 export function standingInWindow(deployment: StagedDeployment, view: WorkloadView, nowMs: number): WindowStanding {
   const standing = standingOf(deployment, view);
   const { spec } = deployment.resource;
@@ -176,8 +183,9 @@ export function standingInWindow(deployment: StagedDeployment, view: WorkloadVie
   const needs = partsNeedingWindow(deployment, view, standing);
   const isInside = canStart(deployment, view, nowMs);
   const wait = needs.version || needs.values ? waitOf(deployment, view, nowMs) : undefined;
-  // If a change was sent but an offline device never got it, the code below withdraws it by setting `isOutsideWindow`.
-  // Otherwise an older agent, which ignores the `startBy` deadline, would install it whenever it reconnects.
+  // A device can go offline before it receives a change that has a `startBy` deadline. An older agent ignores the
+  // deadline, and would install the change on reconnecting, even outside its window. So the code below withdraws such a
+  // change by setting `isOutsideWindow`.
   const hasDeadline = (view.entry?.document.startBy ?? EXPIRED_START_BY) !== EXPIRED_START_BY;
 
   const targetInWindow = (part: Part): Target | undefined => {

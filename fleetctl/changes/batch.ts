@@ -31,7 +31,7 @@ interface Batch<Item, Result> {
   /** Whether an item must wait until all before it have succeeded. */
   readonly waits?: (item: Item, previous: Item) => boolean;
   readonly run: (item: Item) => Promise<Result>;
-  /** Called in the order of the items, for each that succeeded. It may print. */
+  /** Called for each item that succeeded, in the order of the items. The callback is allowed to print. */
   readonly done?: (item: Item, result: Result) => Promise<unknown> | void;
 }
 

@@ -169,7 +169,8 @@ function startsUpgrade({ was, will }: OutlookChange, courses: ReadonlyMap<string
   const course = courses.get(qualifiedName("AgentRelease", will.release ?? ""));
   const version = comingVersion(will);
   if (version === undefined || course?.isStopped) return false;
-  // If the device was already waiting for this version, the change causes the upgrade only if it unblocks the rollout.
+  // The device might have been waiting for this agent version already. In that case, the user's edit causes the upgrade
+  // only if it unblocks the rollout.
   return version !== comingVersion(was) || course?.isRenewed === true;
 }
 
@@ -177,8 +178,8 @@ function changesContainers(change: OutlookChange, courses: ReadonlyMap<string, R
   const { device, will, deployments: { changed, gained } } = change;
   const affected = [...will.deployments].filter(([name, { status }]) => {
     const course = courses.get(qualifiedName("FleetDeployment", name));
-    // A newly targeted device runs the last good version, if there is one, until its wave starts. In that case it
-    // changes even if the rollout is stopped.
+    // A newly targeted device gets the last stable version, if there is one, until its wave starts. So it gets new
+    // containers even if the rollout is stopped.
     if (gained.includes(name)) return !course?.isStopped || status?.lastGoodGeneration !== undefined;
     if (course === undefined || change.relabeled.includes(name)) return changed.includes(name);
     return !course.isStopped && course.isAltered(device.metadata.name) && (changed.includes(name) || course.isRenewed);

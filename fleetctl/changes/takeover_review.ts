@@ -167,8 +167,8 @@ async function withoutFreshReports(
     // An agent publishes its device info when it starts, so fresh info is taken as a restart. A restarted agent reports
     // on containers only after it has received their desired state again.
     if (isFresh(receivedAtMs)) found.restarted.add(id);
-    // Heartbeats without a new report suggest that nothing has changed: a reconnecting agent resends only changed
-    // reports.
+    // A reconnecting agent resends only the reports that have changed. So if it has sent a heartbeat but no report,
+    // assume that its old reports are still right.
     else if (isFresh(heard.get(id)?.atMs)) found.unchanged.add(id);
     else found.silent.add(id);
   }

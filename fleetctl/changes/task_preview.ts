@@ -29,14 +29,14 @@ interface RunPreview {
   readonly offline: number;
   /** The ids of the canaries that are offline, if there are any. */
   readonly offlineCanaries?: readonly string[];
-  /** Targets that have not reported their capabilities. The operator leaves them out unless they report soon. */
+  /** How many targets have not reported their capabilities. `fleet-operator` skips them unless they report soon. */
   readonly unknown: number;
   /** Devices that match but cannot run the workload. They are not targets. */
   readonly incapable: number;
   readonly incapableCanaries: number;
-  /** How many of `incapableCanaries` are left out because changes to them are suspended. Absent if none are. */
+  /** How many of `incapableCanaries` are left out because a user has put them on hold. Absent if none are. */
   readonly canariesOnHold?: number;
-  /** How many of the `incapable` devices are left out because changes to them are suspended. */
+  /** How many of the `incapable` devices are left out because a user has put them on hold. */
   readonly onHold: number;
   /** Devices that have the labels but are not in an allowed group. They are not targets. */
   readonly unauthorized: number;

@@ -15,7 +15,7 @@ import { getOrSalvage, type MaybeReadable } from "../../fleet/stores/unreadable.
 import type { ManifestInput } from "../manifest/decode_manifest.ts";
 import { type ApplyResult, conflictError, planApply } from "./plan.ts";
 
-/** Attempts a write. Returns `unknown` if it got no reply; the caller then reads again to see whether it happened. */
+/** Attempts a write. Returns `unknown` if no reply came. The caller then reads again to see if the write happened. */
 export async function writeOnce<T>(write: () => Promise<T>): Promise<T | "unknown"> {
   try {
     return await write();
@@ -28,7 +28,7 @@ export async function writeOnce<T>(write: () => Promise<T>): Promise<T | "unknow
 }
 
 /**
- * Calls `update` with the freshly read resource for as long as it returns `retry`.
+ * Reads a resource and passes it to `update`. Repeats both steps while `update` returns `retry`.
  *
  * @throws {FleetError} `E_CONFLICT` if other writers win every time
  */
@@ -43,7 +43,8 @@ export function retryOnConflict<K extends ResourceKind, T>(
 }
 
 /**
- * Like {@link retryOnConflict}, for a write that replaces the whole spec, and so also accepts an unreadable resource.
+ * Reads a resource and passes it to `update`, and repeats both while `update` returns `retry`. Use it for writes that
+ * replace the whole spec: unlike {@link retryOnConflict}, it accepts a resource whose spec cannot be decoded.
  *
  * @param known The resource from an earlier read. The first attempt uses it instead of reading again
  */
@@ -80,8 +81,9 @@ async function retryUntilWritten<T>(
 /**
  * Sets fields of a spec. Returns null if the resource does not exist.
  *
- * @param fields Returns the fields to set, or null if the resource already has them. If the reply to a write is lost,
- * `fields` is called again, and null then shows that the write succeeded
+ * @param fields Returns the fields to set, or null if the resource already has the wanted values. If the reply to a
+ * write is lost, `fields` is called again with the reread resource. If it then returns null, the write counts as
+ * successful
  */
 export function changeFields<K extends ResourceKind>(
   verb: string,
@@ -105,7 +107,7 @@ export function changeFields<K extends ResourceKind>(
 /**
  * Creates or updates the resource of one document, and retries after a conflict or a lost reply.
  *
- * @param known See {@link retryOverwrite}
+ * @param known The resource from an earlier read. The first attempt uses it instead of reading again
  * @throws {FleetError} `E_CONFLICT`, from {@link planApply} or {@link retryOnConflict}
  */
 export function applyInput(

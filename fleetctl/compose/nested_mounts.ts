@@ -42,8 +42,8 @@ export function reportOverlap(
     if (!isInside && !isAround && !isCopy) continue;
     const problem = `would not show what ${serviceOf(writer)} writes to ${writer.target}`;
     const message = mount.field.file.budget.spendOnText(`${problem}; mount the same folder in both, or add :ro there`);
-    // Guess whether the service that has `mount` needs to see the writes. It probably does if they go to a path inside
-    // the mounted folder. It also does if that folder is empty, since only the writes would give it any content.
+    // Guess whether the service that reads `mount` needs the files written through `writer`. It probably does if they
+    // are written inside its mounted folder. It also does if that folder is empty, since nothing else would fill it.
     const isNeeded = isInside || carried === "nothing";
     if (isNeeded && serviceOf(writer) !== serviceOf(mount)) mount.field.loss(message);
     else mount.field.note(message);

@@ -95,8 +95,8 @@ function portsOf(field: Field) {
   const ports = field.items().flatMap((item) => item.attempt(() => convertPortRange(item)) ?? []);
   const lowest = ports.reduce((lowest, { hostPort }) => Math.min(lowest, hostPort), Infinity);
   if (lowest < 1_024) {
-    // `--lowest-port` overwrites the device's setting, so the note exempts devices that already allow a lower port. For
-    // example, raising the setting from 80 to 443 would break another deployment that uses port 80.
+    // The note tells the user to skip devices that already allow a lower port, because `--lowest-port` overwrites the
+    // device's setting. Raising it from 80 to 443, for example, would break another deployment that uses port 80.
     const command = shell`install.sh --lowest-port ${lowest}`;
     field.note(`root must allow low ports on each device, unless it already allows a lower one: ${command}`);
   }

@@ -126,8 +126,8 @@ function isReadable(path: string): Promise<boolean> {
 
 /**
  * Finds an administrator's `fleetctl.json` on the control plane's machine. If there are several administrators, it
- * picks the one named `admin`. Failing that, it returns a path with the placeholder `NAME`: a guess could record the
- * user's changes under somebody else's login.
+ * picks the one named `admin`. If none has that name, the returned path contains the placeholder `NAME`. Picking an
+ * arbitrary administrator could record the user's changes under somebody else's login.
  */
 async function adminConfigIn(controlFolder: string): Promise<string | undefined> {
   const fileOf = (name: string) => `${controlFolder}/admins/${name}/fleetctl.json`;

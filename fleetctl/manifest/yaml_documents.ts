@@ -39,7 +39,7 @@ export interface YamlDocument {
   readonly problem?: { readonly line: number; readonly message: string };
   /** Returns the line of a field such as `spec.paused`. If the field is missing, uses its nearest existing parent. */
   readonly lineOf: (path: string) => number;
-  /** Searches for an invisible character that could explain a problem. */
+  /** Searches this document for an invisible character, such as a no-break space, that could explain an error. */
   readonly invisible: () => InvisibleCharacter | undefined;
   /** The source text of an unquoted scalar. */
   readonly plainSourceOf: (path: string) => string | undefined;

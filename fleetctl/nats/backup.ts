@@ -89,14 +89,15 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
   );
   const createdAt = new Date().toISOString();
   const buckets: Decoded<typeof savedBucket>[] = [];
-  // The order matters, because the fleet keeps changing during the backup. Logins go before resources, so that every
-  // saved device key has its device's groups saved too. Resources go before the rest, so that the data they refer to,
-  // such as a run's plan, is saved too.
+  // The fleet keeps changing during the backup, so each bucket is saved before the buckets that it depends on:
+  // 1. Logins. If a device's key is in the backup, its Device resource and groups will then be in it too.
+  // 2. Resources. If a TaskRun is in the backup, for example, the plan that it refers to will then be in it too.
+  // 3. The other buckets.
   for (const name of new Set([BUCKETS.logins, BUCKETS.resources, ...BUCKET_SPECS.map((spec) => spec.name)])) {
     const found = await readStreamFacts(core, streamName(name));
     if (found?.config.storage !== "file" || name === BUCKETS.deviceHeartbeat) {
-      // Record the storage as `memory`, even if the bucket is on disk. An older Harmony Fleet restores this setting as
-      // it is, and would then refuse to use a heartbeat bucket on disk.
+      // Record the storage as `memory` even if the bucket is on disk, so that an older Harmony Fleet can use the
+      // backup. Otherwise it would restore the heartbeat bucket to disk, and then refuse to use it there.
       if (found !== null) buckets.push({ name, ...found, config: { ...found.config, storage: "memory" } });
       await onBucket(name, found === null ? "does not exist" : "settings only: devices send new heartbeats");
       continue;
@@ -126,9 +127,11 @@ export async function backUp(core: BusCore, folder: Folder, steps: BackupSteps):
 }
 
 /**
- * Tells whether the server lost its data between two backups. Two signs must both be present: a bucket's revision
- * number has dropped, and all messages are newer than those in the earlier backup. The second sign rules out a restore,
- * which also lowers revisions but keeps the old timestamps.
+ * Tells whether the server lost its data between two backups. Both of these must be true:
+ *
+ * - Some bucket has a lower revision number in the later backup.
+ * - In each bucket, the later backup has only messages that are newer than those in the earlier backup. This rules out
+ *   a restore, which also lowers revisions but keeps the old timestamps.
  */
 export function isDataLostBetween(earlier: Folder, later: Folder): boolean {
   const laterStates = archivedStates(later);
@@ -158,8 +161,8 @@ export interface RestoreOptions {
   /** Allows the restore to delete buckets that contain data. */
   readonly replace?: boolean;
   /**
-   * Also restores upgrade requests ("intents") and desired state. Devices act on those even when no operator process is
-   * running.
+   * Also restores intents (the documents that ask devices to upgrade) and desired state. Devices act on those even when
+   * no operator process is running.
    */
   readonly withIntents?: boolean;
 }
@@ -239,8 +242,10 @@ export async function restore(
 }
 
 /**
- * The records that lock devices out: revocations, and key records, which say whether a key has been replaced. A restore
- * keeps these lockouts. Lifting an unwanted lockout by hand does less harm than readmitting a stolen device.
+ * The records that lock devices out: revocations, and key records, which say whether a key has been replaced.
+ *
+ * A restore keeps the current lockouts, even those made after the backup. Otherwise it could readmit a stolen device.
+ * Keeping an unwanted lockout does less harm, because a user can lift it by hand.
  */
 interface LockedOut {
   readonly revoked: readonly Stored<RevocationRecord>[];
@@ -346,7 +351,7 @@ export async function requireNobodyWatching(core: BusCore): Promise<void> {
 }
 
 /**
- * Keys that exist even on a new server: the operator's version and the login service's heartbeat. They are not user
+ * Keys that exist even on a new server: the operator's version and the auth callout's heartbeat. They are not user
  * data, so a restore deletes them without requiring `--replace`.
  */
 const SIGNS_OF_LIFE: Partial<Record<BucketName, string>> = {

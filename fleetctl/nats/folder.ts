@@ -62,7 +62,7 @@ export class Folder {
     return text;
   }
 
-  /** The file's content without surrounding blanks. It is generated if the file is missing. */
+  /** Reads a secret from a file, and trims it. If the file is missing, creates it with a value from `generate`. */
   ensureSecret(name: string, generate: () => string): string {
     const secret = (this.read(name) ?? this.write(name, `${generate().trim()}\n`)).trim();
     if (secret === "") throw this.unusableError(name, "it is empty; delete it to generate a new one");

@@ -46,8 +46,9 @@ export async function readMovingDevices(
 }
 
 /**
- * Lists the devices' login keys. A read-only user gets an empty list, and so might overlook some devices. That is safe,
- * because such a user cannot run `nats move --withdraw`, which makes devices forget the old servers.
+ * Lists the devices' login keys. A read-only user gets an empty list, and so does not see devices that have a key but
+ * no Device resource. That cannot strand those devices: such a user cannot run `nats move --withdraw`, which makes
+ * devices forget the old servers.
  */
 function readKeys(bus: Bus): Promise<Stored<KeyRecord>[]> {
   return bus.bucket(BUCKETS.logins).then(

@@ -1,5 +1,5 @@
 /**
- * Reads the value of a secret from a file, standard input or a prompt. No message quotes it.
+ * Reads the value of a secret from a file, standard input or a prompt. The value never appears in a message.
  *
  * @module
  */

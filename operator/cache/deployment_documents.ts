@@ -66,7 +66,7 @@ export function readEntry(entry: BusEntry, token: string, interner: Interner): R
   return defined({ cached, problem: shared.problem });
 }
 
-/** Decodes the document that gives the version counter and the number of deployments of a device's desired state. */
+/** Decodes a device's generation document, which holds a rising number and the count of the device's deployments. */
 export function readGeneration({ revision, value: bytes }: BusEntry): ReadDocument<GenerationFacts> {
   const { value, problem } = tryDecode(() => decodeBytes(desiredGeneration, bytes, DESIRED_MAX_BYTES));
   if (problem !== undefined) return { cached: { revision, value: null }, problem };

@@ -110,7 +110,7 @@ interface Trust {
   readonly isRevoked: (deviceId: string) => boolean;
 }
 
-/** Verifies an access token, and returns the admitted device or the reason for the refusal. Never rejects. */
+/** Verifies an access token, and returns the admitted device or the reason for the refusal. Never throws. */
 export async function verifyToken(
   token: string,
   { findKey, isRevoked }: Trust,

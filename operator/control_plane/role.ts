@@ -21,8 +21,8 @@ import { systemClock } from "../../lib/deadline.ts";
 import { readSettings, type SettingsClaim } from "./shared_settings.ts";
 
 /**
- * How often the operator checks whether a restore hold has ended, in ms. The interval is short, because the person who
- * ran `fleetctl nats resume` is waiting.
+ * How often the operator checks whether it can resume work after a restore from backup (the restore hold), in ms. The
+ * interval is short, because the person who ran `fleetctl nats resume` is waiting.
  */
 const RESTORE_HOLD_POLL_MS = 2_000;
 
@@ -30,8 +30,9 @@ export interface Role {
   /** Why the operator stands by, and what to do about that. Undefined for an active operator. */
   readonly standby?: { readonly reason: string; readonly remedy: string };
   /**
-   * Whether the role must be decided again. Call it every few seconds, because it has a side effect: a standby operator
-   * asks whether any operator is active, and an active operator answers.
+   * Whether this operator must decide again if it is active or stands by. Call it every few seconds, because operators
+   * also detect each other through it. On a standby operator, the call asks whether any operator is active. On an
+   * active operator, it answers that question.
    */
   isOutdated(): Promise<boolean>;
 }
@@ -49,12 +50,12 @@ export async function takeRole(bus: Bus, admin: BusAdmin, store: StoreId, claim:
   // there may be no active operator.
   const createIfMissing = (error: unknown) =>
     isFleetError(error, "E_BUS_NO_BUCKET") ? ensureBuckets() : Promise.reject(error);
-  // A standby operator calls `ensureBuckets` only if the heartbeat bucket is missing. Its call resizes the buckets by
-  // the settings recorded in NATS, and those may be outdated after a restore.
+  // A standby operator avoids `ensureBuckets` unless the heartbeat bucket is missing, because it could give the buckets
+  // wrong sizes. It takes the sizes from the settings recorded in NATS, which can be outdated after a restore.
   await (prevails ? ensureBuckets() : bus.bucket(BUCKETS.deviceHeartbeat).catch(createIfMissing));
   const active = await claimStore(bus, store);
-  // Whether the fleet's resources have moved to another store. NATS records which Kubernetes namespace holds them, so
-  // this is also true if NATS has lost that record.
+  // Whether the fleet's resources have moved to another store. NATS records which Kubernetes namespace holds them. If
+  // NATS loses that record, this looks like a move too.
   const hasMoved = async () => (await readActiveStore(bus))?.namespace !== active.namespace;
   if (active.namespace !== store.namespace) {
     const remedy = "Stop it, or move the fleet to its store with 'fleetctl export' and 'import'";
@@ -109,8 +110,8 @@ export function stopOnRestoreHold(admin: BusAdmin, onRestoreHold: () => void): B
  * Waits until the state of the restore hold changes, or `signal` aborts.
  *
  * @param hold The current state: `restoring` during the restore, then `restored` until `fleetctl nats resume`
- * @param ensureBuckets Called while the state is `restored`. NATS loses the heartbeat bucket if it restarts, and agents
- * cannot become ready without it
+ * @param ensureBuckets Creates missing buckets, and is called repeatedly while the state is `restored`. A restart of
+ * NATS loses the heartbeat bucket, and agents cannot become ready without that bucket
  */
 export async function waitOutRestoreHold(
   admin: BusAdmin,

@@ -95,7 +95,7 @@ export class DesiredStateReconciler {
     this.#check.forget(name);
   }
 
-  /** Plans and writes one device's desired state. See {@link Reconcile}. */
+  /** Plans and writes one device's desired state. Returns the delay in ms until it should run again, or null. */
   async reconcile(id: string): Promise<number | null> {
     const { fleet, groups, time } = this.#context;
     const device = fleet.device(id)?.device ?? null;
@@ -214,7 +214,7 @@ export class DesiredStateReconciler {
    */
   #encodeEntry(entry: StagedEntry) {
     const encode = () => ({ bytes: documentBytes(entry), content: entryContent(entry) });
-    // Entries with these fields may differ on every device, so they are not cached.
+    // Skip the cache if one of these three fields is set, because they can differ on every device.
     if ((entry.values ?? entry.logins ?? entry.changedAtMs) !== undefined) return encode();
     const key = JSON.stringify({ ...entry, podmanV0: workloadVersion(entry.podmanV0) });
     return this.#context.interner.internByKey(key, encode);
@@ -240,18 +240,18 @@ export class DesiredStateReconciler {
   /**
    * Delivers the secrets that the device is missing, and deletes those that it no longer needs.
    *
-   * @param hasChanged Whether the caller has just written entries. The checks for those writes have shown that the
-   * cache is current, so it is not checked again
+   * @param hasChanged Whether the caller has just changed the device's desired state. If so, the caller has already
+   * checked that the cache is current, and this method skips that check
    */
   async #syncSecrets(id: string, subject: PlacementSubject | null, hasChanged: boolean): Promise<void> {
     const { bucket, fleet, secrets } = this.#context;
     const [device, recipient] = [fleet.device(id)?.device ?? null, { id, groups: subject?.groups ?? [] }];
     const [{ entries, generation }, documents] = [this.#cache.desiredState(id), this.#documentsOf(id)];
-    // Note the cached revisions before any `await`, because the cache can change during one. Comparing these revisions
-    // with NATS shows whether the decision to delete a secret was based on stale entries.
+    // Remember which revisions of the desired state this method works from. Before deleting a secret, it can then check
+    // that NATS has nothing newer. Copy them before the first `await`, because the cache can change during one.
     const planned = new Set([...entries.values(), generation].map((one) => one?.revision));
-    // After writing entries, write their secrets again: another operator may have deleted one as unneeded just before
-    // the entry that uses it was stored.
+    // If the desired state has just changed, write its secrets again. They were first written before the deployment
+    // that uses them. In between, another operator process could have seen them as unused and deleted them.
     await secrets.deliver(recipient, documents, hasChanged ? [] : documents);
     const unneeded = secrets.unneeded(recipient, documents, this.#cache.workloadsFor(subject));
     // Delete no secrets if part of the device's desired state is lost or unreadable, because that part might use them.
@@ -284,10 +284,11 @@ export class DesiredStateReconciler {
 
   /**
    * Writes the device's next generation document, if one is due. That document tells the device that its list of
-   * deployments is complete, so writing it makes the device remove the containers of all other deployments.
+   * deployments is complete. The device then removes the containers of all unlisted deployments.
    *
-   * @param hasChanged Whether this reconcile has written entries, and so has already checked the plan against the store
-   * @param unfit The deployments whose entries did not fit into the bucket
+   * @param hasChanged Whether the caller has just changed that list. If so, it has already checked the plan against the
+   * store
+   * @param unfit The deployments that were not written because the NATS bucket is full
    */
   async #writeGeneration(
     basis: PlanBasis,
@@ -324,8 +325,8 @@ export class DesiredStateReconciler {
       log.state(`uncounted ${id}`, "a device runs unknown deployments, so it will remove nothing", fields, "warn");
     }
     if (first !== "due") return false;
-    // A device needs groups to get deployments. If it runs some but has neither groups nor a desired state, that data
-    // was lost. Declaring the empty desired state complete would make the device remove its containers.
+    // A device that runs deployments must once have had groups and a desired state. If it now has neither, the control
+    // plane has lost them. Do not declare the empty desired state complete, or the device would remove its containers.
     const isLost = device !== null && cached.entries.size === 0 && awaitsGroups(groups, fleet, device);
     if (isLost) fleet.lost.set(id, true);
     return !isLost;
@@ -354,13 +355,14 @@ export class DesiredStateReconciler {
     const bucket = await this.#context.bucket(name);
     const result = await bucket.delete(key, revision).catch(async (error) => {
       if (space === undefined || !isFleetError(error, "E_BUS_FULL")) throw error;
-      // A full replicated bucket has no room even for a delete marker, so purge the key. No watch reports a purge, but
-      // the device learns of the removal from its next generation document.
+      // A normal delete writes a delete marker, and a full replicated bucket has no room even for that. So purge the
+      // key. NATS does not notify the device of a purge. The device notices the removal when it gets the next
+      // generation document, which says how many deployments it should have.
       return { ok: await space.purge(name, { key, revision }) };
     });
     if (wasObserved(result)) return false;
-    // After a conflict, check whether the key still exists. No watch reports a purge by another operator, so the key
-    // would otherwise stay in the cache.
+    // A conflict can mean that another operator process has purged the key. Watches do not report purges, so the key
+    // would stay in the cache. Read it from NATS, and drop it from the cache if it is gone.
     if (result.ok || await bucket.get(key) === null) uncache();
     if (!result.ok) throw LOST_RACE;
     return true;

@@ -58,7 +58,7 @@ import { migrate } from "./migration.ts";
 export interface StagingContext extends RolloutContext {
   readonly secrets: Secrets;
   readonly onOutcome: (name: string, outcome: RolloutOutcome) => void;
-  /** Called when this operator has begun a round of values: the rollout of an edited secret or label. */
+  /** Called when this operator process has started to roll out an edited secret or label. That rollout is a `round`. */
   readonly onRound: (resource: FleetDeployment, round: ValueRound) => void;
 }
 
@@ -131,13 +131,13 @@ export class Staging {
     return isStored ? { recheckMs: assignment.recheckMs } : assignment;
   }
 
-  /** Advances the rollouts. See {@link Reconcile}. */
+  /** Advances the deployment's rollouts. Returns the delay in ms until it should run again, or null. */
   async step({ name, resource }: KnownDeployment): Promise<number | null> {
     const { values, version } = this.rollouts;
     if (!this.#loaded.has(name) && !await migrate(this.#context, resource, this.rollouts)) return LOST_RACE_PAUSE_MS;
     await values.records.load(name);
-    // The time of the last `fleetctl nats resume` need not be read at every step. When that command ends the pause
-    // after a restore, the operator restarts its controllers, and a new `Staging` reads the new time.
+    // Read the time of the last `fleetctl nats resume` only until the first deployment is loaded. The time cannot go
+    // stale: when that command ends a restore hold, the operator restarts its controllers and creates a new `Staging`.
     if (this.#loaded.size === 0) {
       this.#resumedAtMs = await readResumeTimeMs(await this.#context.bucket(BUCKETS.taskHistory));
     }
@@ -154,8 +154,10 @@ export class Staging {
   }
 
   /**
-   * Queues the waiting devices for reconciliation when a stopped rollout of secrets or labels resumes. New devices wait
-   * while that rollout is stopped. But they are not its targets, so the rollout does not queue them.
+   * Queues the waiting devices for reconciliation when a held (stopped) rollout of secrets or labels resumes.
+   *
+   * A device that is new to the deployment has to wait during the hold. That device is not a target of the held
+   * rollout, so the rollout itself does not queue it on resuming.
    */
   #followValuesRolloutHold(resource: FleetDeployment, standings: ReadonlyMap<string, DeploymentStanding>): void {
     const { name } = resource.metadata;
@@ -190,7 +192,8 @@ export class Staging {
   }
 
   /**
-   * Starts a rollout of edited secrets or labels, if there is a new edit or a user has asked for a retry.
+   * Starts a rollout if someone has edited a secret or device label that the deployment uses. Also starts one if a user
+   * has asked to retry such an edit.
    *
    * @returns false if this process's cache turned out to be stale
    */
@@ -205,8 +208,8 @@ export class Staging {
     const isRetried = before !== undefined && !isStable(before) &&
       before.round?.revision !== (resource.spec.revision ?? 1);
     if (id === undefined && !isRetried) return true;
-    // Read the device again without the cache, so that one edit does not start two rollouts. Another operator process
-    // might have started one already.
+    // Confirm, without the cache, that the edit is still new for this device. Another operator process might already
+    // have started to roll it out, and one edit must not start two rollouts.
     const edit = id === undefined ? before?.round?.change : (await this.#readStanding(resource, id))?.edit;
     if (edit === undefined) return id === undefined;
     if (id !== undefined) {

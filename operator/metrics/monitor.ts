@@ -25,8 +25,8 @@ export interface OperatorState extends FleetState {
 
 export class Monitor implements Monitored {
   /**
-   * The NATS connection, whose state is reported while the store is still being opened. Without it, a Kubernetes outage
-   * at startup would be reported as "waiting for NATS".
+   * The NATS connection. The monitor reports its state while the operator is still opening the resource store.
+   * Otherwise a Kubernetes outage at startup would be reported as "waiting for NATS".
    */
   bus: { readonly connected: boolean } | undefined;
   /** The alarms that this operator has raised. */

@@ -1,5 +1,5 @@
 /**
- * What Podman's containers need to reach each other, the device and its name servers.
+ * Sets up Podman's networking so that containers can reach each other, the device and the device's name servers.
  *
  * @module
  */
@@ -98,8 +98,8 @@ export class PodmanNetworking implements Networking {
   }
 
   /**
-   * Adds the sysctl that lets a container's non-root users listen on low ports, such as 80. The agent ignores this
-   * sysctl when it checks whether a container has changed, so it recreates no container just to add it.
+   * Adds the sysctl that lets a container's non-root users listen on low ports, such as 80. Existing containers are not
+   * recreated just to add it, because the agent ignores this sysctl when it checks a container for changes.
    */
   async withLowPorts(spec: ContainerSpec, { KernelVersion = "" }: PodmanVersions): Promise<ContainerSpec> {
     if (spec.networkMode === "host") return spec;
@@ -125,8 +125,8 @@ export class PodmanNetworking implements Networking {
   }
 
   /**
-   * Publishes port 53 on {@link UNFORWARDED_WILDCARD} instead of `0.0.0.0`. Otherwise this container would receive the
-   * DNS queries meant for Podman, and containers could not resolve each other's names.
+   * Publishes port 53 on `::ffff:0.0.0.0` instead of `0.0.0.0`. With `0.0.0.0`, Podman would forward the other
+   * containers' DNS queries to this container, and they could not resolve each other's names.
    */
   async #avoidDnsPortConflict(spec: ContainerSpec): Promise<ContainerSpec> {
     const taking = spec.ports.filter(({ hostIp, hostPort }) =>
@@ -134,7 +134,8 @@ export class PodmanNetworking implements Networking {
     );
     if (taking.length === 0 || spec.network === undefined && spec.networkMode !== "bridge") return spec;
     const { host } = await this.#api.get({ what: "reach Podman", path: "/libpod/info" }, security);
-    // A Podman that runs as root needs netavark's forwarding rule, which is its only way to forward ports.
+    // Skip this workaround if Podman runs as root. The workaround suppresses the forwarding rule of netavark, Podman's
+    // network backend. A Podman that runs as root has no other way to forward ports.
     if (!host.security.rootless) return spec;
     const ports = spec.ports.map((port) => taking.includes(port) ? { ...port, hostIp: UNFORWARDED_WILDCARD } : port);
     return { ...spec, ports };
@@ -181,8 +182,8 @@ export class PodmanNetworking implements Networking {
     const body = {
       name: PROBE,
       image: engineReference(image),
-      // The OCI runtime requires an entrypoint that exists, but the image may contain no program. `/proc/self/exe`
-      // always exists: it is the runtime's own binary.
+      // The container never starts, but the OCI runtime still checks that its entrypoint exists. The image might
+      // contain no program, so use `/proc/self/exe`. That always exists, because it is the runtime's own binary.
       entrypoint: ["/proc/self/exe"],
       image_volume_mode: "ignore",
       ...settings,
@@ -227,8 +228,8 @@ export class PodmanNetworking implements Networking {
     if (!own) return false;
     const paths = HostConfig.NetworkMode === "bridge" ? [own, join(own, SHARED_RESOLV_CONF)] : [own];
     const files = paths.flatMap((path) => readResolvConf(this.#machineRoot + path) ?? []);
-    // A container on the host network can work with only IPv6 name servers, so it does not count as lacking any. Other
-    // containers do count, and need a restart: Podman's network helper, pasta, forwards no IPv4 if it started while the
+    // Name servers that are all IPv6 are good enough for a container on the host network. Any other container with only
+    // IPv6 name servers needs a restart. Podman's network helper, pasta, forwards no IPv4 if it started while the
     // device had only IPv6.
     const isServedByIpv6 = ({ servers, text }: ResolvConf) =>
       HostConfig.NetworkMode === "host" && servers.length === 0 && /^nameserver\s/m.test(text);

@@ -147,8 +147,9 @@ export class PullLeftovers {
       ...blankRecord(id, image),
       layers: [...known].slice(-OCI_LAYERS_MAX),
       openRequests: openRequests + 1,
-      // Note the image's ID before the pull, to tell later whether the agent added the image. If an earlier pull could
-      // still be running, keep the ID from before that pull, because it may have added the image since.
+      // Record which image ID this name has before the pull. A different ID later shows that the agent added the image.
+      // If an earlier pull could still be running, reuse the ID that it recorded. A new lookup could find the image
+      // that the earlier pull has added.
       formerId: openRequests > 0 ? formerId : await this.#storage.lookUp(image),
     };
     await this.#trySave(record);
@@ -160,14 +161,15 @@ export class PullLeftovers {
     if (formerId === undefined || !openRequests) return;
     const storage = await this.#storage.locate();
     const unnamed = storage === undefined ? [] : await unnamedImages(storage);
-    // An image's ID is the digest of its configuration.
+    // Look for an untagged image that this pull created, and otherwise look up the image by name. An image's ID is the
+    // digest of its configuration, so the ID can be matched against the digests that the pull requested.
     const id = unnamed.find((id) => hasAskedFor(record, `sha256:${id}`)) ?? await this.#storage.lookUp(image);
     if (id !== null && id !== formerId) await onPulled?.(id, image);
   }
 
   /**
-   * Runs the removal of an image, with a record of its layers for later cleanup. Podman removes an image before its
-   * layers, so a power failure in between leaves layers that no image has.
+   * Records an image's layers on disk, and then calls `remove`. Podman removes the image first and its layers second,
+   * so a power cut in between leaves unused layers behind. The record lets a later cleanup find them.
    */
   async whileRemoving(imageId: string, remove: () => Promise<boolean>): Promise<boolean> {
     const storage = await this.#storage.locate();
@@ -215,8 +217,9 @@ export class PullLeftovers {
   }
 
   /**
-   * Deletes the record of a discarded pull, or marks it as discarded if more cleanup may be needed. Podman may continue
-   * a request that the agent has abandoned, so the record stays for as long as that can take.
+   * Deletes the record of a discarded pull. If more cleanup could be needed, marks the record as discarded instead.
+   * Podman can go on unpacking layers after the agent abandons a request. So a marked record is kept until the cleanup
+   * is complete, or the timeout for unpacking has passed.
    */
   async #retire(record: PullRecord, isClean: boolean): Promise<void> {
     const nowMs = this.#clock.nowMs();

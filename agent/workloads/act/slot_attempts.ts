@@ -38,7 +38,7 @@ interface Attempts {
   notBeforeMs: number;
   failure: Problem | null;
   rollback: Rollback | null;
-  /** Time of the last change or failure. */
+  /** When the agent last changed this container, or recorded a failure of it. */
   unstableMs: number;
 }
 
@@ -137,8 +137,8 @@ export class SlotAttempts {
   }
 
   /**
-   * Records that all planned steps for a container succeeded. A success also counts towards the backoff, so a container
-   * that needs fixing again and again is handled less and less often.
+   * Records that all planned steps for a container succeeded. Even a success lengthens the delay before the next
+   * action. So if a container keeps breaking after each repair, the agent repairs it less and less often.
    */
   recordSuccess(slot: SlotPlan, nowMs: number): void {
     const attempts = this.#ensureAttempts(slot);

@@ -26,8 +26,8 @@ const LOST_RETRY_FACTOR = 4;
 /** The longest delay before retrying a pull that filled the disk or could not be resumed, in ms. */
 const DOWNLOAD_RETRY_MAX_MS = 24 * 60 * 60_000;
 /**
- * A pull that failed on a full disk is retried at once when this many bytes have been freed. The amount is more than a
- * log rotation frees.
+ * A pull that failed on a full disk is retried at once when this many bytes have been freed. The amount is large enough
+ * that a mere log rotation does not trigger a retry.
  */
 const FULL_RETRY_FREED_BYTES = 64 * 1_024 * 1_024;
 /**
@@ -127,7 +127,7 @@ export class FetchedImages {
     this.#save = save;
   }
 
-  /** Restores the lists that the previous agent process saved. */
+  /** Restores what the previous agent process saved: the images it pulled, and those that did not fit on the disk. */
   restore(images: readonly FetchedImage[], unfit: readonly UnfitImage[]): void {
     this.#images = images;
     const wait = { waitMs: 0, untilMs: this.#clock.monotonicMs() };
@@ -196,8 +196,10 @@ export class FetchedImages {
   }
 
   /**
-   * Pulls an image. A damaged image is removed and pulled again, which repairs it unless a container still uses the
-   * damaged layer. If the device already had the image intact, it is not recorded for later cleanup.
+   * Pulls an image, and records it so that it can be removed once it is unused. An image that the device already had
+   * intact is not recorded.
+   *
+   * A damaged image is removed and pulled again. That repairs it, unless a container still uses the damaged layer.
    *
    * @throws `E_ENGINE_*`
    */
@@ -221,7 +223,8 @@ export class FetchedImages {
     if (id === before) return;
     this.#track(id, image);
     if (await this.#engine.imageId(id, signal) !== null) return;
-    // Images share layers, and a damaged layer is removed only with the last image that has it.
+    // The pulled image is damaged. Remove the other damaged images along with it before pulling again. Images share
+    // layers, and Podman keeps a damaged layer until the last image that uses it is gone.
     for (const other of new Set([...await this.#engine.imagesSharingDamage(id), ...this.#images.map(({ id }) => id)])) {
       if (await this.#engine.imageId(other, signal) === null) await this.#remove(other);
     }
@@ -262,8 +265,8 @@ export class FetchedImages {
   }
 
   /**
-   * Removes the unpacked layers of a failed pull, because the containers need the space more than a pull that must wait
-   * for hours.
+   * Removes the unpacked layers of a pull that filled the disk. The next try can be hours away, and the running
+   * containers need the space in the meantime.
    *
    * @returns the free bytes
    */
@@ -275,8 +278,9 @@ export class FetchedImages {
   }
 
   /**
-   * Rethrows the last pull's error if it is too early to retry. Otherwise marks the wait as over for good. Freed disk
-   * space can end a wait, and the wait must not resume when the new download fills that space.
+   * Rethrows the last pull's error if it is too early to retry. Otherwise clears the wait, so that it cannot come back.
+   * For example, freed disk space ends a wait early, and the new download fills that space. The old wait must not apply
+   * again at that point.
    */
   async #throwIfWaiting(image: string): Promise<void> {
     const last = this.#backoffs.get(image);

@@ -49,7 +49,7 @@ export class WorkloadLoop {
   restart(target: RestartTarget, withinMs: number, signal: AbortSignal): Promise<RestartAnswer> {
     const answer = this.#parts.requestedRestarts.ask(target, withinMs, signal);
     this.wake();
-    // Run another pass after the restart, so that the deployment's status shows a container that has exited again.
+    // Check the containers again after the restart. If one has already exited, the deployment's status then shows it.
     return answer.finally(() => this.wake());
   }
 
@@ -66,8 +66,8 @@ export class WorkloadLoop {
   async run(signal: AbortSignal): Promise<void> {
     const { changes, kept, puller, restarts } = this.#parts;
     this.#restore(await kept.read());
-    // Check the containers a second time soon. It takes two checks to detect a crash loop, and time can be short: an
-    // agent that cannot reach NATS exits after three minutes.
+    // Schedule a second check of the containers soon, because it takes two checks to detect a crash loop. The next
+    // regular check could come too late: an agent that cannot reach NATS exits after three minutes.
     this.#lookAgainIn(WORKLOAD_SETTLE_MS);
     signal.addEventListener("abort", () => this.#noteStop(), { once: true });
     await Promise.all([puller.run(signal), this.#runPasses(signal)]);
@@ -129,8 +129,8 @@ export class WorkloadLoop {
    */
   #noteStop(): void {
     const { changes, clock, interrupted } = this.#parts;
-    // The stop time matters only if the device has containers. Use the deployments' records to tell, because the last
-    // list from Podman can be older than a deployment's first containers.
+    // A device without containers does not need to record when the agent stopped. Check the agent's deployment records
+    // rather than Podman's last container list, which could predate a deployment's first containers.
     if (changes.records.size === 0) return;
     if (interrupted.recordAgentStop(clock.nowMs())) this.#save().catch(() => {});
   }

@@ -49,8 +49,8 @@ export class FullLayers {
    */
   readonly #measured = new WeakSet<Problem>();
   /**
-   * For each deployment ID, the last revision for which a full disk made the agent measure the old containers' sizes.
-   * This avoids measuring twice for one revision.
+   * The agent also measures the old containers' sizes when the disk is full but no step has failed yet. It does so once
+   * per revision of a deployment. This maps each deployment ID to the last revision that was measured.
    */
   readonly #measuredAhead = new Map<string, string>();
   /**
@@ -118,8 +118,8 @@ export class FullLayers {
       this.#measured.add(failure);
       return failure.missingBytes;
     }
-    // Once all new images are downloaded, treat a full disk as a shortage even if no step has failed. The agent could
-    // start the new containers by freeing its reserved disk space, but they would then have no room to write.
+    // If all new images are downloaded and the disk is full, ask for space even though no step has failed. The agent
+    // could start the new containers by freeing its reserved disk space, but they would then have no room to write.
     if (!engine.isDiskFull() || this.#measuredAhead.get(change.deploymentId) === change.revision) return undefined;
     for (const { wanted } of change.incoming) {
       if (await engine.imageId(wanted.image).catch(() => null) === null) return undefined;

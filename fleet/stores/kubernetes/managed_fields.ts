@@ -2,11 +2,11 @@
  * Limits which fields of a Kubernetes resource `fleetctl` owns.
  *
  * Kubernetes makes a client the owner of every field that it adds, including defaults. Helm and Flux use server-side
- * apply, so they get a conflict when they change such a field. We want that only for deliberate overrides such as
- * `release pause`. So `fleetctl` gives up the other fields in a second write.
+ * apply, so they get a conflict when they change such a field. We want that conflict only for deliberate overrides such
+ * as `release pause`. So `fleetctl` gives up the other fields in a second write.
  *
- * Using server-side apply in `fleetctl` would not help, because it would own the same fields. It cannot omit them: for
- * example, version 0.1.0 cannot read a Device that has `hold` but no `groups`.
+ * Using server-side apply in `fleetctl` would not help, because it would own the same fields. Nor can `fleetctl` omit
+ * the defaults: for example, Harmony Fleet 0.1.0 cannot read a Device that has `hold` but no `groups`.
  *
  * @module
  */

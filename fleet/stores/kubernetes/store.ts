@@ -176,7 +176,10 @@ export class KubernetesStore implements ResourceStore {
     this.#client.close();
   }
 
-  /** Writes back the whole object, so that other tools' annotations, finalizers and owners stay. */
+  /**
+   * Reads an object, applies `change`, and writes the whole object back. This preserves the annotations, finalizers and
+   * owners that other tools have set.
+   */
   async #rewrite<K extends ResourceKind>(
     kind: K,
     name: string,
@@ -199,9 +202,11 @@ export class KubernetesStore implements ResourceStore {
   }
 
   /**
-   * Writes an object. With the option `yieldsFields`, the store then gives up ownership of the unclaimed fields.
+   * Writes an object. If the store has the option `yieldsFields`, it then gives up ownership of the fields that `claim`
+   * does not list.
    *
-   * @param claim The labels and spec fields that the store goes on owning. Omitted for a status, which yields nothing
+   * @param claim The labels and spec fields that the store goes on owning. A status write omits it, and gives up no
+   * fields
    */
   async #write<K extends ResourceKind>(
     kind: K,
@@ -217,8 +222,8 @@ export class KubernetesStore implements ResourceStore {
   }
 
   /**
-   * Gives up ownership of the fields that `claim` does not list. Kubernetes records the owners in `managedFields`, and
-   * only a second write can change that. If the second write fails, the first one still stands.
+   * Gives up ownership of an object's fields, except those listed in `claim`. Kubernetes records the owners in
+   * `managedFields`, and changing that takes an extra write. If the extra write fails, the caller's write still stands.
    *
    * @returns the object as it was written, never with another writer's changes
    */

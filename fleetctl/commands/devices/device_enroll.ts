@@ -44,8 +44,8 @@ interface EnrollOptions {
   readonly newKey?: boolean;
   readonly withPassword?: boolean;
   /**
-   * The file with the device's existing password. It is not called `passwordFile`, because `fleetctl` already has that
-   * option for the administrator's own password.
+   * The path of the file with the device's existing password. The name `passwordFile` is already taken by the option
+   * for the administrator's own password.
    */
   readonly readmit?: string;
 }
@@ -96,8 +96,8 @@ async function enrollCommand(options: EnrollOptions, world: FleetctlWorld): Prom
   const trusted = control.read(CA_FILE);
   if (trusted === null) throw control.unusableError(CA_FILE, "it is missing");
   const out = new Folder(options.out ?? deviceId);
-  // Saving the CA file first proves that the output folder is writable. Zitadel returns a device's key only once, so a
-  // key that cannot be saved is lost.
+  // Save the CA file now, to check that the output folder is writable before asking for a key. The identity provider
+  // Zitadel hands out a device's key only once, so a key that cannot be saved is lost.
   out.write(CA_FILE, trusted);
   await out.save();
   const tokens = options.withPassword || readmit !== undefined ? undefined : tokenSettingsOf(plan);

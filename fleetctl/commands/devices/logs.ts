@@ -34,7 +34,8 @@ const TAIL_DEFAULT = 100;
 /** Pause between the requests of `--follow`, in ms. */
 const FOLLOW_PAUSE_MS = 1_000;
 /**
- * If the device's clock differs from this machine's by this many ms, an absolute `--since` or `--until` gets a note.
+ * If the device's clock differs from this machine's by at least this many ms, the command tells the user. It does so
+ * only if `--since` or `--until` is an absolute time.
  */
 const CLOCK_NOTE_MS = 60_000;
 const FULL_ANSWER = "the answer is full, so older lines are left out";
@@ -137,15 +138,18 @@ function parseTime(text: string): LogTime {
   }
 }
 
-/** Whether `one` is later than `other`. False for an age and an absolute time, which only the device can compare. */
+/**
+ * Whether `one` is later than `other`. Returns false if one is relative ("5 minutes ago") and the other absolute,
+ * because comparing those needs the device's clock.
+ */
 function isAfter(one: LogTime, other: LogTime): boolean {
   if ("ageS" in one) return "ageS" in other && one.ageS < other.ageS;
   return "atUs" in other && one.atUs > other.atUs;
 }
 
 /**
- * Moves an absolute time to the last microsecond of its millisecond. Lines are printed with whole milliseconds, and a
- * time that is copied from a line must include that line.
+ * Moves an absolute time to the last microsecond of its millisecond. Log lines have times in microseconds, but are
+ * printed with milliseconds. Without this, passing a line's printed time to `--until` could exclude that line.
  */
 function toEndOfMillisecond(time: LogTime | undefined): LogTime | undefined {
   return time !== undefined && "atUs" in time ? { atUs: time.atUs + 999 } : time;
@@ -204,8 +208,8 @@ async function showLogs(
   let askAtMs = systemClock.monotonicMs() + FOLLOW_PAUSE_MS;
   while (follow) {
     await systemClock.sleep(askAtMs - systemClock.monotonicMs(), signal);
-    // The pause counts from the start of a request, so a request that times out is repeated at once. On a slow link,
-    // the answer to the first try can still arrive, and nothing would be listening for it during a pause.
+    // Measure the pause from the start of the request, so that a request that times out is repeated at once. This keeps
+    // the command listening. On a slow link, a late answer could otherwise arrive during the pause and be lost.
     askAtMs = systemClock.monotonicMs() + FOLLOW_PAUSE_MS;
     try {
       last = await read(defined({ tail: LOG_LINES_MAX, afterUs: last.cursorUs, afterHostCursor: last.hostCursor }), id);

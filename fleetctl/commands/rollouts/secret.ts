@@ -257,8 +257,10 @@ function readPreview(next: StoredSecret, { fleet, terminal }: CommandContext): P
 }
 
 /**
- * Returns a fingerprint of a deployment's status that changes once the operator has seen a secret's new value. A
- * group's secret restarts the rollout. One device's secret may change only the numbers of ready and waiting devices.
+ * Returns a fingerprint of a deployment's status that changes once the operator has seen a secret's new value.
+ *
+ * Changing a group's secret restarts the rollout, so the fingerprint contains the rollout's start time. Changing one
+ * device's secret might not restart it, so the counts of ready and waiting devices are added in that case.
  */
 function statusFingerprint(status: FleetDeploymentStatus | undefined, { device }: SecretRef): string {
   return [status?.rollout?.startedAt, ...device === undefined ? [] : [status?.ready, status?.waiting]].join();
@@ -275,8 +277,8 @@ function isTryingAgain({ failed, rollout }: FleetDeploymentStatus): boolean {
 /**
  * Waits until the named deployments are ready with a secret's new value.
  *
- * @param marks Each deployment's {@link statusFingerprint} from before the secret changed. A deployment is deleted from
- * this map once its fingerprint changes
+ * @param marks A fingerprint of each deployment's status from before the secret changed. A different fingerprint shows
+ * that the operator has seen the new value. This function then deletes the deployment from the map
  */
 async function waitUntilReady(
   names: ReadonlySet<string>,
