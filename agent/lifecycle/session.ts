@@ -69,7 +69,8 @@ export interface AgentPorts {
    */
   readonly moves?: MovePorts;
   /**
-   * Tells when failing token renewals will lock the device out. Set only if the agent fetches its own access tokens.
+   * Provides the access token's expiry time while renewals keep failing, so that heartbeats can warn that the device
+   * will be unable to log in to NATS. Set only if the agent fetches its own access tokens.
    */
   readonly tokens?: Pick<TokenKeeper, "lockoutMs"> | null;
   readonly client: UpdaterClient;

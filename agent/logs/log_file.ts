@@ -42,9 +42,11 @@ export interface PrintedLine extends LogLine {
 }
 
 export interface LogEnd {
-  /** Whether some of the requested lines are missing, because they lie before the part of the file that was read. */
   readonly lines: readonly PrintedLine[];
-  /** Whether wanted lines lie too far back to be read. */
+  /**
+   * Whether the result is truncated: requested lines may lie before the part of the file that was read, or the log was
+   * emptied or replaced while the client was paging through it.
+   */
   readonly isCut: boolean;
   /** The time of the last log record that was read, in microseconds, or 0 if there is none. */
   readonly cursorUs: number;

@@ -46,8 +46,9 @@ const bookFile = object({
    */
   configured: list(serverUrl, NATS_SERVERS_MAX),
   /**
-   * The digest of `nats.caFile` when this record was saved. If an administrator later replaces that CA file, the agent
-   * trusts the new one, even if it had stopped trusting the old one.
+   * The SHA-256 digest of the contents of `nats.caFile` when this record was saved. A different digest at startup means
+   * that an administrator has replaced the CA file. The agent then trusts the new file, even if a server move had
+   * withdrawn the old one.
    */
   caSha256: optional(sha256Hex),
   adopted: adoptedShape,

@@ -51,7 +51,6 @@ export interface Ownership {
   readonly specs: Readonly<Record<string, string>>;
 }
 
-/** A container's name in Podman. */
 export function podmanName({ container, deployment }: Pick<Ownership, "container" | "deployment">): string {
   return `${deployment}.${container}`;
 }

@@ -162,8 +162,8 @@ interface RepairFacts {
  * starting agent reports its version before it reports a manual selection. So the caller waits a while for that second
  * report, counting from the returned time.
  *
- * Later calls read the time from the `AgentReplaced` condition. They could not detect the switch again once the
- * device's status shows the new version.
+ * The caller persists the time as the `lastTransitionTime` of the `AgentReplaced` condition, and later calls return
+ * that. They cannot rely on comparing versions again, because `status.agentVersion` is overwritten with the new one.
  */
 export function replacedSinceMs({ device, info, nowMs, upgrade }: RepairFacts, version: string): number | null {
   if (info === null || info.step === "ready" || info.agentVersion === version) return null;

@@ -5,7 +5,6 @@
  * @module
  */
 
-/** The label that marks a device as intermittent. */
 export const INTERMITTENT_LABEL = "intermittent";
 /** The value that the `intermittent` label must have to take effect. */
 export const INTERMITTENT_VALUE = "true";

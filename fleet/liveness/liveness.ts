@@ -86,7 +86,6 @@ export interface LivenessJudgement {
   readonly recheckAtMs: number | null;
 }
 
-/** Judges the liveness of a device. */
 export function judgeLiveness(facts: LivenessFacts, bounds: LivenessBounds): LivenessJudgement {
   const { nowMs, watchedSinceMs, steppedAtMs, previous } = facts;
   const heartbeatAtMs = steppedAtMs ?? facts.heartbeatAtMs;

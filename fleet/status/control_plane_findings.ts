@@ -36,8 +36,9 @@ export function withControlPlane(others: readonly Finding[], plane: ControlPlane
   const down = others.find(({ code }) => code === "OperatorDown");
   const causes = [...restoreHoldFindings(plane), ...fullDiskFindings(plane), ...standbyFindings(plane, down)];
   const isExplained = causes.length > 0 && (down !== undefined || causes.some(({ urgent }) => urgent));
-  // A device without a Device resource normally suggests data loss. But a new device also lacks that resource until the
-  // operator creates it. So ignore such devices while the operator is down or paused for a restore.
+  // `plane.unregistered` lists devices that have reported to NATS but have no Device resource, which suggests data
+  // loss. Ignore that list while the operator is down or paused for a restore: the devices may just be new, and waiting
+  // for the operator to create their resources.
   const loss = down === undefined && plane.hold === undefined ? plane : { lost: plane.lost };
   return [
     ...causes,

@@ -52,7 +52,6 @@ import {
   specChange,
 } from "./write_rules.ts";
 
-/** Options of the {@link EmbeddedStore}. */
 export interface EmbeddedStoreOptions {
   readonly onMalformed?: OnMalformed;
   /** Wall clock for `creationTimestamp`, in ms since the epoch. Defaults to the system clock. */

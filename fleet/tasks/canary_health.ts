@@ -44,11 +44,14 @@ export interface FinishedCanary {
   readonly silentSinceMs: number | undefined;
 }
 
-/** Whether the latest report shows that the canary runs some version of the deployment, and is not down. */
+/**
+ * Whether the latest report shows that the canary runs some version of the deployment, and is not down. Before a task,
+ * this selects the deployments that must survive it. Afterwards, it is one condition of {@link hasRecovered}.
+ */
 export function isServing({ entry, report, status }: CanaryDeployment): boolean {
   if (report === undefined || isDownOn(status, entry, report)) return false;
   if (report.phase === "ready" || report.phase === "failed") return true;
-  // The device is still installing a change. If an earlier version ran well on it, that version counts as running.
+  // The canary is still installing a change. Assume that an earlier version is serving meanwhile, if one ran well.
   return (entry?.ranWell.length ?? 0) > 0;
 }
 

@@ -14,7 +14,6 @@ import { statIfPresent } from "./local_files.ts";
 import { mergeDocuments } from "./merge.ts";
 
 export interface ProjectOptions {
-  /** The deployment's name. */
   readonly name: string;
   /** The Compose files. Later files override earlier ones. */
   readonly files: readonly string[];

@@ -22,8 +22,8 @@ export interface FleetTrust {
 }
 
 /**
- * Describes a fleet in which `fleetctl nats move` has never changed the devices' trusted CAs. This is assumed if the
- * server lacks the buckets that the command needs.
+ * Describes a fleet in which `fleetctl nats move` has never changed the devices' trusted CAs. `fleetctl nats init`
+ * assumes this if the server lacks a bucket that {@link readFleetTrust} reads.
  */
 export const NO_MOVES: FleetTrust = { devices: new Map(), offered: [] };
 

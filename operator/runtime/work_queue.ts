@@ -36,7 +36,6 @@ export const PACING = {
 /** Reconciles a key. Returns the delay in ms after which to requeue it, or null. Throws to be retried with backoff. */
 export type Reconcile = (key: string) => Promise<number | null>;
 
-/** Options of a {@link WorkQueue}. */
 export interface WorkQueueOptions {
   readonly handle: Reconcile;
   /** Receives each error and the number of consecutive failures. Must not throw. */

@@ -60,8 +60,9 @@ export class PastRuns {
 
     const inspected = await inspectContainer(this.#api, id, inspectedRuns, signal);
     const restarts = found.Restarts ?? inspected?.RestartCount ?? 0;
-    // Look for a lack of memory only if the container has failed by itself. If the agent stopped it, or it has run
-    // without a failure, there is nothing new to learn, so keep the previous result.
+    // Check for an out-of-memory (OOM) kill only if the container has exited with an error or was restarted. Skip the
+    // check if the agent stopped it, because the exit code then comes from that stop. Without a check, keep the cached
+    // result.
     const hasFailed = !this.#stopped.has(id) && (found.ExitCode > 0 || restarts > 0);
     const outOfMemory = hasFailed
       ? await this.#judgeFailure(container, found, inspected, signal)
@@ -71,7 +72,7 @@ export class PastRuns {
     return runs;
   }
 
-  /** Whether the last run that failed was killed for lack of memory. */
+  /** Whether the last failed run ended in an out-of-memory (OOM) kill. */
   async #judgeFailure(
     container: EngineContainer,
     found: Listed,

@@ -40,7 +40,7 @@ const BLOB_IDLE_MAX_MS = 5 * 60_000;
  * two tries (`resumeMaxMs`), which by default makes a minute.
  */
 const BUSY_PAUSES_MAX = 4;
-/** Once more than this many bytes of a blob have arrived twice, the agent stops trying to resume the download. */
+/** The agent stops resuming a blob once it has re-downloaded more than this many bytes that it already had. */
 const BLOB_REPEATED_MAX_BYTES = 256 * 1_024;
 
 /** A registry or mirror, with the login and the TLS settings for it. */
@@ -273,8 +273,8 @@ async function* downloadRemainder(
     progressMinBytes: 1,
     isWhole: () => downloadedBytes === size,
     send(headers, connection) {
-      // Give up once too many bytes have arrived twice. A registry that ignores `Range` headers resends the blob from
-      // its start after every interruption.
+      // A registry that ignores `Range` headers resends the blob from its start after every interruption. Give up once
+      // the agent has re-downloaded more than `BLOB_REPEATED_MAX_BYTES` of data that it already had.
       if (isLost()) throw fetchError(subject, "E_FETCH_RANGE", "the registry cannot resume a download", "environment");
       return session.openBlob(digest, headers, connection);
     },

@@ -78,7 +78,10 @@ export function readMountRecord(annotation: string | undefined): MountRecord | u
   }
 }
 
-/** Returns the edits that delete the mount points which `leaving` has left in volumes, unless `others` need them. */
+/**
+ * Returns the edits that clean the volumes of the `leaving` container before it is removed. They delete the empty files
+ * and folders that the runtime created there as mount points, except those that another container still needs.
+ */
 export function editsBeforeRemoval(leaving: MountingContainer, others: readonly MountingContainer[]): VolumeEdit[] {
   if (!leaving.hasRun || !leaving.isIdle) return [];
   const keepers = others.filter(({ hasRun, isIdle }) => hasRun || !isIdle);

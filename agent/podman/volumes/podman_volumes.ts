@@ -130,7 +130,6 @@ export class PodmanVolumes {
     }
   }
 
-  /** The other containers that share a volume with this container. */
   async #findContainersSharingVolumes(what: string, { id, volumes }: Inspected): Promise<Inspected[]> {
     const query = { all: "true", filters: JSON.stringify({ volume: [...volumes.values()] }) };
     const others: Inspected[] = [];

@@ -60,7 +60,10 @@ export class DesiredStateFollower {
   #current: DesiredState = NO_DESIRED_STATE;
   #dirty = false;
   #isTaking = false;
-  /** What the last snapshot saw: the highest revision, and each key's revision and time of writing (its stamp). */
+  /**
+   * The last snapshot's highest revision, and a map from each key to the `revision@timestamp` of its latest write.
+   * Watch events are compared with that map to decide whether a new snapshot is needed. Null before the first snapshot.
+   */
   #taken: { readonly lastRevision: number; readonly stamps: ReadonlyMap<string, string> } | null = null;
   /** The highest revision that the NATS watch has announced but no snapshot has included yet; 0 for none. */
   #awaitedRevision = 0;

@@ -109,7 +109,8 @@ export class FullLayers {
 
   /**
    * Returns the minimum number of bytes that must be freed on disk for a change. Each shortage is returned only once.
-   * Returns undefined if there is no new shortage.
+   * Returns 0 if the amount is unknown, in which case the caller frees only the largest writable layer. Returns
+   * undefined if there is no new shortage.
    */
   async #measureNewShortage(change: ChangePlan, engine: ApplyOptions["engine"]): Promise<number | undefined> {
     const failures = change.slots.flatMap((slot) => this.#options.changes.attempts.failureOf(slot) ?? []);
@@ -118,8 +119,8 @@ export class FullLayers {
       this.#measured.add(failure);
       return failure.missingBytes;
     }
-    // If all new images are downloaded and the disk is full, ask for space even though no step has failed. The agent
-    // could start the new containers by freeing its reserved disk space, but they would then have no room to write.
+    // A full disk counts as a shortage once all new images are downloaded, even if no step has failed. The agent could
+    // start the new containers by freeing its reserved disk space, but they would then have no room to write.
     if (!engine.isDiskFull() || this.#measuredAhead.get(change.deploymentId) === change.revision) return undefined;
     for (const { wanted } of change.incoming) {
       if (await engine.imageId(wanted.image).catch(() => null) === null) return undefined;

@@ -48,7 +48,6 @@ export interface SlotFacts {
   pulling(slot: SlotPlan): boolean;
   /** The download progress of the container's image. Undefined once the download has succeeded. */
   pullOf(slot: SlotPlan): PullProgress | undefined;
-  /** The digest of a container's image. */
   digestOf(container: EngineContainer): string | undefined;
   /** Given the plan for a new container, returns the plan for the old container that it replaces. */
   predecessorOf?(slot: SlotPlan): SlotPlan | undefined;
