@@ -24,7 +24,7 @@ import { updaterConfig } from "./config.ts";
 import { renewLedgerCommand } from "./repair/replace_records.ts";
 import { checkCommand } from "./commands/takeover.ts";
 
-/** The caller escapes untrusted text, since the output may span several lines. */
+/** Writes to stdout without escaping, to preserve line breaks. The caller must therefore escape untrusted text. */
 function print(text: string): void {
   Deno.stdout.writeSync(new TextEncoder().encode(text.endsWith("\n") ? text : `${text}\n`));
 }

@@ -24,11 +24,17 @@ export type ProbeOutcome =
   | { readonly kind: "failed" } & Required<Failure>;
 
 export interface Prober {
-  /** Runs `<path> --self-test`, bounded in time and output, and requires the compiled version. Never throws. */
+  /**
+   * Runs `<path> --self-test` with limits on time and output. The version compiled into the binary must equal
+   * `targetVersion`. Never throws.
+   */
   probe(path: string, targetVersion: string, signal: AbortSignal): Promise<ProbeOutcome>;
 }
 
-/** How long to retry executing a candidate that is still open for writing, in ms: a fork can hold it briefly. */
+/**
+ * How long to retry executing a candidate after ETXTBSY, in ms. A child that the updater has forked can briefly hold
+ * the file open for writing.
+ */
 export const EXEC_BUSY_RETRY_MS = 1_000;
 /** Interval between those retries, in ms. */
 export const EXEC_BUSY_PAUSE_MS = 25;
@@ -84,7 +90,10 @@ function childRunner(surroundings: AgentSurroundings, clock: Clock): CandidateRu
   };
 }
 
-/** A process forked while the updater was writing the binary holds it open until that process calls exec. */
+/**
+ * Retries `start` while it fails with ETXTBSY. If the updater forks while it writes the binary, the child inherits the
+ * writable descriptor. Linux refuses to execute the binary until that child calls exec.
+ */
 async function retryWhileBusy(clock: Clock, start: () => Promise<RunOutcome>): Promise<RunOutcome> {
   const endMs = clock.monotonicMs() + EXEC_BUSY_RETRY_MS;
   for (;;) {
@@ -231,7 +240,7 @@ function failedProbe(
   return { kind: "failed", reason, error: bounded(error.toWellFormed()), failureClass, postMortem };
 }
 
-/** The result in systemd's terms, where it has one. */
+/** Names the outcome like systemd's `Result` property, where systemd has an equivalent value. */
 function resultWord({ end, exitCode }: RunOutcome): string {
   if (end !== "exit") return end;
   return exitCode === 0 ? "success" : "exit-code";

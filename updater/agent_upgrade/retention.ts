@@ -59,7 +59,7 @@ interface RetentionContext {
  */
 export async function deleteSurplusAgents({ fs, paths, log }: RetentionContext, record: UpdaterRecord): Promise<void> {
   const { path: selectedPath } = await selectedBinary(fs, paths);
-  // Root has to point the link at one of the agents, and may want any of them.
+  // If the symlink selects no installed agent, delete nothing. Root must repair it, and might choose any agent.
   if (selectedPath === undefined) return;
   const agents = await installedAgents(fs, paths);
   const freeBytes = await fs.freeBytes(paths.binariesDirectory);

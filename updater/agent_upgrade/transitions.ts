@@ -23,15 +23,18 @@ import type { AttemptOutcome, DurablePhase } from "../../contracts/updater/updat
 import type { UpgradeReason } from "../../contracts/releases/upgrade_reasons.ts";
 import { applyRow, type Rows, type Timed, type TransitionResult } from "../machine/durable_machine.ts";
 
-/** Part of each event that ends a preparation, so that the count needs no journal write of its own. */
+/** Each event that ends a preparation carries the number of bytes downloaded, which saves a separate journal write. */
 interface Downloaded {
   readonly downloadedBytes?: number;
 }
 
-/** The upgrade that installed an agent, or a stand-in if the journal has no such upgrade. */
+/** The upgrade that installed an agent. If the journal has no such upgrade, the updater synthesizes one. */
 export type InstallingUpgrade = Pick<Transaction, "attempt" | "digest" | "targetPath">;
 
-/** The binary to select in place of an agent that no upgrade is switching. */
+/**
+ * Replaces an agent outside an upgrade. `path` is the binary to select, and `installedBy` is the upgrade that installed
+ * the agent being replaced.
+ */
 interface Replacement {
   readonly path: string;
   readonly installedBy: InstallingUpgrade;
@@ -69,7 +72,7 @@ export type AgentEvent =
   /** The record for the next step forward could not be written. */
   | { readonly kind: "JournalRefused"; readonly error: string }
   | { readonly kind: "RetryDue" }
-  /** Root chose a binary, to leave `rollback-failed` or a switch that never finishes. */
+  /** Root chose a binary, to get the device out of `rollback-failed` or out of a switch that never finishes. */
   | { readonly kind: "RepairRequested"; readonly path: string }
   /** Root chose a binary in place of one that no longer starts, while no upgrade was in progress. */
   | { readonly kind: "AgentAbandoned" } & Replacement
@@ -81,9 +84,9 @@ export type AgentEffect =
   | { readonly kind: "PrepareCandidate"; readonly attempt: AgentUpgradeAttempt; readonly targetPath: string }
   | { readonly kind: "ProbeCandidate"; readonly targetPath: string; readonly targetVersion: string }
   | { readonly kind: "StopService" }
-  /** Atomically and durably point the link at a binary. */
+  /** Atomically and durably point the agent's symlink at a binary. */
   | { readonly kind: "SelectBinary"; readonly path: string }
-  /** The same during recovery, before the updater is READY. */
+  /** Point the agent's symlink back at the previous binary during recovery, before the updater is READY. */
   | { readonly kind: "RestorePrevious"; readonly path: string }
   | { readonly kind: "StartService"; readonly role: "candidate" | "previous" }
   /** Let the service manager run whatever the link selects, so that even a quarantined device can report. */
@@ -131,7 +134,8 @@ const STOPPING: State = {
   // The old process may still be changing workloads, so the candidate must not start next to it.
   StopFailed: (now, { atMs, error }) => rollBack(now, atMs, environmentFailure("StopTimedOut", error)),
   JobInconclusive: retry,
-  // The agent is already down, and a switch that cannot be recorded is not made.
+  // The updater must not switch to the candidate without recording it. The old agent is already stopped, so roll back
+  // to restart it.
   JournalRefused: (now, { atMs, error }) => rollBack(now, atMs, environmentFailure("JournalUnwritable", error)),
   RetryDue: (now) => [now, STOP],
   RepairRequested: rollBackToChosen,
@@ -143,9 +147,9 @@ const STARTING: State = {
   ServiceStarted: (now, event) => finish(now, event, "committed"),
   StartFailed: (now, { atMs, failure }) => rollBack(now, atMs, failure),
   JobInconclusive: retry,
-  // The candidate is READY. A missing record is no reason to stop a working agent.
+  // The candidate is READY, but the commit could not be written. Retry, rather than roll back a working agent.
   JournalRefused: retry,
-  // Repeat the whole switch: after a lost job, the link may select either binary.
+  // Select the candidate again before starting it: after an inconclusive job, the symlink may point at either binary.
   RetryDue: (now) => [now, select(now.targetPath)],
   RepairRequested: rollBackToChosen,
 };
@@ -165,7 +169,7 @@ const ROLLING_BACK: State = {
   RepairRequested: rollBackToChosen,
 };
 
-/** `failed`, but the previous agent has yet to be started. */
+/** The upgrade is already recorded as `failed`, but the updater still has to start the previous agent. */
 const RESTARTING: State = {
   ServiceStarted: (now, event) => finish(now, event, "failed"),
   StartFailed: handlePreviousAgentFailure,
@@ -176,7 +180,10 @@ const RESTARTING: State = {
   RepairRequested: rollBackToChosen,
 };
 
-/** Only a repair moves a quarantined device, and only READY from the chosen binary lifts the quarantine. */
+/**
+ * The device is quarantined. Only a repair restarts the rollback, and the quarantine ends only when the binary that the
+ * repair chose sends READY.
+ */
 const ROLLBACK_FAILED: State = {
   RepairRequested: (now, { atMs, path }) => [{ ...now, previousPath: path, updatedAt: instantAt(atMs) }, STOP],
   // The rollback went to a damaged file, so the updater repairs the device with the agent before that one.
@@ -185,7 +192,7 @@ const ROLLBACK_FAILED: State = {
     STOP,
   ],
   ServiceStopped: (now) => [now, select(now.previousPath)],
-  // The stop may still complete, which would leave the device without an agent.
+  // Have the service manager run the agent: the stop may still complete, which would leave the device without one.
   StopFailed: (now, { atMs, error }) => [withDetail(now, atMs, error), LEAVE],
   BinarySelected: (now) => [now, START_PREVIOUS],
   SelectionFailed: (now, { atMs, error }) => [withDetail(now, atMs, error), LEAVE],
@@ -243,7 +250,7 @@ export function recover(record: UpdaterRecord, atMs: number): AgentOutcome {
     case "committed":
       return { record };
     case "rollback-failed":
-      // The updater may have died between the record and this effect.
+      // The last updater may have died after it recorded the quarantine, but before it ran `LeaveService`.
       return { record, effect: LEAVE };
   }
 }
@@ -268,7 +275,7 @@ function begin(record: UpdaterRecord, event: EventOf<"AttemptAccepted">): AgentO
   return { record: begun, effect: { kind: "PrepareCandidate", attempt, targetPath } };
 }
 
-/** Rolls back an upgrade that had finished, so that it ends as failed. */
+/** Reopens a committed upgrade and rolls it back, so that its outcome changes to `failed`. */
 function abandon(
   record: UpdaterRecord,
   { atMs, installedBy, path }: Timed<Replacement>,
@@ -293,13 +300,13 @@ function abandon(
   return { record: { ...record, transaction }, effect };
 }
 
-/** Blames the version, so that the operator does not send it again. */
+/** Classifies the failure as `version`, so that `fleet-operator` does not offer this version to the device again. */
 function replacedByRootFailure({ installedBy, path }: Replacement): Failure {
   const error = `version ${installedBy.attempt.targetVersion} no longer ran, and root selected ${path}`;
   return { reason: "RepairRequested", failureClass: "version", error };
 }
 
-/** Blames the disk, so that the release may install again. */
+/** Classifies the failure as `environment`: the disk is at fault, so the same version can be installed again. */
 function damagedFileFailure({ installedBy }: Replacement): Failure {
   const error = `the file of version ${installedBy.attempt.targetVersion} was damaged on the disk`;
   return environmentFailure("AgentDamaged", error);
@@ -312,7 +319,10 @@ function damageAfter({ finding }: Transaction, replacement: Replacement): Failur
   return { ...found, error: bounded(`${found.error}, which showed in the rollback after: ${finding.error}`) };
 }
 
-/** Replaces both ids together: an invocation id next to another boot's id would point at the wrong log. */
+/**
+ * Ends the transaction once an agent has started. Replaces the boot id and the invocation id together, because ids from
+ * different boots would point at the wrong log.
+ */
 function finish(now: Transaction, started: EventOf<"ServiceStarted">, phase: "committed" | "failed"): Next {
   const { bootId, invocationId, atMs } = started;
   return [moveTo(defined({ ...now, bootId, invocationId }), atMs, { phase })];
@@ -331,13 +341,19 @@ function rollBackToChosen(now: Transaction, { atMs, path }: EventOf<"RepairReque
   return rollBack({ ...now, previousPath: path }, atMs, environmentFailure("RepairRequested", `root selected ${path}`));
 }
 
-/** An outage is not a bad binary, so the phase stays. Only a new error is written, which spares the disk. */
+/**
+ * Stays in the current phase and backs off, because the failure does not show that the binary is bad. Records the error
+ * only if it differs from the last one, to avoid a disk write on each retry.
+ */
 function retry(now: Transaction, { error }: { readonly error: string }): Next {
   const detail = bounded(error);
   return [now.detail === detail ? now : { ...now, detail }, WAIT];
 }
 
-/** A previous agent that crashes quarantines the device. One that is merely slow, or cut off, is retried. */
+/**
+ * Quarantines the device if the previous agent crashes. Retries the start if it merely timed out or failed because of
+ * the environment, as in a network outage.
+ */
 function handlePreviousAgentFailure(now: Transaction, { atMs, failure }: EventOf<"StartFailed">): Next {
   if (failure.failureClass === "environment" || failure.postMortem?.result === "timeout") return retry(now, failure);
   return [quarantine(now, atMs, failure.error)];
@@ -361,7 +377,7 @@ interface Move {
   readonly failure?: Failure | undefined;
 }
 
-/** Enters a phase. Keeps the transaction's first failure and clears what it was waiting for. */
+/** Enters a phase. Keeps the transaction's first failure, and clears `detail`, the error that was blocking progress. */
 function moveTo(now: Transaction, atMs: number, { phase, step = "none", failure }: Move): Transaction {
   const entered = defined({ phase: publicPhase({ phase, step }), at: instantAt(atMs), code: failure?.reason });
   const transitions = entered.phase === publicPhase(now)

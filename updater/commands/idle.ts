@@ -92,8 +92,10 @@ async function journaledActivity(
 }
 
 /**
- * A run from an earlier boot is over, even if no updater has recorded that yet; reinstalling may be what gets the
- * updater running. A corrupt ledger does not block an install either, since it disables system upgrades.
+ * Whether the ledger shows a system upgrade in progress, which blocks `install.sh`.
+ *
+ * A run from an earlier boot does not count, even if no updater has recorded its end: the updater may be unable to
+ * start until it is reinstalled. A corrupt ledger does not count either, since it disables system upgrades.
  */
 async function isSystemUpgrading(paths: ManagedPaths, fs: FileSystem, bootId: string | undefined): Promise<boolean> {
   try {

@@ -1,5 +1,5 @@
 /**
- * When the updater deletes old agents: at its start and after each upgrade, but never under a running `install.sh`.
+ * Deletes old agents when the updater starts and after each upgrade. Postpones that while `install.sh` is running.
  *
  * @module
  */
@@ -20,11 +20,15 @@ interface OldAgentsOptions {
   readonly isInstalling: () => Promise<boolean>;
 }
 
-/** Runs until the signal aborts or the machine stops. A failed upgrade counts too, because it may leave its candidate. */
+/**
+ * Deletes old agents now and after each upgrade, until the signal aborts or the state machine stops. That includes a
+ * failed upgrade, which may leave its candidate binary on disk.
+ */
 export async function keepDeletingOldAgents(options: OldAgentsOptions, signal: AbortSignal): Promise<void> {
   const { machine, clock, isInstalling } = options;
   while (!signal.aborted && !machine.stopping) {
-    // install.sh puts its agent in place, restarts the updater, and only then selects that agent.
+    // Wait for install.sh. It puts its agent in place, restarts the updater, and only then selects that agent. Until
+    // then the new agent looks unused, and could be deleted.
     if (await isInstalling()) {
       await pause(clock, INSTALLER_POLL_MS, signal);
       continue;
@@ -36,7 +40,7 @@ export async function keepDeletingOldAgents(options: OldAgentsOptions, signal: A
   }
 }
 
-/** Whether `install.sh` holds its lock. So does the trial of a packaged updater. */
+/** Whether the setup lock is held: by `install.sh`, or by `takeover.sh` while a packaged updater is on trial. */
 export async function isInstallerRunning({ runDirectory }: ManagedPaths): Promise<boolean> {
   const path = `${runDirectory}-setup.lock`;
   try {
@@ -45,7 +49,8 @@ export async function isInstallerRunning({ runDirectory }: ManagedPaths): Promis
     lock?.release();
     return lock === null;
   } catch (error) {
-    // An installer can hardly hold a lock that cannot be taken, and the disk must not fill up because of it.
+    // If the lock file is unusable, an installer is unlikely to hold it. Assume that none is running, because otherwise
+    // old agents would never be deleted and would fill the disk.
     if (!isFleetError(error)) throw error;
     return false;
   }

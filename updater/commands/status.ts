@@ -18,7 +18,10 @@ import type { OutputFormat } from "../command_line.ts";
 import type { RepairReport } from "../repair/repair_service.ts";
 import { askRepair } from "./socket_client.ts";
 
-/** Exit code of `status`, `idle` and `repair` when root has something to repair, or may step in. */
+/**
+ * Exit code of `status`, `idle` and `repair` when root has something to repair. `idle` and `repair` also use it while
+ * the updater keeps retrying, because root can then intervene.
+ */
 export const EXIT_QUARANTINED = 3;
 
 export async function statusCommand(

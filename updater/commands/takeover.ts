@@ -17,12 +17,14 @@ import { resolveAccounts, type UpdaterConfig } from "../config.ts";
 import { LedgerStore } from "../system_upgrade/ledger_store.ts";
 import { EXIT_ACTIVE } from "./idle.ts";
 
-/** How often an updater on trial looks for the trial's end, in ms: short next to the 30 s that it lasts. */
+/** How often an updater on trial checks whether the trial has ended, in ms. The trial itself lasts 30 s. */
 const TRIAL_POLL_MS = 500;
 /** Maximum size of the note on a failed takeover, in bytes. The script writes one line of under 500. */
 export const PACKAGE_PROBLEM_MAX_BYTES = 1_024;
 
-/** `fleet-updater check`: whether this build could take over. Writes nothing, prints one line, returns the exit code. */
+/**
+ * `fleet-updater check`: whether this build could take over. Writes nothing, prints one line, returns the exit code.
+ */
 export async function checkCommand(
   paths: ManagedPaths,
   fs: FileSystem,

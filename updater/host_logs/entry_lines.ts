@@ -1,5 +1,5 @@
 /**
- * Turns a message of the journal into lines for a person, without the login of a proxy.
+ * Formats a message from the systemd journal as human-readable lines, and redacts proxy credentials.
  *
  * @module
  */
@@ -10,12 +10,15 @@ import { humanLine } from "../../lib/log_format.ts";
 import { REDACTED, withoutUrlSecrets } from "../../lib/printable.ts";
 
 const PROXY_VARIABLES = ["https_proxy", "HTTPS_PROXY", "http_proxy", "all_proxy", "ALL_PROXY"];
-/** A shorter password is hidden only in URLs and headers, in characters: it would turn up everywhere. */
+/**
+ * Minimum length of a password that is redacted wherever it occurs, in characters. A shorter one would match unrelated
+ * text, so it is redacted only in URLs and headers.
+ */
 const PASSWORD_MIN_CHARS = 4;
 /** apt prints the headers of its requests when its debug options are on. */
 const AUTHORIZATION_REGEXP = /(authorization: *)\w+ +[^\s"]+/gi;
 
-/** The proxy's password as a URL spells it, as it is typed, and as a header carries it. Longest first. */
+/** Each proxy password in three forms: percent-encoded, decoded, and as base64 Basic credentials. Longest first. */
 export function proxyPasswords(environment: Environment): string[] {
   const spellings = PROXY_VARIABLES.flatMap((name) => {
     const [, user = "", password = ""] = /^(?:\w+:\/\/)?([^:]*):(?!\/\/)(.+)@/.exec(environment(name) ?? "") ?? [];

@@ -14,11 +14,17 @@ import { refuse } from "../machine/refusal.ts";
 import { entryLines } from "./entry_lines.ts";
 import type { JournalEnd, JournalEntry, JournalQuery, SystemJournal } from "./system_journal.ts";
 
-/** A follower asks every second, and usually misses fewer entries than this. */
+/**
+ * Number of entries to read first for a client that follows a log. Such a client polls every second, so usually fewer
+ * entries than this are new.
+ */
 const FOLLOW_ENTRIES = 20;
-/** What the lines of a response may take as JSON, in bytes: more than an answer holds, since the agent shortens them. */
+/**
+ * Maximum JSON size of the log lines that the updater sends to the agent, in bytes. It exceeds the limit of the agent's
+ * own answer, because the agent shortens the lines before forwarding them.
+ */
 const LINES_MAX_BYTES = 2 * LOG_ANSWER_MAX_BYTES;
-/** Time that is kept for ending a late journalctl and returning what it has printed, in ms. */
+/** The part of a request's timeout that is reserved for killing a slow journalctl and returning its output, in ms. */
 const WRAP_UP_MS = 5_000;
 const BOOT_MARK = "-- the device booted --";
 
@@ -47,7 +53,7 @@ export class HostLogService {
     if (journal === null) {
       return { ok: false, error: refuse("E_UNSUPPORTED_OPERATION", "it runs without systemd, so it has no journal") };
     }
-    // Only one read runs at a time, so that upgrades keep the disk, the processor and the socket's handlers.
+    // Only one read runs at a time, so that log requests cannot starve upgrades of disk I/O, CPU or socket handlers.
     if (this.#isReading) {
       return { ok: false, error: refuse("E_TOO_MANY_CLIENTS", "it is still reading another log", "environment") };
     }
@@ -86,7 +92,10 @@ function bootsOf({ everyBoot, log, previous }: HostLogRequest): JournalQuery["bo
   return log === "kernel" && !everyBoot ? "this" : "all";
 }
 
-/** A position is `SENT/CURSOR`: an entry, and how many of its last lines the client has. */
+/**
+ * Parses a position of the form `SENT/CURSOR`. `CURSOR` identifies a journal entry. `SENT` is the number of lines at
+ * the end of that entry that the client already has.
+ */
 function positionOf(text: string | undefined): { sent: number; cursor: string } | undefined {
   return text === undefined ? undefined : { sent: parseInt(text) || 0, cursor: text.slice(text.indexOf("/") + 1) };
 }

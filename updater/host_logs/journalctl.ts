@@ -1,5 +1,6 @@
 /**
- * Reads the system's journal with `journalctl`. Of a request, only a number and a checked cursor reach the command line.
+ * Reads the systemd journal with `journalctl`. The only values from a request that reach the command line are an entry
+ * count and a validated cursor.
  *
  * @module
  */
@@ -19,10 +20,13 @@ const FILTERS: Readonly<Record<HostLogName, readonly string[]>> = {
 /** The newest entry comes first, so a read that runs out of time or space still has the lines that matter most. */
 const FORMAT = ["--quiet", "--no-pager", "--reverse", "--all", "--output=json", "--output-fields=MESSAGE"];
 
-/** A cursor as journalctl prints it: letters that each name a hexadecimal number. */
+/** A cursor as journalctl prints it: `letter=hex` pairs separated by semicolons, such as `s=1f;i=2a`. */
 const CURSOR_REGEXP = /^[a-z]=[0-9a-f]+(?:;[a-z]=[0-9a-f]+)*$/;
 
-/** @param bootId Of this boot. journalctl cannot tell it: inside a container, the sandbox may see the host's */
+/**
+ * @param bootId The current boot id. journalctl cannot determine it reliably: inside a container, the unit's sandbox
+ * may see the host's boot id.
+ */
 export function journalctl(tool: SystemTool, bootId: string): SystemJournal {
   const thisBoot = bootId.replaceAll("-", "");
   return {
@@ -33,7 +37,8 @@ export function journalctl(tool: SystemTool, bootId: string): SystemJournal {
       const previousBoot = `--boot=${thisBoot}-1`;
       const read = await run(previousBoot, ...last);
       if (read.end !== "exit" || read.stdout.length > 0) return endOf(read);
-      // Without a previous boot, journalctl fails or succeeds depending on its version and on where the journal is kept.
+      // Without a previous boot, journalctl fails or succeeds depending on its version and on where the journal is
+      // kept.
       if (read.exitCode !== 0) return /\bboot\b/i.test(read.message) ? null : endOf(read);
       const { cutBy, entries } = endOf(await run(previousBoot, "--lines=1"));
       return entries.length === 0 && cutBy === undefined ? null : { entries: [] };

@@ -1,5 +1,5 @@
 /**
- * The port through which the updater reads the system's journal.
+ * The interface through which the updater reads the systemd journal.
  *
  * @module
  */
@@ -25,7 +25,7 @@ export interface JournalQuery {
 export interface JournalEnd {
   /** Newest first. */
   readonly entries: readonly JournalEntry[];
-  /** The limit that ended the read before it had `count` entries. */
+  /** The limit that ended the read before it had as many entries as the query asked for. */
   readonly cutBy?: "size" | "time";
 }
 

@@ -1,6 +1,6 @@
 /**
- * The addresses by which a person would look for the machine. They come from `/proc` and `/sys`, because the unit
- * forbids the netlink socket that the runtime's own function needs.
+ * Reads the IP and MAC addresses by which a person would look for the device. They come from `/proc` and `/sys`,
+ * because `Deno.networkInterfaces()` needs a netlink socket, which the updater's unit forbids.
  *
  * @module
  */
@@ -14,7 +14,7 @@ export interface Addresses {
   readonly macAddresses: string[];
 }
 
-/** The bridges of containers and virtual machines have the same addresses on every device. */
+/** Bridges of containers and virtual machines. Their addresses are omitted, because every device has the same ones. */
 const LOCAL_BRIDGE = /^(?:docker|podman|cni|virbr|lxcbr|br-[0-9a-f]{12})/;
 /** The kernel's flags for an IPv6 address that is temporary, a duplicate, deprecated or tentative. */
 const SHORT_LIVED_FLAGS = 0x01 | 0x08 | 0x20 | 0x40;

@@ -22,7 +22,8 @@ export function readHardware(root: string): Pick<Inventory, "memoryBytes" | "mod
     const text = shortLine(readSystemFile(`${root}/sys/${path}`));
     return FILLERS.some((filler) => filler.test(text)) ? undefined : text;
   };
-  // A Raspberry Pi has a device tree and a PC has DMI. Where both exist, the boot loader has made up the DMI.
+  // A Raspberry Pi has a device tree and a PC has DMI. Prefer the device tree: where both exist, the boot loader has
+  // synthesized the DMI tables.
   const tree = (name: string) => value(`firmware/devicetree/base/${name}`);
   const dmi = (name: string) => value(`class/dmi/id/${name}`);
   const product = modelName(dmi("sys_vendor"), dmi("product_name"));

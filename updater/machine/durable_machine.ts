@@ -124,7 +124,8 @@ export abstract class DurableMachine<State, Event, Effect> {
   }
 
   /**
-   * Commits the outcome of recovery, before any event is dispatched, and runs effects for as long as they are urgent.
+   * Commits the outcome of recovery, before any event is dispatched. Then runs and awaits the resulting effects,
+   * stopping before the first one for which `isUrgent` is false.
    *
    * @returns a function that starts the remaining effects in the background
    */
@@ -156,7 +157,7 @@ export abstract class DurableMachine<State, Event, Effect> {
     });
   }
 
-  /** Runs `task` while the record cannot change. */
+  /** Runs `task` under the commit mutex, so the record cannot change until the task has finished. */
   protected betweenCommits(task: () => Promise<void>): Promise<void> {
     return this.#commits.runExclusive(task);
   }

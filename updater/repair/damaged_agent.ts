@@ -2,8 +2,9 @@
  * Replaces a committed agent whose file has been damaged, as by a worn SD card, with the previous agent. This is the
  * only rollback after a commit that root does not have to ask for.
  *
- * The updater leaves the link alone if the previous agent is known to be damaged too, because a failed rollback would
- * only add a quarantine. It has no digest of an agent that `install.sh` installed.
+ * The updater leaves the symlink alone if the previous agent is known to be damaged too, because a failed rollback
+ * would only add a quarantine. It cannot verify the content of an agent that `install.sh` installed, because it has no
+ * digest for that agent.
  *
  * @module
  */
@@ -21,7 +22,9 @@ import { standInAttempt } from "./replace_records.ts";
 
 interface DamageContext {
   readonly machine: AgentUpgradeMachine;
-  /** The lock of admission, so that no attempt and no trial of an updater overlaps with the decision. */
+  /**
+   * The admission lock. It keeps an attempt or an updater's trial from starting while the rollback is being decided.
+   */
   readonly lock: Mutex;
   readonly fs: LinkedFileSystem;
   readonly paths: ManagedPaths;
@@ -40,7 +43,7 @@ export async function replaceDamagedAgent(context: DamageContext, signal: AbortS
   const { transaction } = record;
   const commit = lastCommit(record);
   if (transaction === null || commit === undefined || isActive(record)) return;
-  // A quarantine is root's to end, unless the rollback has failed on the committed agent.
+  // Leave a quarantine for root to repair, unless the failed rollback targeted the committed agent or its predecessor.
   if (isQuarantined(record) && ![commit.path, commit.previous?.path].includes(transaction.previousPath)) return;
   if (await selectedPath(context) !== commit.path || !await isDamaged(fs, commit, signal)) return;
   const { previous } = commit;
@@ -57,12 +60,12 @@ export async function replaceDamagedAgent(context: DamageContext, signal: AbortS
   });
 }
 
-/** Also names a file that is gone, as after a file system check. */
+/** The target of the agent's symlink, even if the symlink dangles, as it can after fsck. */
 async function selectedPath({ fs, paths }: DamageContext): Promise<string | null> {
   return (await selectedBinary(fs, paths)).path ?? await fs.readLink(paths.agentLink);
 }
 
-/** A file without a recorded digest is known to be damaged only if it is missing or unreadable. */
+/** Whether the file is missing, is unreadable, or differs from its recorded digest, if it has one. */
 async function isDamaged(
   fs: LinkedFileSystem,
   { path, sha256 }: { readonly path: string; readonly sha256?: string },
@@ -72,7 +75,7 @@ async function isDamaged(
   return found === null || (sha256 !== undefined && found.sha256 !== sha256);
 }
 
-/** For an upgrade that a later, failed attempt has replaced in the journal. */
+/** Synthesizes the upgrade that installed the agent. A later, failed attempt has overwritten it in the journal. */
 function standInTransaction(
   paths: ManagedPaths,
   { attempt: { arch, deviceId } }: Transaction,

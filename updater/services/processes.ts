@@ -13,7 +13,7 @@ import type { Clock } from "../../lib/deadline.ts";
 
 /** How long to wait for a killed process, in ms: only one stuck in the kernel takes longer. */
 export const KILL_GRACE_MS = 2_000;
-/** Interval between checks of the rest of a process group, in ms. */
+/** Polling interval while waiting for the remaining processes of a group to exit, in ms. */
 export const PROCESS_POLL_MS = 20;
 
 interface ProcessInfo {
@@ -54,7 +54,7 @@ export function isAlive({ pid, startTicks }: ProcessIdentity): boolean {
   return info !== null && !info.ended && info.startTicks === startTicks;
 }
 
-/** Returns a test of whether the process that has this pid now is still alive. */
+/** Identifies the process that has this pid now. The returned function tells whether that same process is alive. */
 export function followProcess(pid: number): () => boolean {
   const identity = processInfo(pid);
   return () => identity !== null && isAlive(identity);
@@ -113,7 +113,10 @@ export function signalGroup(groupId: number, signal: Deno.Signal): boolean {
   return sendSignal(-groupId, signal);
 }
 
-/** Nothing was running, everything exited, some had to be killed, or some are still running. */
+/**
+ * `none`: no process was running. `ended`: all exited without SIGKILL. `killed`: some needed SIGKILL. `left`: some are
+ * still running.
+ */
 export type Termination = "none" | "ended" | "killed" | "left";
 
 interface TerminationTarget {
@@ -136,7 +139,8 @@ const POLL_MAX_MS = 10 * PROCESS_POLL_MS;
 function groupOf({ leader }: TerminationTarget): ProcessInfo[] {
   if (leader === undefined) return [];
   const members = groupMembers(leader.pid);
-  // Linux never reuses the id of an existing group, so checking the leader is enough.
+  // Linux does not reuse a pid while a process group has it as its id. So if another process now has the leader's pid,
+  // the original group is gone, and these members belong to an unrelated one.
   return members.some(({ pid, startTicks }) => pid === leader.pid && startTicks !== leader.startTicks) ? [] : members;
 }
 
@@ -174,7 +178,7 @@ async function untilEmpty(target: TerminationTarget, endMs: number, clock: Clock
 export async function terminate(target: TerminationTarget, clock: Clock): Promise<Termination> {
   const { leader, timeoutMs, leaderExited, signal } = target;
   const endMs = clock.monotonicMs() + timeoutMs;
-  // Signal the group before scanning /proc: the device's downtime starts here.
+  // Signal the group before scanning /proc, so that the scan does not delay the stop and lengthen the downtime.
   if (leader !== undefined && isAlive(leader)) signalGroup(leader.pid, "SIGTERM");
   const living = livingProcesses(target);
   if (living.length === 0) return "none";

@@ -157,8 +157,8 @@ export function lastLines(output: Uint8Array): string[] {
 /**
  * Runs a candidate to completion, as a child process or in a transient unit, and leaves no process behind.
  *
- * @throws The runtime's spawn error, or a `FleetError`: of class `environment` if the machine is at fault, with code
- * `E_NOT_EXECUTABLE` if the candidate is
+ * @throws The runtime's spawn error, or a `FleetError`. The `FleetError` has class `environment` if the device is at
+ * fault, and code `E_NOT_EXECUTABLE` if the candidate cannot be executed.
  */
 export type CandidateRunner = (
   path: string,

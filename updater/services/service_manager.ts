@@ -1,5 +1,5 @@
 /**
- * The service manager of the agent as a port, and its timeouts. Each adapter passes the port's conformance suite.
+ * The interface to the agent's service manager, and its timeouts. Each adapter passes the same conformance suite.
  *
  * @module
  */
@@ -14,13 +14,16 @@ import { loweredBound } from "../../lib/config/bounds.ts";
 /** Delay before a service is restarted (RestartSec), in ms. */
 export const SERVICE_RESTART_DELAY_MS = 3_000;
 
-/** Configured timeouts of the agent's service. They can only lower the limits. */
+/** Configured timeouts of the agent's service. They can shorten the compiled-in timeouts, but not extend them. */
 export interface ServiceBounds {
   readonly startTimeoutMs?: number;
   readonly stopTimeoutMs?: number;
 }
 
-/** The service's timeouts, and the updater's bounds, which add a margin so that the service always times out first. */
+/**
+ * The service manager enforces the `…TimeoutMs` values. The `…BoundMs` values limit how long the updater waits for it.
+ * They add a margin, so that the service manager always times out first.
+ */
 export interface ServiceTimes extends Required<ServiceBounds> {
   readonly startBoundMs: number;
   readonly stopBoundMs: number;
@@ -42,7 +45,7 @@ export type StartOutcome =
   | { readonly kind: "ready"; readonly invocationId?: string }
   | {
     readonly kind: "failed";
-    /** systemd's `Result`. The last two are the machine's fault. */
+    /** systemd's `Result`. `oom-kill` and `resources` are the device's fault, not the binary's. */
     readonly result:
       | "protocol"
       | "exit-code"
@@ -104,6 +107,6 @@ export interface ServiceManager {
 export interface ManagedService extends ServiceManager {
   /** Starts the agent if nothing else does so at boot. */
   ensureRunning(): void;
-  /** Leaves the agent running. Jobs in progress end without a verdict. */
+  /** Leaves the agent running. A start or stop in progress resolves as neither a success nor a failure of the agent. */
   close(): Promise<void>;
 }

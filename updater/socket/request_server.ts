@@ -174,7 +174,7 @@ export function serveRequests(options: RequestServerOptions): RequestServer {
 /** Where a socket is, and who may connect to it. */
 export interface UnixSocketPlace {
   readonly path: string;
-  /** Connecting requires write permission. */
+  /** Permission bits of the socket file. A client needs write permission to connect. */
   readonly mode: number;
   /** Defaults to the group of this process. */
   readonly gid?: number | undefined;

@@ -42,11 +42,15 @@ import { StateWatch } from "./state_watch.ts";
 /** Maximum number of waiting upgrade requests, which leaves half of the handlers for status. */
 export const SOCKET_UPGRADE_WAITERS_MAX = SOCKET_HANDLERS_MAX / 2;
 
-/** `document` is the attempt as received. The digest covers all of it, including unknown fields. */
+/**
+ * Handles the socket's requests. The two upgrade methods take the decoded `attempt`, and `document`, which is the
+ * attempt as received. The attempt's digest covers the whole document, including unknown fields.
+ */
 export interface UpdaterHandlers {
   status(): Promise<UpdaterState>;
   /**
-   * Runs an attempt at most once, and answers when it has ended. The signal ends the wait, never the transaction.
+   * Runs an agent upgrade attempt at most once, and answers when it has ended. The signal cancels only the wait for
+   * that answer: the upgrade continues.
    *
    * @param agentVersion Version of the requesting agent, which is READY. Older agents omit it.
    */
@@ -56,7 +60,7 @@ export interface UpdaterHandlers {
     signal: AbortSignal,
     agentVersion?: string,
   ): Promise<UpdaterResponse>;
-  /** Ends an attempt if it is still downloading, and otherwise does nothing. */
+  /** Aborts the attempt if it is still downloading its binary. Otherwise does nothing. */
   withdraw(attemptId: string): void;
   /** Answers as soon as the attempt is durable. */
   systemUpgrade(attempt: SystemUpgradeAttempt, document: unknown): Promise<UpdaterResponse>;
@@ -72,7 +76,10 @@ export interface SocketBounds {
 interface UpdaterSocketOptions extends UnixSocketPlace {
   readonly handlers: UpdaterHandlers;
   readonly hostLogs?: Pick<HostLogService, "answer">;
-  /** Its result goes beside the state. In the state, each change of a reading would wake the waiting clients. */
+  /**
+   * Supplies the `machine` field of a status response. The readings are kept out of `state`, because each change of
+   * `state` wakes the long-polling clients.
+   */
   readonly readMachine?: (() => MachineReadings) | undefined;
   readonly onRequest?: () => void;
   readonly reboots?: Pick<RebootService, "request">;
@@ -140,7 +147,8 @@ export function serveUpdaterSocket(options: UpdaterSocketOptions): UpdaterSocket
       if (!isFleetError(error)) throw error;
       return refusal("E_REQUEST_INVALID", errorText(error), shownField(error.field));
     }
-    // Reading a log changes nothing, so it wakes neither the waiting clients nor the checks of the stores.
+    // A log request changes no state, so return early. The code below wakes the long-polling clients and, through
+    // `onRequest`, the maintenance of the journal and the ledger.
     if (request.request === "logs") {
       return await options.hostLogs?.answer(request, signal) ?? refusal("E_UNSUPPORTED_OPERATION", "it serves no logs");
     }

@@ -1,9 +1,10 @@
 /**
- * Decides whether a system upgrade may start. Pure. Expiry is judged only by a plausible clock, because a device
- * without a clock battery boots in the past.
+ * Decides whether a system upgrade may start. Pure. An attempt's expiry is checked only if the device's clock is
+ * plausible, because a device without a battery-backed RTC boots in the past.
  *
- * A fast clock puts the ledger's clock ahead, but never past the accepted attempt's expiry. So once the clock is
- * corrected, later attempts wait for a week at most.
+ * The ledger's clock is the latest time at which an attempt was accepted. If the device's clock was fast and is then
+ * corrected, new attempts wait until it catches up with the ledger's. That takes a week at most, because an attempt is
+ * never accepted after its expiry.
  *
  * @module
  */
@@ -102,15 +103,19 @@ interface ClockFacts {
   readonly createdAtMs: number;
 }
 
-/** Why the device's clock is implausible, if it is. The text stays the same, so that the agent logs it once. */
+/**
+ * Why the device's clock is implausible, if it is. The message omits the current time, so that it is identical on each
+ * retry and the agent logs it once.
+ */
 export function clockProblem({ nowMs, ledgerClockMs, createdAtMs }: ClockFacts): string | undefined {
   const iso = (ms: number) => new Date(ms).toISOString();
   if (nowMs < CLOCK_EARLIEST_MS) return "the clock has never been set";
   if (nowMs < ledgerClockMs - CLOCK_SKEW_MAX_MS) {
     return `the clock has yet to reach ${iso(ledgerClockMs)}, when an attempt was accepted`;
   }
-  // A renewed ledger refuses only attempts created up to this long after the renewal. An attempt that was accepted
-  // any earlier could run again if the ledger were lost.
+  // An attempt created more than `CLOCK_SKEW_MAX_MS` in the future could run twice. Suppose that it ran now, and the
+  // ledger were then lost and replaced (`repair --renew-ledger`). The new ledger would accept it again, because that
+  // ledger refuses only attempts created up to `CLOCK_SKEW_MAX_MS` after the replacement.
   if (nowMs < createdAtMs - CLOCK_SKEW_MAX_MS) {
     return `the clock has yet to reach ${iso(createdAtMs)}, when the attempt was created`;
   }

@@ -15,7 +15,10 @@ import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { withLedgerErrors } from "../../lib/updater/records.ts";
 import { type RecordFormat, RecordStore } from "../machine/record_store.ts";
 
-/** Preallocated ledger slots: more than an upgrade writes once it starts changing packages. */
+/**
+ * Number of ledger writes for which disk space is preallocated. An upgrade needs fewer writes than this once it has
+ * started to change packages.
+ */
 export const LEDGER_RESERVE_SLOTS = 8;
 
 function formatOf(paths: ManagedPaths): RecordFormat<Ledger> {

@@ -119,7 +119,7 @@ async function runEffect(context: StepContext, effect: SystemEffect, signal: Abo
     case "AuditPackages":
       return await audit(context, signal).catch(diskFailure);
     case "Reboot":
-      // A successful reboot does not return.
+      // A real reboot ends this process. So if `host.reboot` resolves without an error, the reboot did not start.
       return eventOf(await host.reboot(signal), failureEvent("RebootRefused", "the reboot did not start"));
     case "RemoveOldKernels":
       await packages.removeOldKernels(effect.attemptId, signal);
@@ -134,8 +134,8 @@ async function checkHost(context: StepContext, attemptId: string, signal: AbortS
   const { readOnly, unfinished } = result.value;
   if (readOnly.length > 0) return failureEvent("ReadOnlyFileSystem", `not writable: ${shortList(readOnly)}`);
   const isOnFallback = await fallback.isActive();
-  // Old kernels may be what fills the boot partition, and the running one is known to boot. But a fallback may need
-  // the modules of any of them.
+  // Remove old kernels before checking space, because they may be what fills the boot partition. That is safe, since
+  // the running kernel is known to boot. Skip this while the boot fallback is active: it may need any kernel's modules.
   if (!isOnFallback) await packages.removeOldKernels(attemptId, signal);
   if (await mustRemoveSpareKernel(context)) await packages.removeOldKernels(attemptId, signal, { includesSpare: true });
   const problem = spaceProblem(await host.spaces());
@@ -146,7 +146,10 @@ async function checkHost(context: StepContext, attemptId: string, signal: AbortS
   return { kind: "HostChecked", pending: true, fallback: await fallback.activate(signal) };
 }
 
-/** Whether the spare kernel must make room in `/boot`. It stays during a fallback, which may need its modules. */
+/**
+ * Whether the spare kernel (the previous one, which apt normally keeps) must be removed to free space on the boot
+ * partition. False while the boot fallback is active, because the fallback may need that kernel's modules.
+ */
 async function mustRemoveSpareKernel({ host, fallback }: StepContext, load?: UpgradeLoad): Promise<boolean> {
   return isBootShort(await host.spaces(), load) && !await fallback.isActive();
 }
@@ -193,7 +196,10 @@ async function simulate(
   };
 }
 
-/** Any package may trigger a new initramfs, so every upgrade gets a fallback, whether or not it has a kernel. */
+/**
+ * Downloads the packages, then activates the boot fallback. Even an upgrade that installs no kernel needs the fallback,
+ * because any package may trigger a rebuild of the initramfs.
+ */
 async function download(
   { packages, fallback }: StepContext,
   scope: UpgradeScope,
@@ -220,7 +226,10 @@ function isDiskError(error: unknown): error is FleetError {
   return isFleetError(error) && error.code.startsWith("E_FS_") && error.retry !== "fatal";
 }
 
-/** A damaged boot partition must fail the run. If it ended the updater, each restart would run into it again. */
+/**
+ * Converts a disk error, such as from a damaged boot partition, into a failure of the run. If the error propagated, the
+ * updater would exit, and would hit the same error after each restart.
+ */
 function diskFailure(error: unknown): SystemEvent {
   if (!isDiskError(error)) throw error;
   return failureEvent(error.code === "E_FS_EINTR" ? "Interrupted" : "ReadOnlyFileSystem", error.message);

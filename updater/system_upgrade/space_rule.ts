@@ -28,7 +28,7 @@ interface BootFiles {
 export interface Space {
   readonly path: SpacePath;
   readonly freeBytes: number;
-  /** Paths on the same device share their free space. */
+  /** The file system's device number. Paths with the same number share their free space. */
   readonly device: number;
   /** Set if the path holds kernels. */
   readonly boot?: BootFiles;
@@ -77,7 +77,10 @@ export function bootBytesFor({ kernelBytes, initrdBytes }: BootFiles, kernels: n
   return Math.ceil((kernels * (kernelBytes + initrdBytes) + initrdBytes) * (100 + BOOT_FILES_GROWTH_PERCENT) / 100);
 }
 
-/** Describes the first file system that is short of space. Without a load, checks only the reserves. */
+/**
+ * Describes the first file system that is short of space. If the upgrade's sizes (the second argument) are omitted,
+ * checks only the space that any upgrade needs.
+ */
 export function spaceProblem(
   spaces: readonly Space[],
   { archiveBytes, downloadBytes, kernels }: UpgradeLoad = { archiveBytes: 0, downloadBytes: 0, kernels: 0 },
@@ -97,7 +100,7 @@ export function spaceProblem(
     const bytes = wanted[path] ?? (boot === undefined ? undefined : bootBytesFor(boot, kernels));
     if (bytes !== undefined) need.neededBytes = (need.neededBytes ?? 0) + bytes;
   }
-  // Only a boot partition with no recognizable kernel has no estimate.
+  // `neededBytes` is unset only for a boot partition with no recognizable kernel, which gets the fixed reserve.
   for (const { path, freeBytes, neededBytes = bootBytes } of needs.values()) {
     if (freeBytes < neededBytes) return `${path}: ${freeBytes} bytes are free, the upgrade needs ${neededBytes}`;
   }

@@ -44,7 +44,10 @@ export type SystemEvent =
     readonly bootId: string;
     readonly kernel: string;
   }
-  /** The host is fit for an upgrade. `pending`: an earlier one left packages unconfigured, or its fallback active. */
+  /**
+   * The host is fit for an upgrade. `pending` is true if an earlier upgrade left packages unconfigured, or left the
+   * boot fallback active.
+   */
   | { readonly kind: "HostChecked"; readonly pending: boolean; readonly fallback?: FallbackState }
   | { readonly kind: "PendingConfigured" }
   | { readonly kind: "IndexRefreshed" } & SourceProblems
@@ -70,10 +73,13 @@ export type SystemEvent =
 export type SystemEffect =
   /** Check for writable file systems and unfinished packages, remove old kernels, then check free space. */
   | { readonly kind: "CheckHost"; readonly attemptId: string }
-  /** `dpkg --configure -a`, for what an earlier run left. */
+  /** Run `dpkg --configure -a` for the packages that an earlier run left unconfigured. */
   | { readonly kind: "ConfigurePending"; readonly attemptId: string }
   | { readonly kind: "RefreshIndex" }
-  /** Plan the upgrade, and check that it is allowed and has room. A full `/boot` loses its spare kernel. */
+  /**
+   * Plan the upgrade, and check that it is allowed and has room. If the boot partition is short of space, remove the
+   * previous kernel, which is otherwise kept as a spare.
+   */
   | { readonly kind: "SimulateUpgrade"; readonly attemptId: string } & UpgradeScope
   /** Fetch the archives, then activate the boot fallback. */
   | { readonly kind: "DownloadPackages" } & UpgradeScope
@@ -103,7 +109,7 @@ type LedgerWithRun = Ledger & { readonly run: LedgerRun };
 type State = Rows<LedgerWithRun, SystemEvent, RunMove>;
 
 const CHECKING: State = {
-  // Packages count as touched as soon as their scripts may run.
+  // Set `touched` before configuring pending packages, because their maintainer scripts can change the system.
   HostChecked: ({ run }, { pending, fallback }) =>
     pending
       ? { phase: "checking", step: "configuring", touched: true, summary: withFallback(run.summary, fallback) }
@@ -113,7 +119,8 @@ const CHECKING: State = {
 
 const CONFIGURING: State = {
   PendingConfigured: () => ({ phase: "refreshing" }),
-  // A package that cannot be configured may need the rest of its upgrade, or its next version.
+  // Continue despite the failure. A package that cannot be configured may need the rest of its interrupted upgrade, or
+  // a newer version, and the next steps install those.
   StepFailed: () => ({ phase: "refreshing" }),
 };
 
@@ -132,9 +139,11 @@ const SIMULATING: State = {
     const { upgraded, installed, removed, kept, downloadBytes, rebootDue, bootRisks = [] } = event;
     const summary = { ...run.summary, upgraded, installed, removed, kept, downloadedBytes: downloadBytes };
     const plan = { summary, mayRemove: removed.count > 0 };
-    // apt's counts leave out packages that an earlier run left unconfigured.
+    // `run.touched` means that this run found an earlier upgrade unfinished. Continue in that case too, because apt's
+    // counts omit packages that were left unconfigured.
     if (changesPackages(summary) || run.touched) {
-      // This replaces an earlier reason for having no fallback: the next step tries again.
+      // `withRisks` overwrites any earlier reason why there is no boot fallback. That reason is obsolete, because the
+      // download step tries again to activate the fallback.
       return { ...plan, phase: "downloading", summary: withRisks(summary, bootRisks) };
     }
     if (rebootDue || rebootOwedBootId === run.bootId) return { ...plan, phase: "rebooting" };
@@ -158,7 +167,7 @@ const UPGRADING: State = {
 };
 
 const AUDITING: State = {
-  // The next boot counts as a success only if it finds this record.
+  // Record `rebooting` before the reboot. Otherwise the updater would treat the run as interrupted in the next boot.
   PackagesAudited: ({ run }) => ({ phase: "rebooting", summary: withFallback(run.summary, { active: false }) }),
   StepFailed: fail,
 };
@@ -255,7 +264,7 @@ function changesPackages({ upgraded, installed, removed }: SystemUpgradeSummary)
   return [upgraded, installed, removed].some((group) => group !== undefined && group.count > 0);
 }
 
-/** Any reboot clears the reboot that was due, whoever requested it. */
+/** Clears the owed reboot once the boot id has changed, no matter who rebooted the device. */
 function clearOwedReboot(ledger: Ledger, bootId: string): Ledger {
   const { rebootOwedBootId, ...cleared } = ledger;
   return rebootOwedBootId === undefined || rebootOwedBootId === bootId ? ledger : cleared;
@@ -282,7 +291,7 @@ export function beginRun(ledger: Ledger, event: Timed<Extract<SystemEvent, { kin
   return { ...ledger, clockMs, run, entries: dropExpired(ledger.entries, clockMs) };
 }
 
-/** Moves a run to its next state, and adds an entry if it has ended. */
+/** Moves a run to its next state. If the run has ended, also adds its outcome to the ledger's `entries`. */
 export function moveRun(ledger: Ledger, now: LedgerRun, atMs: number, { failure, ...move }: RunMove): Ledger {
   const { phase } = move;
   const entered = defined({
@@ -303,7 +312,8 @@ export function moveRun(ledger: Ledger, now: LedgerRun, atMs: number, { failure,
     ...ledger,
     run,
     entries: isTerminalSystemPhase(phase) ? withEntry(ledger.entries, run) : ledger.entries,
-    // Even if the run fails, the running system no longer matches its packages.
+    // A run that has touched packages leaves a reboot owed until it succeeds. Even after a failure, the running system
+    // no longer matches the installed packages.
     rebootOwedBootId: run.touched && phase !== "succeeded" ? run.bootId : ledger.rebootOwedBootId,
   });
 }

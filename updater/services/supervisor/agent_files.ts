@@ -81,7 +81,8 @@ export class ProcessRecordFile {
 
   #enqueueWrite(what: string, work: () => Promise<void>): void {
     this.#writes.runExclusive(work).catch((error) => {
-      // Log the code: the message names a new temporary file each time, which would defeat deduplication.
+      // Log the error code instead of the message. The message names a new temporary file each time, so the logger
+      // could not deduplicate the warnings.
       const code = isFleetError(error) ? error.code : errorText(error);
       this.#log.state("process record", `process record not ${what}`, { code }, "warn");
     });
@@ -91,8 +92,8 @@ export class ProcessRecordFile {
 const OUTPUT_MODE = 0o600;
 
 /**
- * A file rather than a pipe, which would break when the updater dies and take the agent with it. No method throws: a
- * problem with the output must not keep the agent from running.
+ * The file that receives the agent's stdout and stderr. A pipe would break when the updater dies, which would kill the
+ * agent too. No method throws: a problem with the output must not keep the agent from running.
  */
 export class AgentOutput {
   readonly #path: string;

@@ -13,7 +13,7 @@ import { isAlive, type ProcessIdentity, processInfo } from "../processes.ts";
 /** Interval between liveness checks of an adopted agent, which is not a child of this updater, in ms. */
 const ADOPTED_POLL_MS = 250;
 
-/** Both are unknown for an adopted process. */
+/** How a process exited. For an adopted process, neither the exit code nor the signal is known. */
 export interface ProcessExit {
   readonly exitCode?: number;
   readonly signal?: string;
@@ -136,7 +136,7 @@ export class AgentRun {
     return this.#statusText;
   }
 
-  /** Monotonic time of its start, its READY or its last watchdog message, whichever is latest. */
+  /** Monotonic time of the agent's last sign of life: its start, its READY or a watchdog message. */
   get aliveMs(): number {
     return this.#aliveMs;
   }
@@ -144,11 +144,11 @@ export class AgentRun {
   /** Applies a notification. @returns false if it is not from this run's main process */
   applyNotification(notification: Notification, nowMs: number): boolean {
     const { mainPid, ready, status, watchdog } = notification;
-    // An exiting process may still send notifications while its successor starts.
+    // Ignore another pid's notification: the previous agent may still send some while it exits and this one starts.
     if (mainPid !== undefined && mainPid !== this.process.pid) return false;
     if (status !== undefined) this.#statusText = status;
     if (watchdog === true) this.#aliveMs = nowMs;
-    // Deno does not expose the sender, so READY counts only together with the right MAINPID.
+    // Deno does not expose the pid of a datagram's sender, so accept READY only with this process's pid as MAINPID.
     if (ready !== true) return true;
     if (mainPid === undefined) return false;
     this.#isReady = true;

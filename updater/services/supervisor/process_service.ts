@@ -254,7 +254,10 @@ class ProcessServiceAdapter implements ProcessService {
     return { kind: "stopped" };
   }
 
-  /** `/proc` shows a process as ended once its main thread is, while its other threads may still hold its files. */
+  /**
+   * Waits until the process is reaped, for at most the kill grace period. Polling `/proc` is not enough: it shows a
+   * zombie as soon as the main thread exits, while other threads may still hold the process's files open.
+   */
   async #untilReaped(reaped: Promise<unknown> | undefined): Promise<void> {
     const waiting = new AbortController();
     using _ = onAbort(this.#closing.signal, () => waiting.abort());

@@ -58,7 +58,7 @@ class SystemdService implements ManagedService {
   readonly #times: ServiceTimes;
   readonly #closing = new AbortController();
   readonly #running = new Set<Promise<unknown>>();
-  /** The `reset-failed` that the last stop launched for the next start. */
+  /** The `systemctl reset-failed` that the last `stop()` launched in the background. The next start awaits it. */
   #resetting: Promise<void> | null = null;
 
   constructor(options: SystemdServiceOptions) {
@@ -78,7 +78,8 @@ class SystemdService implements ManagedService {
 
   async stop(): Promise<StopOutcome> {
     const outcome = await this.#track(this.#stop());
-    // Overlap it with the caller's work before the next start: the device has no agent, so every millisecond counts.
+    // Run `reset-failed` in the background while the caller prepares the next start. No agent runs until that start, so
+    // every millisecond is downtime.
     if (outcome.kind === "stopped") this.#resetting = this.#track(this.#resetFailed());
     return outcome;
   }
@@ -143,7 +144,10 @@ class SystemdService implements ManagedService {
     return { ...outcome, lastLines: await this.#readLastLines(unit, sinceMs) };
   }
 
-  /** Runs before every start, so that earlier failures neither trip the start limit nor pass for its result. */
+  /**
+   * Resets the unit's failed state before every start. Otherwise earlier failures could trip systemd's start limit, or
+   * be mistaken for the result of the new start.
+   */
   async #forgetFailures(): Promise<void> {
     await (this.#resetting ?? this.#resetFailed());
     this.#resetting = null;
@@ -159,16 +163,18 @@ class SystemdService implements ManagedService {
     const before = await this.#readProperties();
     const job = await this.#runJob("stop", this.#times.stopBoundMs);
     const known = before?.controlGroup ?? "";
-    // Fast path: the device has no agent now, and each query to systemd spawns a process.
+    // Fast path: if the cgroup is empty, do not query systemd again. Each query spawns a process, which would lengthen
+    // the agent's downtime.
     if (job.kind === "done" && known !== "" && !await this.#isPopulated(known)) return { kind: "stopped" };
     for (;;) {
       const unit = await this.#readProperties();
-      // systemd forgets the group with the last process that it knows of.
+      // systemd stops reporting the cgroup once it tracks no process in it, so fall back to the path read before the
+      // stop.
       const group = unit?.controlGroup || known;
       const populated = group !== "" && await this.#isPopulated(group);
       const outcome = stopOutcomeOf({ job, unit, populated });
       const over = this.#clock.monotonicMs() >= endMs || this.#closing.signal.aborted;
-      // A process that is being torn down is given the rest of the bound.
+      // If the stop job is done but a process is still exiting, keep polling until the deadline.
       if (outcome.kind !== "not-stopped" || job.kind !== "done" || over) return outcome;
       await pause(this.#clock, PROCESS_POLL_MS, this.#closing.signal);
     }

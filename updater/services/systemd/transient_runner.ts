@@ -54,7 +54,8 @@ export function transientRunner(options: TransientRunnerOptions = {}): Candidate
       environment: SYSTEM_TOOL_ENVIRONMENT,
     }, { timeoutMs, maxOutputBytes: PROBE_OUTPUT_MAX_BYTES, clock, signal });
     try {
-      // A shutdown stops this unit before the updater, and its SIGTERM looks like exit code 0.
+      // During a shutdown, systemd stops the self-test's unit before it stops the updater. The self-test dies of
+      // SIGTERM, but `systemd-run` exits with 0, so the result cannot be trusted.
       if (await isSystemStopping(tool, signal)) throw unavailable("the system is stopping");
       if (run.end !== "exit" || run.exitCode === 0) return run;
       return withUnitExitStatus(run, await showUnit(tool, PROBE_UNIT, signal));
@@ -78,7 +79,10 @@ function unitArguments(settings: readonly Setting[], timeoutMs: number): string[
   ];
 }
 
-/** Takes the candidate's exit status from the unit: a failure of `systemd-run` may be its own. */
+/**
+ * Takes the candidate's exit status from the unit. A nonzero exit code of `systemd-run` is ambiguous: either the
+ * candidate or `systemd-run` itself may have failed.
+ */
 function withUnitExitStatus(run: RunOutcome, unit: UnitProperties | null): RunOutcome {
   if (unit === null || unit.execCode === "none") {
     const lastLine = new TextDecoder().decode(run.stderr).trim().split("\n").at(-1) ?? "";
@@ -181,7 +185,8 @@ async function withKnownSettings(
 ): Promise<readonly Setting[]> {
   const args = ["--dump-configuration-items"];
   const run = await tool("/lib/systemd/systemd", args, SYSTEM_TOOL_TIMEOUT_MS, signal);
-  // A truncated list could drop `User=` too.
+  // Use the list of known settings only if the command succeeded. A truncated list might lack `User=`, and the filter
+  // would then drop that setting.
   const known = decodeKnownSettings(successfulOutput(run) ?? "");
   return known === null ? settings : settings.filter((setting) => known.has(setting.slice(0, setting.indexOf("="))));
 }

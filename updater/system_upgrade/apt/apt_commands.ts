@@ -1,8 +1,9 @@
 /**
  * Every apt and dpkg command line. This is the whole upgrade policy: it is compiled in, and a request cannot change it.
  *
- * Running on battery does not block an upgrade, because some devices always do. Old kernels are removed with dpkg,
- * because apt would also remove dependent packages and configure pending ones.
+ * An upgrade does not require AC power, because some devices always run on battery.
+ *
+ * Old kernels are removed with dpkg, because apt would also remove dependent packages and configure pending ones.
  *
  * @module
  */
@@ -18,7 +19,7 @@ export const APT_ENVIRONMENT: Readonly<Record<string, string>> = {
   DEBIAN_PRIORITY: "critical",
   APT_LISTCHANGES_FRONTEND: "none",
   APT_LISTBUGS_FRONTEND: "none",
-  // The reboot restarts everything. Until then, the agent must keep running.
+  // Keep needrestart from restarting services. The agent must run until the reboot, which restarts everything anyway.
   NEEDRESTART_SUSPEND: "1",
   UCF_FORCE_CONFFOLD: "1",
 };
@@ -52,13 +53,15 @@ const SETTINGS = [
   "APT::Get::AutomaticRemove=false",
   "APT::Get::AutomaticRemove::Kernels=false",
   "APT::Get::Purge=false",
-  // Ubuntu halts a regression by phasing its update to 0%. Phasing by machine would also give other devices updates that
-  // the canaries have not tried, so every device waits until the phasing has ended.
+  // Skip an Ubuntu update until its phasing has ended. Installing it early is unsafe, because Ubuntu halts a regression
+  // by phasing the update to 0%. Phasing by machine is unsafe too: other devices would get updates that the canaries
+  // have not tried.
   "APT::Get::Always-Include-Phased-Updates=false",
   "APT::Get::Never-Include-Phased-Updates=true",
 ];
 
-// A bare `-q` adds to the site's level, and at level 2 apt omits the summary and the kept-back list.
+// `-q=1` sets the quiet level, whereas a bare `-q` would increment the level from the site's apt.conf. At level 2, apt
+// omits the summary and the kept-back list.
 const COMMON = ["-q=1", ...SETTINGS.flatMap((setting) => ["-o", setting])];
 
 const FORCE_OPTIONS: readonly string[] = DPKG_FORCE.flatMap((option) => ["-o", `Dpkg::Options::=${option}`]);
@@ -69,9 +72,12 @@ function lockWait(seconds: number): string[] {
 }
 
 /**
- * dpkg never waits for its lock, and apt does not wait for the archives lock. So retry a harmless command that needs
- * the same lock; after the timeout, the real command fails and names the holder. Only the harmless command writes to a
- * pipe, because a daemon started by a package would hold the pipe open forever.
+ * Waits for a lock, then runs the real command. dpkg never waits for its lock, and apt does not wait for the archives
+ * lock, so the script polls with a harmless command that needs the same lock. After the timeout, the real command runs
+ * anyway, fails, and names the lock's holder.
+ *
+ * The script does not capture the real command's output: a daemon started by a package would inherit the pipe and hold
+ * it open forever.
  */
 const AFTER_LOCK = `
 now() { cut -d. -f1 /proc/uptime; }
@@ -129,8 +135,8 @@ export function removeIndexFilesCommand(paths: readonly string[]): CommandWords 
 }
 
 /**
- * apt also reads the foreign packages of a flat repository, and a bare name can select one of those. `native` is dpkg's
- * architecture, which can differ from the kernel's.
+ * Qualifies a package name with dpkg's native architecture, which can differ from the kernel's. In a flat repository,
+ * apt also sees packages for foreign architectures, and an unqualified name could select one of them.
  */
 function native(name: string): string {
   return `${name}:native`;
@@ -143,7 +149,7 @@ export function policyCommand(names: readonly string[]): CommandWords {
 
 /** Which packages an upgrade covers. Its simulation, its download and the upgrade itself must agree on that. */
 export interface PackageSelection {
-  /** Keep back every package whose upgrade would remove another. */
+  /** Additional packages to install. apt fails if any of them has no installation candidate. */
   readonly isPartial: boolean;
   /** Packages to install as well. apt fails if it has no version of one to install. */
   readonly additions: readonly string[];
@@ -225,17 +231,20 @@ export function configureCommand(lockTimeoutS: number): CommandWords {
 }
 
 /**
- * Merges the journal of a killed dpkg without running any script. apt refuses to work until then, so a package whose
- * script hangs would block its own fix.
+ * Merges the journal that a killed dpkg left into dpkg's database. apt refuses to work until that is done.
+ *
+ * The command runs no maintainer script. Otherwise a script that hangs would keep apt from installing the version that
+ * fixes the script.
  */
 export function settleCommand(): CommandWords {
   return ["sh", "-c", "exec dpkg --set-selections </dev/null", "dpkg --set-selections"];
 }
 
 /**
- * Reads package states, because `dpkg --audit` also complains about working packages that have lost their file list. A
- * leftover dpkg journal counts as unfinished too, since it blocks apt. `$field` keeps systemd from expanding the format
- * as a variable.
+ * Reads package states with `dpkg-query`, because `dpkg --audit` also complains about working packages that have lost
+ * their file list. The script also reports a leftover dpkg journal, since that blocks apt.
+ *
+ * `$field` holds a literal dollar sign. Without it, systemd would expand the format's `${…}` as environment variables.
  */
 const AUDIT = `
 field='$'
@@ -263,9 +272,12 @@ export function kernelsCommand(): CommandWords {
   return ["sh", "-c", KERNELS, "dpkg-query --show"];
 }
 
-/** Lists unused packages. Fails on unmet dependencies, so that a removal meant to fix them is not taken as unused. */
+/**
+ * Lists unused packages. The command fails on unmet dependencies. Otherwise apt could propose removing a package to fix
+ * them, and that package would be mistaken for an unused one.
+ */
 export function unusedCommand({ includesSpare = false }: KernelScope = {}): CommandWords {
-  // Without this protection apt may list the running kernel too, which `removableKernels` keeps.
+  // With `Protect-Kernels=false`, apt may list the running kernel too. `removableKernels` filters that one out.
   const protection = includesSpare ? ["-o", "APT::Protect-Kernels=false"] : [];
   return ["apt-get", "autoremove", ...COMMON, ...protection, "-o", "APT::Get::Fix-Broken=false", "--simulate"];
 }
@@ -287,9 +299,12 @@ const WRITABLE: readonly string[] = [
 ];
 
 /**
- * The mount point of an unmounted boot partition is writable too, but the device would boot its old kernel with the new
- * modules and might become unreachable. A root overlay in memory, an option on a Raspberry Pi, causes a similar
- * mismatch: only the changes to the boot partition survive.
+ * Finds read-only directories, and two cases in which writes succeed but the kernel and its modules would diverge.
+ *
+ * If the boot partition is not mounted, its mount point is still writable. The device would boot its old kernel with
+ * the new modules, and might become unreachable.
+ *
+ * If the root is an overlay in memory, an option on a Raspberry Pi, only the changes to the boot partition survive.
  */
 const WRITE_TEST = `
 fstab=$1; proc=$2; shift 2

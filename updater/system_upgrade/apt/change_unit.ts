@@ -45,11 +45,12 @@ export type ChangeEnd = CommandEnd & { readonly succeeded: boolean; readonly los
  * The script ignores TERM, so that during a shutdown dpkg can finish for as long as systemd allows. It enforces the
  * timeout itself, so that a timeout also leaves a result.
  *
- * timeout(1) exits with 137 whoever sent KILL. The clock identifies its own kill, and the kernel's `oom_kill` counter
- * identifies the OOM killer, which may have hit only a child. Without per-unit memory accounting, as on a Raspberry Pi,
- * the machine-wide counter is used.
+ * timeout(1) exits with 137 whoever sent KILL, so the script works out the cause. If the deadline has passed, it blames
+ * the timeout. If the kernel's `oom_kill` counter has risen, it blames the OOM killer, which may have hit only a child.
+ * Without per-unit memory accounting, as on a Raspberry Pi, it reads the machine-wide counter.
  *
- * Debian's hook leaves a Raspberry Pi's `config.txt` unsynced, even when it only removes a kernel.
+ * The script also syncs `/boot/firmware`, because Debian's kernel hook leaves a Raspberry Pi's `config.txt` unsynced,
+ * even when a kernel is only removed.
  */
 const SCRIPT = `
 state=$1; limit=$2; grace=$3; shift 3
@@ -71,7 +72,7 @@ sync "$state"`;
 
 /** Exit code of timeout(1) after TERM. After KILL, the script reports `late`. */
 const TIMEOUT_CODE = 124;
-/** An exit code above it names the signal that ended the command. */
+/** The shell reports a command that a signal killed with an exit code of 128 plus the signal number. */
 const SIGNAL_CODES = 128;
 /** Time allowed for systemd beyond the script's own timeout. */
 const MARGIN_MS = 5 * APT_KILL_GRACE_MS;
@@ -133,18 +134,20 @@ class Change {
     let problem = "";
     for (let starts = 0;;) {
       const running = await this.#isRunning(signal);
-      // Read the file second: a unit that has just ended wrote its result first.
+      // Read the state file after querying systemd. The unit writes its result before it exits, so this order cannot
+      // miss the result of a unit that has just ended.
       const left = await readState(fs, statePath);
       if (left !== null && left !== "begun") return await this.#reportEnd(left, signal);
       if (!running) {
         if (left === "begun") {
-          // The unit may have started between the two checks.
+          // The unit may have started after systemd was queried and before the state file was read, so query again.
           if (await this.#isRunning(signal)) continue;
           const result = await readState(fs, statePath);
           if (result !== null && result !== "begun") return await this.#reportEnd(result, signal);
           return await this.#reportLostUnit("its unit ended without a result", signal);
         }
-        // Without `begun` nothing has run, so it is safe to start the unit again.
+        // The script writes `begun` to the state file before it runs the command. It has not done so, so starting the
+        // unit cannot run the command twice.
         if (starts++ >= UNIT_STARTS_MAX) {
           return {
             ...this.#commonFields(),

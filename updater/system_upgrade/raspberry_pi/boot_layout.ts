@@ -1,16 +1,20 @@
 /**
- * What a Raspberry Pi needs to boot its present kernel, and what a copy of those files cannot protect. Also reads
- * `config.txt`, and words the lines that make it boot the copy. Pure.
+ * Works out which files a Raspberry Pi needs to boot its current kernel. The boot fallback is a copy of those files.
+ * Also lists the risks that remain despite the copy, parses `config.txt`, and generates the lines that boot the copy.
+ * Pure.
  *
  * @module
  */
 import { isKernelImage, type UpgradePlan } from "../upgrade_plan.ts";
 
-/** Maximum size of a `config.txt` that gets more lines, in bytes: some boot loaders are reported to stop at 16 KiB. */
+/**
+ * Size of the largest `config.txt` that the updater appends to, in bytes. Some boot loaders are reported to read only
+ * the first 16 KiB.
+ */
 const BOOT_CONFIG_APPEND_MAX_BYTES = 15 * 1_024;
 
 interface BootPartition {
-  /** Of `config.txt` and the files that it includes. */
+  /** The settings in `config.txt` and in the files that it includes. */
   readonly settings: readonly Setting[];
   /** Size of `config.txt` without the updater's lines. */
   readonly configBytes: number;
@@ -25,9 +29,12 @@ export interface KnownLayout {
   readonly kind: "raspberry-pi-os" | "debian";
   /** The files and folders that `os_prefix` applies to. */
   readonly files: readonly string[];
-  /** Files that firmware from before December 2025 looks for under the prefix twice, with `auto_initramfs`. */
+  /**
+   * Files that need a second copy in `PREFIX/PREFIX/`. With `auto_initramfs`, firmware from before December 2025
+   * prepends `os_prefix` to their names twice.
+   */
   readonly doubled: readonly string[];
-  /** The path that the hooks copy each file from. */
+  /** Pairs a file on the boot partition with the path that the kernel hooks copy it from. */
   readonly sources: readonly (readonly [name: string, path: string])[];
   readonly kernels: number;
   /** Lines that keep `config.txt` on the present kernel. */
@@ -93,7 +100,10 @@ function piOsSources(installed: readonly string[]): KnownLayout["sources"] {
   });
 }
 
-/** A way of choosing boot files that the fallback would override, or be overridden by. */
+/**
+ * Names the setting or file, if any, with which the device already redirects its boot files. Such a scheme conflicts
+ * with the boot fallback: one would override the other.
+ */
 function ownScheme({ settings, names }: BootPartition): string | undefined {
   const isSet = (name: string) => valuesOf(settings, name).some((value) => value !== "0");
   const has = (file: string) => names.some((name) => name.toLowerCase() === file);
@@ -113,8 +123,8 @@ export function remainingRisks(layout: BootLayout, { upgraded }: UpgradePlan, is
   ];
 }
 
-// Reads a Raspberry Pi's `config.txt`, and works out the edits that point it to the fallback and back. Texts have one
-// character per byte, so that an index is a file offset.
+// The code below parses a Raspberry Pi's `config.txt`, and computes the edits that activate and release the boot
+// fallback. Its strings hold one character per byte, so that a string index is a file offset.
 
 /** The folder on the boot partition that holds the fallback. */
 export const FALLBACK_FOLDER = "fleet-fallback";
@@ -130,10 +140,16 @@ export interface Edit {
 const HEAD = String
   .raw`(?:\r?\n|^)# fleet-updater removes .*\r?\n(?:\[all\]\r?\n)?(?:kernel=vmlinuz-.*\r?\n(?:initramfs .*\r?\n)?)?`;
 const PREFIX = String.raw`os_prefix=${FALLBACK_FOLDER}/[ \t]*(?:\r?\n|$)`;
-/** Also matches after an editor has changed the line endings, or a person has removed only one of the two parts. */
+/**
+ * Matches the updater's block in `config.txt`, even if an editor has changed the line endings. Also matches `HEAD` or
+ * the `os_prefix` line alone, in case a person has removed the other.
+ */
 const BLOCK = new RegExp(`${HEAD}(?:${PREFIX})?|^${PREFIX}`, "m");
 
-/** Every setting but the updater's own. Sections are ignored, because the card may move to another model. */
+/**
+ * Parses every setting except the updater's own. Section filters such as `[pi4]` are disregarded, because the SD card
+ * may be moved to another model.
+ */
 export function parseSettings(text: string): Setting[] {
   const lines = text.replace(/^\xef\xbb\xbf/, "").replace(BLOCK, "\n").split("\n");
   return lines.flatMap((line): Setting[] => {
@@ -146,7 +162,10 @@ export function valuesOf(settings: readonly Setting[], ...names: readonly string
   return settings.filter(([name, value]) => names.includes(name) && value !== "").map(([, value]) => value);
 }
 
-/** The lines to append. They start with a newline and `[all]`, since the file may end in any line and any section. */
+/**
+ * The block to append to `config.txt`. It starts with a newline, because the file's last line may be unterminated. It
+ * includes `[all]`, because the file may end inside a conditional section.
+ */
 export function fallbackBlock(lines: readonly string[]): string {
   const comment = "# fleet-updater removes these lines when a system upgrade succeeds.";
   return ["", comment, "[all]", ...lines, `os_prefix=${FALLBACK_FOLDER}/`, ""].join("\n");
@@ -156,12 +175,15 @@ export function findBlock(text: string): string | undefined {
   return BLOCK.exec(text)?.[0];
 }
 
-/** FAT has no atomic rename, so no other byte moves: the block is cut off, or blanked out if other lines follow it. */
+/**
+ * The edit that removes the updater's block from `config.txt`. FAT has no atomic rename, so the edit works in place and
+ * moves no other byte. It truncates the file, or overwrites the block with `#` if other lines follow it.
+ */
 export function blockRemoval(text: string): Edit | undefined {
   const match = BLOCK.exec(text);
   if (match === null) return undefined;
   const { 0: block, index: offset } = match;
   if (text.slice(offset + block.length).trim() === "") return { offset };
-  // The lines that follow may depend on `[all]`.
+  // Keep the block's `[all]` header, because the lines after the block may rely on being in that section.
   return { offset, text: block.replaceAll(/^[^[\r\n].*/gm, (line) => "#".repeat(line.length)) };
 }
