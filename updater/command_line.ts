@@ -106,7 +106,7 @@ export function parseCommandLine(args: readonly string[]): CommandLine {
   }
   const { values, positionals: [word, ...rest] } = parsed;
   const { root = "" } = values;
-  // The link and the journal store absolute paths, so a relative root would leave them dangling.
+  // The symlink and the journal store absolute paths, so a relative root would leave them dangling.
   if (root !== "" && !root.startsWith("/")) throw usage(`--root is ${root}, must be an absolute path`);
   const common = {
     root,

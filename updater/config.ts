@@ -33,7 +33,10 @@ export const APT_DOWNLOAD_TIMEOUT_MS = 2 * 3_600_000;
 export const APT_UPGRADE_TIMEOUT_MS = 3 * 3_600_000;
 /** How long to wait for an apt or dpkg lock, in ms: apt's timers hold it right after boot. */
 export const APT_LOCK_TIMEOUT_MS = 20 * 60_000;
-/** Interval between fetch retries, in ms. It also covers the index lock, which apt does not wait for. */
+/**
+ * Interval between fetch retries, in ms. A locked package index is also retried at this interval, because apt does not
+ * wait for that lock.
+ */
 export const APT_FETCH_RETRY_MS = 20_000;
 /** How long a refused reboot is retried, in ms: an inhibitor held for longer is unlikely to be released. */
 export const REBOOT_RETRY_WINDOW_MS = 10 * 60_000;
@@ -67,7 +70,7 @@ export const DEFAULT_BOUNDS = {
 };
 
 const bounds = boundsDecoder(DEFAULT_BOUNDS);
-/** Lowered bounds, in ms. */
+/** Overrides from `updater.json` that lower the default timeouts and delays, in ms. */
 export type UpdaterBounds = Decoded<typeof bounds>;
 
 export const updaterConfig = object({

@@ -1,5 +1,5 @@
 /**
- * Inspects the installed agent binaries and the link that selects one of them.
+ * Inspects the installed agent binaries and the symlink that selects one of them.
  *
  * @module
  */
@@ -19,7 +19,7 @@ export type SelectedBinary =
   | { readonly path?: undefined; readonly problem: string; readonly isMissing?: true };
 
 /**
- * Resolves the agent's link to a managed path, or says what root must fix. The updater writes an absolute link, but
+ * Resolves the agent symlink to a managed path, or says what root must fix. The updater writes an absolute link, but
  * packages, images and people also create relative and chained ones.
  */
 export async function selectedBinary(fs: LinkedFileSystem, paths: ManagedPaths): Promise<SelectedBinary> {
@@ -34,7 +34,7 @@ export async function selectedBinary(fs: LinkedFileSystem, paths: ManagedPaths):
     if (target === null) return { ...linkProblem("does not exist"), isMissing: true };
     const file = await fs.realPath(agentLink);
     if (file === null) return linkProblem(`selects ${target}, which does not exist`);
-    // The directory's own path may contain a link, such as /lib to /usr/lib.
+    // Compare canonical paths, because the binaries directory can itself be behind a symlink, such as /lib to /usr/lib.
     const { directory, name } = splitPath(file);
     const path = joinPath(binariesDirectory, name);
     if (directory !== await fs.realPath(binariesDirectory) || managedVersion(paths, path) === undefined) {
@@ -56,12 +56,16 @@ export interface InstalledBinary {
 
 /** Orders the names of binaries, lowest version first. */
 export function byVersion(a: string, b: string): number {
-  // A numeric collator would load ICU's tables into the updater. The tilde puts 1.0.0 after 1.0.0-rc.1.
+  // Zero-pad the numbers, because a numeric collator would load ICU's tables into the updater. The appended `~` sorts
+  // after `-`, which puts 1.0.0 after 1.0.0-rc.1.
   const key = (name: string) => `${name.replace(/\d+/g, (digits) => digits.padStart(10, "0"))}~`;
   return key(a) < key(b) ? -1 : 1;
 }
 
-/** All managed binaries, lowest version first. The times of their files mean nothing on a device without a clock. */
+/**
+ * All managed binaries, lowest version first. They are not sorted by mtime, which is meaningless on a device without a
+ * real-time clock.
+ */
 export async function installedAgents(fs: FileSystem, paths: ManagedPaths): Promise<InstalledBinary[]> {
   const found: InstalledBinary[] = [];
   for (const name of (await fs.list(paths.binariesDirectory)).sort(byVersion)) {
@@ -83,7 +87,10 @@ export async function installedBinaries(
   return { binaries, moreBinaries: found.length - binaries.length };
 }
 
-/** The SHA-256 of an installed binary, or null if there is none. It is empty for a file too large to be an artifact. */
+/**
+ * The SHA-256 and size of an installed binary, or null if the file is missing. A file too large to be an artifact is
+ * not hashed, and its `sha256` is the empty string.
+ */
 export async function installedDigest(
   fs: FileSystem,
   path: string,
@@ -95,7 +102,7 @@ export async function installedDigest(
   return await digestFile(fs, path, { maxBytes: ARTIFACT_MAX_BYTES, signal });
 }
 
-/** Like {@link installedDigest}, but a file with a block that the disk cannot read counts as missing. */
+/** The SHA-256 and size of an installed binary. Null if the file is missing, or if reading it fails with EIO. */
 export async function readableDigest(
   fs: FileSystem,
   path: string,

@@ -29,7 +29,10 @@ import { Sha256Stream } from "../../lib/durable/sha256_stream.ts";
 import { readableDigest } from "./binaries.ts";
 import { assemble, deltaError, findSeeds, locateBlocks, planSegments } from "./delta.ts";
 
-/** Maximum downloads from scratch per attempt: one for mismatched parts, two for wrong responses. */
+/**
+ * Maximum number of times that one attempt starts its download. One start can fail because the download cannot be
+ * resumed. Two more are needed to see whether a wrong response repeats.
+ */
 export const FETCH_STARTS_MAX = 3;
 
 const BINARY_MODE = 0o755;
@@ -96,8 +99,8 @@ export async function prepareCandidate(
 }
 
 /**
- * Installs the candidate by a delta download. Returns null if the whole must be downloaded, and then leaves the partial
- * file alone: a wrong index must not undo the progress of a slow link.
+ * Installs the candidate by a delta download. Returns null if the caller must download the whole file instead. The
+ * partial file is then left intact, so that a wrong block index does not discard what a slow link has already fetched.
  */
 async function tryDelta(
   { fs, fetcher, clock }: CandidateContext,
@@ -109,7 +112,8 @@ async function tryDelta(
   const { targetPath, partial, runningPath, onFallback } = options;
   const endMs = clock.monotonicMs() + HTTPS_REQUEST_TIMEOUT_MS;
   let artifact: IndexedArtifact | undefined;
-  // Once a range has arrived, a network failure is the link's fault, and the whole file would fare no better.
+  // Once a range request has succeeded, the server is known to support ranges. A later network failure is then an
+  // outage, and a full download would fail too.
   const isOutage = (error: unknown) =>
     artifact !== undefined && isWorthKeeping(error) &&
     (artifact.servesRanges() || artifact.hasEnded() || error instanceof BusyError);
@@ -133,7 +137,8 @@ async function tryDelta(
     });
   } catch (error) {
     if (!isFleetError(error) || error.retry === "fatal" || isOutage(error)) throw error;
-    // A host that has been unreachable for this long is no reason to start downloading the whole file.
+    // If the network failure has used up the request timeout, fail. A full download would need the same unreachable
+    // host.
     if (isWorthKeeping(error) && clock.monotonicMs() >= endMs) throw error;
     onFallback?.(error.message);
     return null;
@@ -143,8 +148,8 @@ async function tryDelta(
 }
 
 /**
- * Starts over if a download cannot be resumed. Blames the release only when the same refusal comes twice, because a
- * single response may come from a proxy or from a mirror that is still syncing.
+ * Retries a download, from the first byte if it cannot be resumed. A wrong response is final when it repeats, or when
+ * no starts are left. A single one might come from a proxy or a syncing mirror, and not from a faulty agent release.
  */
 async function withRetries<T>(
   clock: Clock,
@@ -210,7 +215,7 @@ async function transfer(
     throw unusablePartial(error);
   }
   const offsetBytes = digest.sizeBytes;
-  // A transfer may have broken after the last byte.
+  // Skip the download if the partial file is already complete, as when the connection broke after the last byte.
   if (!isWhole()) {
     try {
       await append(digest, file, fetcher.fetch({ ...request, offsetBytes, isWhole }, signal));

@@ -26,14 +26,17 @@ import { byVersion } from "./binaries.ts";
 const DELTA_SEEDS_MAX = 3;
 /** Ranges that one delta download requests: each costs a round trip. */
 export const DELTA_RANGES_MAX = 32;
-/** Largest share of an artifact that is downloaded in ranges, in percent: the most that a wrong index can waste. */
+/**
+ * Maximum share of an artifact to download by range requests, in percent. If the block index is wrong, those bytes are
+ * wasted, so this also caps the waste.
+ */
 const DELTA_DOWNLOAD_MAX_PERCENT = 50;
 
 /** The bytes from `start` up to, but not including, `end`. */
 interface Segment {
   readonly start: number;
   readonly end: number;
-  /** The file that has them; null if they must be downloaded. */
+  /** The local file that contains these bytes, or null if they must be downloaded. */
   readonly seed: string | null;
 }
 
@@ -50,7 +53,10 @@ export async function findSeeds(fs: FileSystem, directory: string, runningPath?:
   return seeds;
 }
 
-/** For each block, the first file that has it, or null. The search ends at the first seed that leaves little missing. */
+/**
+ * Returns, for each block, the first local file that contains it, or null. The remaining seeds are skipped once less
+ * than {@link DELTA_MIN_BYTES} is missing and a delta download is worthwhile.
+ */
 export async function locateBlocks(
   fs: FileSystem,
   index: BlockIndex,
@@ -105,7 +111,10 @@ export function deltaError(problem: string): FleetError {
   return new FleetError(`Cannot reuse the installed binaries: ${problem}`, { code: "E_FETCH_RANGE" });
 }
 
-/** Yields the segments' bytes in order, each chunk valid until the next. The caller verifies the digest. */
+/**
+ * Yields the segments' bytes in order. Consume each chunk before requesting the next, which can reuse its buffer. The
+ * caller verifies the digest.
+ */
 export async function* assemble(
   fs: FileSystem,
   segments: readonly Segment[],

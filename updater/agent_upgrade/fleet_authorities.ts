@@ -20,7 +20,8 @@ export function readFleetAuthorities(agentConfigPath: string): string[] {
     const { value } = parseWrittenJson(decodeWrittenText(Deno.readFileSync(agentConfigPath)));
     return readTrustedAuthorities(joinedAgent(value, "").nats.caFile, []);
   } catch {
-    // The agent reports a damaged file of its own, and such a file must not stop downloads from other hosts.
+    // A damaged agent configuration or CA file must not block downloads from hosts that need no fleet CA. The agent
+    // reads the same files, and reports the damage.
     return [];
   }
 }

@@ -14,7 +14,10 @@ import type { ManagedPaths } from "../../contracts/core/managed_paths.ts";
 import type { FileSystem } from "../../lib/durable/file_system.ts";
 import { type RecordFormat, RecordStore } from "../machine/record_store.ts";
 
-/** Preallocated journal slots: more than the writes that the longest transaction still needs once the disk is full. */
+/**
+ * Number of files that are preallocated for journal writes on a full disk. Each such write consumes one slot, and the
+ * longest transaction needs fewer than this to finish.
+ */
 export const JOURNAL_RESERVE_SLOTS = 12;
 
 function formatOf(paths: ManagedPaths): RecordFormat<UpdaterRecord> {

@@ -1,5 +1,5 @@
 /**
- * Logs when the agent's link begins to block upgrades, and when it no longer does.
+ * Logs when the agent symlink begins to block upgrades, and when it no longer does.
  *
  * @module
  */
@@ -23,7 +23,7 @@ export class LinkLog {
       return;
     }
     this.#hasBlocked = true;
-    // `install.sh` starts the updater before it makes the link, so a new device has none for a moment.
+    // `install.sh` starts the updater before it makes the symlink, so a new device has none for a moment.
     const isNewDevice = selection.isMissing && !this.#hasSeenAgent && !transaction && history.length === 0;
     if (isNewDevice) this.#log.state("link", "upgrades wait until install.sh has linked an agent");
     else {this.#log.state(

@@ -66,9 +66,9 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   readonly #store: JournalStore;
   readonly #context: EffectContext;
   readonly #backoff: Backoff;
-  /** By the current preparation. */
+  /** Bytes downloaded so far for the current candidate binary. */
   #downloadedBytes = 0;
-  /** Aborts the latest download. */
+  /** Aborts the latest download when its attempt is withdrawn. */
   #withdrawal = new AbortController();
 
   constructor(options: AgentMachineOptions) {
@@ -83,7 +83,7 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   }
 
   /**
-   * Restores the link after an interrupted upgrade. This must finish before the updater is READY.
+   * Restores the agent symlink after an interrupted upgrade. This must finish before the updater is READY.
    *
    * @returns a function that restarts the agent. Call it after READY, because a starting agent queries the updater.
    */
@@ -97,7 +97,8 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   ): Promise<boolean> {
     return this.preempt(event, () => {
       this.#backoff.reset();
-      // A start that is waiting for READY ends only when it times out or the service is stopped.
+      // Stop the service to interrupt a start that is waiting for READY. Otherwise the repair would wait for its
+      // timeout.
       return this.#context.services.stop();
     });
   }
@@ -129,11 +130,15 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
     else log.state("journal", "upgrades are blocked until the journal is writable", { error: store.problem }, "error");
   }
 
-  /** Deletes old agents if they take too much space. Does nothing while an upgrade or a repair may still need any. */
+  /**
+   * Deletes old agent binaries if they take too much space. Does nothing during an upgrade or a quarantine, because a
+   * rollback or a repair might need one of them.
+   */
   deleteOldAgents(): Promise<void> {
     return this.betweenCommits(async () => {
       if (isActive(this.record) || isQuarantined(this.record)) return;
-      // After a failed write, the journal on disk may name other agents than the record in memory.
+      // Delete nothing after a failed write: the journal on disk might still refer to binaries that the record in
+      // memory no longer names.
       if (this.#store.problem !== undefined) return;
       try {
         await deleteSurplusAgents(this.#context, this.record);
@@ -145,7 +150,8 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
   }
 
   protected override async persist(next: UpdaterRecord): Promise<void> {
-    // An outage whose error text keeps changing must not use up the reserve that is needed to record its end.
+    // During an outage, each retry can change the record's error text and nothing else. On a full disk, `spare` skips
+    // such writes, so that reserve slots remain to record the end of the outage.
     const spare = differsOnlyInDetail(this.record, next);
     try {
       await this.#store.store(next, { spare });
@@ -226,7 +232,7 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
     }
   }
 
-  /** Points the link at a binary. Returns an error message if that fails. */
+  /** Points the symlink at a binary. Returns an error message if that fails. */
   async #select(path: string): Promise<string | undefined> {
     const { fs, paths: { agentLink }, log } = this.#context;
     try {
@@ -234,7 +240,7 @@ export class AgentUpgradeMachine extends DurableMachine<UpdaterRecord, AgentEven
       await selectLink(fs, agentLink, path);
     } catch (error) {
       const problem = bounded(errorText(error));
-      // A disk that went read-only may refuse to sync a link that already selects the right binary.
+      // A disk that went read-only may refuse to sync a symlink that already selects the right binary.
       const isSelected = isFleetError(error, "E_FSYNC") && await fs.readLink(agentLink).catch(() => null) === path;
       if (!isSelected) return problem;
       log.warn("the link may revert after a power cut", { link: agentLink, error: problem });

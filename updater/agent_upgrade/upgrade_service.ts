@@ -68,7 +68,7 @@ export class UpgradeService implements UpdaterHandlers {
 
   async status(): Promise<UpdaterState> {
     const { fs, paths, machine, journal, lock, updaterVersion, schemes, systemUpgrades, journalUnit } = this.#options;
-    // Not cached, so that a fix to the link shows at once.
+    // Resolve the agent symlink on each request, so that the status shows at once when root has fixed it.
     const selection = await selectedBinary(fs, paths);
     this.#linkLog.logSelection(selection, machine.record);
     const hold = await this.#options.readHold?.();
@@ -158,7 +158,7 @@ export class UpgradeService implements UpdaterHandlers {
     const { fs, paths } = this.#options;
     const { path, problem } = await selectedBinary(fs, paths);
     if (problem !== undefined) {
-      // Retrying does not help: only root can fix the link.
+      // Retrying does not help: only root can fix the symlink.
       return { kind: "refuse", refusal: { ...refuse("E_LINK_UNUSABLE", problem, "environment"), retryable: false } };
     }
     const targetPath = binaryPath(paths, targetVersion);
@@ -168,7 +168,8 @@ export class UpgradeService implements UpdaterHandlers {
       return refuseForGood("E_VERSION_SELECTED", message, "targetVersion");
     }
     if (agentVersion === targetVersion) return { previousPath: targetPath, targetPath, alreadySelected: true };
-    // The link was changed under a running agent. Upgrade as usual, and roll back to that agent if it is installed.
+    // The symlink already points at the target version, but was changed while another agent was running. Upgrade as
+    // usual. The rollback target is the running agent's binary, if that is still installed.
     const running = binaryPath(paths, agentVersion ?? targetVersion);
     const isInstalled = (await fs.stat(running))?.kind === "file";
     return { previousPath: isInstalled ? running : targetPath, targetPath, alreadySelected: false };

@@ -58,12 +58,13 @@ function failureOf(outcome: Failed, unit: string): Failure {
 }
 
 /**
- * Whether any binary would have failed: exit 75, no memory or resources, or a timeout while waiting for the outside.
+ * Whether the environment caused the failure, so that any binary would have failed. That covers exit code 75, a lack of
+ * memory or other resources, and a timeout while the agent waited for a dependency such as Podman or DNS.
  */
 function isEnvironment({ result, exitCode, signal, statusText = "" }: Failed): boolean {
   if (result === "exit-code") return exitCode === EXIT_ENVIRONMENT;
-  // No program sends itself SIGKILL, and a kill at the time limit is reported as a timeout. Without memory accounting,
-  // as on a Raspberry Pi, this is the only sign of the OOM killer.
+  // Attribute SIGKILL to the OOM killer: no program sends it to itself, and a kill at the time limit is reported as
+  // `timeout`. Without cgroup memory accounting, as on a Raspberry Pi, SIGKILL is the only sign of an OOM kill.
   if (result === "signal") return signal === "SIGKILL";
   if (result === "oom-kill" || result === "resources") return true;
   if (result !== "timeout") return false;

@@ -33,7 +33,10 @@ type CommandContext = HoldContext & { readonly print: (text: string) => void; re
 
 const holdPath = ({ stateDirectory }: ManagedPaths) => `${stateDirectory}/hold.json`;
 
-/** The hold in force. An unreadable one is ignored: it has no known end, so it would strand the device. */
+/**
+ * Returns the hold in force. An unreadable hold file is ignored: its expiry is unknown, so honoring it would block
+ * upgrades forever.
+ */
 export async function readHold({ clock, fs, log, paths }: HoldContext): Promise<DeviceHold | undefined> {
   const path = holdPath(paths);
   try {
@@ -41,8 +44,8 @@ export async function readHold({ clock, fs, log, paths }: HoldContext): Promise<
     if (bytes === null) return undefined;
     const hold = decodeBytes(deviceHold, bytes, HOLD_FILE_MAX_BYTES);
     const leftMs = Date.parse(hold.until) - clock.nowMs();
-    // A hold that was set while the clock was years ahead must not last for years. The factor 2 allows for a clock that
-    // is now behind.
+    // Ignore a hold that expires too far in the future: if it was set while the clock was years ahead, it would last
+    // for years. The cutoff is twice the maximum duration, to tolerate a clock that is now behind.
     return leftMs > 0 && leftMs <= 2 * DEVICE_HOLD_MAX_S * 1_000 ? hold : undefined;
   } catch (error) {
     if (!isFleetError(error)) throw error;
@@ -66,8 +69,10 @@ export async function holdCommand(options: DeviceHoldOptions, context: CommandCo
   }
   await asRoot(() => replaceFile(fs, holdPath(paths), new TextEncoder().encode(JSON.stringify(hold)), { mode: 0o600 }));
   print(printable(`on hold until ${hold.until}: ${hold.reason}`));
-  // Asked after the write, so that no upgrade can start in between. The request also makes the updater tell a waiting
-  // agent about the hold.
+  // Check for an active upgrade after writing the hold. In the opposite order, an upgrade could start unnoticed between
+  // the check and the write.
+  //
+  // The request also makes the updater tell a long-polling agent about the hold.
   if (await idleCommand(paths, fs, () => {}, signal) !== EXIT_ACTIVE) return EXIT_CODES.ok;
   print("an upgrade is already under way and will finish, possibly with a reboot; see fleet-updater status");
   return EXIT_ACTIVE;
@@ -76,8 +81,8 @@ export async function holdCommand(options: DeviceHoldOptions, context: CommandCo
 export async function unholdCommand({ fs, paths, print, signal }: CommandContext): Promise<number> {
   const wasThere = await asRoot(() => fs.remove(holdPath(paths)));
   if (wasThere) await fs.syncDirectory(paths.stateDirectory);
-  // This request makes the updater tell a waiting agent that the hold has ended. The agent would also notice within a
-  // minute.
+  // A status request makes the updater reread the hold file, and tell a long-polling agent that the hold has ended. If
+  // the request fails, the agent finds out at its next poll.
   await readUpdaterStatus(paths.updaterSocket, { signal }).catch(() => {});
   print(wasThere ? "hold ended" : "no hold was set on this device");
   return EXIT_CODES.ok;

@@ -32,7 +32,7 @@ interface RepairCommand {
   readonly paths: ManagedPaths;
   readonly fs: FileSystem;
   readonly clock: Clock;
-  /** Undefined on a device that joins. */
+  /** The id from `updater.json`. Undefined on a device that uses a join token: its id is in the membership file. */
   readonly deviceId: string | undefined;
   readonly arch: Architecture;
   /** A version, or `previous` for the one that the journal names. */
@@ -73,11 +73,14 @@ async function repairLive(command: RepairCommand, before: RepairReport): Promise
   return EXIT_CODES.ok;
 }
 
-/** The journal names the device, and the agent reports no transaction of another. */
+/**
+ * Finds the device id to write into the journal. It must match the agent's, because the agent does not report a
+ * transaction that names another device.
+ */
 async function deviceIdOf({ deviceId: configured, fs, paths }: RepairCommand): Promise<string> {
   if (configured !== undefined) return configured;
   try {
-    // The agent's user owns the file, and a named pipe would never open.
+    // Read only a regular file. The agent's user could replace it with a FIFO, and opening that would block forever.
     const isFile = (await fs.stat(paths.membership))?.kind === "file";
     const bytes = isFile ? await fs.readFile(paths.membership, MEMBERSHIP_MAX_BYTES) : null;
     return bytes === null ? UNJOINED_ID : decodeBytes(object({ deviceId }), bytes, MEMBERSHIP_MAX_BYTES).deviceId;

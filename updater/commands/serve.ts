@@ -1,5 +1,5 @@
 /**
- * `fleet-updater serve`: the service. It takes the lock, opens the journal, restores the link, opens the sockets and
+ * `fleet-updater serve`: the service. It takes the lock, opens the journal, restores the symlink, opens the sockets and
  * sends READY. The rest of recovery comes after that, because a starting agent asks the updater for its transaction.
  *
  * @module
@@ -51,9 +51,12 @@ import { readHold } from "./hold.ts";
 import { isInstallerRunning, keepDeletingOldAgents } from "./old_agents.ts";
 import { readPackageProblem, waitForTrialEnd } from "./takeover.ts";
 
-/** Least time between checks of the journal and the reserves, in ms. A request on the socket triggers the next. */
+/**
+ * Minimum interval between checks of the journal and the reserve slots, in ms. Once it has passed, a request on the
+ * socket triggers the next check.
+ */
 const STORE_CHECK_MIN_MS = 10_000;
-/** Time between those checks while all is well and no request arrives, in ms. */
+/** Interval between checks of the journal and the reserve slots while all is well and no request arrives, in ms. */
 const STORE_CHECK_MAX_MS = 10 * 60_000;
 /** How long a stopping updater waits for work in progress, in ms; the journal makes a longer wait unnecessary. */
 export const UPDATER_SHUTDOWN_MS = 5_000;
@@ -118,8 +121,9 @@ export async function serveCommand(command: ServeCommand): Promise<number> {
 }
 
 /**
- * A failing updater may have stopped the agent, and may fail again on its next start. Start whatever the link selects,
- * so that the device can at least report that it is waiting for the updater.
+ * Starts the agent that the symlink points at, before a failing updater exits. The updater might have stopped the
+ * agent, and might fail again on its next start. A running agent can at least report that it is waiting for the
+ * updater.
  */
 async function leaveAgent({ config, log }: ServeCommand): Promise<void> {
   if (config.services.kind !== "systemd") return;
@@ -160,7 +164,10 @@ interface Updater {
   readonly failed: Promise<unknown>;
 }
 
-/** Wires both machines to the real adapters and runs the part of recovery that comes before READY. */
+/**
+ * Wires the state machines for agent upgrades and system upgrades to the real adapters. Then runs the part of recovery
+ * that comes before READY.
+ */
 async function recoverUpdater(
   { openSystem, paths, config, log }: ServeCommand,
   store: JournalStore,
@@ -292,7 +299,7 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
 
   updater.proceed();
   systemUpgrades.proceed();
-  // Recovery starts the agent itself, and would only stop one that was started here.
+  // During an unfinished upgrade, leave it to recovery to start the agent. Recovery would stop an agent started here.
   if (!isActive(machine.record)) services.ensureRunning();
   const isInstalling = () => isInstallerRunning(paths);
   const onFailing = () =>
@@ -307,7 +314,8 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
   await notifier.notify({ stopping: true });
   closing.abort(signal.aborted ? signal.reason : fatal);
   await withDeadline(UPDATER_SHUTDOWN_MS, "stop the updater", async () => {
-    // The agent keeps running. Jobs that end from here on are not verdicts.
+    // The agent keeps running. A start or stop job that ends from here on counts as neither its success nor its
+    // failure.
     const parts = [services.close(), machine.stop(), systemUpgrades.stop(), updater.reboots.stop()];
     await Promise.all([...parts, socket.finished, repairSocket.finished, maintenance]);
   }).catch((error) => log.warn("updater stopped late", { error: errorText(error) }));
@@ -317,13 +325,13 @@ async function serve({ paths, config, log, signal }: ServeCommand, updater: Upda
 }
 
 /**
- * Keeps a packaged updater busy during its trial. A failed trial restores the journal and ledger, which would lose an
- * attempt that began meanwhile.
+ * Holds the admission lock while an updater that apt installed is on trial, so that no attempt starts. A failed trial
+ * restores the earlier journal and ledger, which would erase the record of such an attempt.
  */
 function beginTrial(marker: string, { admissionLock, systemUpgrades }: Updater, signal: AbortSignal): void {
   if (systemUpgrades.capabilities.length === 0) {
-    // Exits before the agent asks for the state. Otherwise the agent would report the run that installed this updater
-    // as lost.
+    // This updater cannot report the system upgrade that installed it. Exit before the agent asks for the state, or the
+    // agent would report that system upgrade as lost.
     const why = systemUpgrades.ledgerProblem ?? "system upgrades are unavailable";
     throw new FleetError(`Cannot take over: ${why}`, { code: "E_UNSUPPORTED_OPERATION" });
   }
@@ -331,8 +339,8 @@ function beginTrial(marker: string, { admissionLock, systemUpgrades }: Updater, 
 }
 
 /**
- * Between upgrades, checks that the journal is writable and refills the reserves that a full disk has used. The checks
- * follow the agent's polls, so that an idle updater wakes once for both.
+ * Between upgrades, checks that the journal is writable, and recreates the reserve slots that writes on a full disk
+ * have consumed. The agent's polls trigger the checks, so that an idle updater needs no separate wakeup for them.
  */
 async function maintainStores(
   { store, machine, systemUpgrades }: Updater,

@@ -18,7 +18,9 @@ import { type RepairReport, type RepairRequest, repairResponse } from "../repair
 /** Timeout for a repair, in ms: enough to stop the agent, start the chosen binary and respond. */
 export const REPAIR_TIMEOUT_MS = UPDATER_STOP_BOUND_MS + UPDATER_START_BOUND_MS + SOCKET_STATUS_TIMEOUT_MS;
 
-/** The signal abandons the request, not the repair. */
+/**
+ * Sends a request to the repair socket. Aborting the signal stops the wait for the answer, but the repair continues.
+ */
 export async function askRepair(
   socket: string,
   request: RepairRequest,

@@ -1,6 +1,6 @@
 /**
- * The part of the inventory that only root can read. Each change of it rewrites the device info and the Device's
- * status, so addresses are read rarely, and never on a timer of their own.
+ * The part of the inventory that only root can read: hardware and network addresses. Each change causes a write of the
+ * device info and of the Device's status. Addresses are therefore reread rarely, on request, and never on a timer.
  *
  * @module
  */
@@ -9,11 +9,17 @@ import type { Clock } from "../../lib/deadline.ts";
 import { type Addresses, readAddresses } from "./addresses.ts";
 import { readHardware } from "./hardware.ts";
 
-/** For this long after a start, every request reads the addresses, because a boot brings them one by one. In ms. */
+/**
+ * For this long after the updater starts, every request rereads the addresses, in ms. During boot, the network
+ * interfaces get their addresses one by one.
+ */
 const SETTLING_MS = 2 * 60_000;
 /** Time between reads while the addresses stay the same, in ms. */
 const REREAD_MS = 5 * 60_000;
-/** Time until the next read after a change, in ms. A mobile link may get a new address every few minutes. */
+/**
+ * Time until the next read after the addresses have changed, in ms. It is long to rate-limit status writes, because a
+ * mobile link can get a new address every few minutes.
+ */
 const AFTER_CHANGE_MS = 60 * 60_000;
 
 /** @param root Prefix of `/proc` and `/sys` */

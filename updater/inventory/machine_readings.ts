@@ -9,39 +9,53 @@ import type { MachineReadings } from "../../contracts/devices/machine_health.ts"
 import type { Clock } from "../../lib/deadline.ts";
 import { readSystemFile } from "../../lib/system_files.ts";
 
-/** How long a bad level must last, in ms: longer than an upgrade's load, and three readings of an idle device. */
+/**
+ * How long low memory or overheating must last to be reported as a problem, in ms. This outlasts the load of an
+ * upgrade, and takes three readings on an idle device.
+ */
 export const STAYS_MS = 15 * 60_000;
-/** The limit of a sensor without a trip point, in °C. A Raspberry Pi's firmware slows the processor down from here on. */
+/**
+ * The temperature limit for a sensor without a trip point, in °C. A Raspberry Pi's firmware starts to throttle the
+ * processor at this temperature.
+ */
 const DEFAULT_LIMIT_C = 80;
 /** A machine has cooled down once it is this far below its limit, in °C. */
 const COOLED_BY_C = 5;
-/** A trip point below this is not set, such as the two that Intel's processors leave at 0, in °C. */
+/** Lowest valid trip point, in °C. A lower one counts as unset: Intel's processors, for example, leave two at 0. */
 const TRIP_POINT_MIN_C = 40;
 /**
- * The trip points at which the kernel slows the processor down or warns. An `active` one only starts a fan. A `critical` one
- * switches the machine off, so no reading ever stays there.
+ * The trip points at which the kernel throttles the processor or warns. An `active` one only starts a fan. A `critical`
+ * one powers the machine off, so no reading ever stays there.
  */
 const TRIP_TYPE_REGEXP = /^(?:passive|hot)$/m;
-/** A machine is short of memory with less than a tenth of it available, but never with this much, in MiB. */
+/**
+ * Cap on the low-memory threshold, in MiB. The threshold is a tenth of total memory or this value, whichever is less.
+ */
 const ENOUGH_MIB = 512;
-/** The shortage ends at this multiple of the limit. */
+/** A memory shortage ends when available memory reaches this multiple of the low-memory threshold. */
 const RECOVERED_FACTOR = 1.5;
-/** A sensor that is not connected reports values such as -273 or 255, in °C. */
+/** The range of plausible temperatures, in °C. A disconnected sensor reports values such as -273 or 255. */
 const PLAUSIBLE_C = { min: -60, max: 150 };
 /** The types of thermal zones that measure the processor, as on a Raspberry Pi, on other boards and on Intel's. */
 const PROCESSOR_ZONE_REGEXP = /cpu|soc|x86_pkg_temp/i;
-/** AMD's processors have no thermal zone. Other monitors are not read, because that can wake a sleeping disk. */
+/**
+ * The hwmon drivers of processors, which are needed because AMD's processors have no thermal zone. Other hwmon sensors
+ * are not read, because reading one can wake a sleeping disk.
+ */
 const PROCESSOR_MONITOR_REGEXP = /^(?:k10temp|coretemp)$/m;
 
 type Level = "bad" | "between" | "good";
 
-/** Since when every reading was bad, and whether that has lasted. */
+/** A series of bad readings: when it began, and whether it has lasted long enough to be reported ({@link STAYS_MS}). */
 interface BadPeriod {
   readonly sinceMs: number;
   readonly hasLasted: boolean;
 }
 
-/** A bad period that has lasted ends only at a good level, so that a value near the limit does not come and go. */
+/**
+ * Updates the bad period with a new reading, with hysteresis: once the period has lasted {@link STAYS_MS}, only a
+ * `good` level ends it. A value near the limit therefore does not make the report flap.
+ */
 function nextBadPeriod(period: BadPeriod | null, level: Level, nowMs: number): BadPeriod | null {
   if (period?.hasLasted && level !== "good") return period;
   if (level !== "bad") return null;
@@ -89,7 +103,7 @@ function mebibytesOf(meminfo: string, name: string): number | undefined {
   return kibibytes === undefined ? undefined : Math.floor(Number(kibibytes) / 1_024);
 }
 
-/** Reads the processor's sensor that is nearest to its limit. Without a sensor of the processor, any thermal zone counts. */
+/** Reads the processor sensor that is nearest to its limit. If the processor has no sensor, any thermal zone counts. */
 function readSensor(root: string): Sensor | undefined {
   const zones = pathsIn(`${root}/sys/class/thermal`).filter((folder) => /thermal_zone\d+$/.test(folder));
   const processorZones = zones.filter((zone) => PROCESSOR_ZONE_REGEXP.test(readSystemFile(`${zone}/type`)));
@@ -115,7 +129,8 @@ function readZone(zone: string): Sensor {
 }
 
 function readMonitor(monitor: string): Sensor {
-  // AMD's driver reports a fixed maximum of 70 °C, whatever the processor can take.
+  // Trust `temp1_max` only from Intel's driver. AMD's driver reports a fixed 70 °C, whatever the processor's real
+  // limit.
   const hasOwnMaximum = readSystemFile(`${monitor}/name`).trim() === "coretemp";
   return {
     tempC: readDegrees(`${monitor}/temp1_input`),
@@ -123,7 +138,7 @@ function readMonitor(monitor: string): Sensor {
   };
 }
 
-/** Reads the lowest of the trip points in these files that is set. */
+/** Reads a trip point from each file, and returns the lowest valid one, or the default limit if none is valid. */
 function readLimit(files: readonly string[]): number {
   const limits = files.map(readDegrees).filter((limitC) => limitC >= TRIP_POINT_MIN_C && limitC <= PLAUSIBLE_C.max);
   return limits.length === 0 ? DEFAULT_LIMIT_C : Math.min(...limits);

@@ -52,8 +52,8 @@ export class RecordStore<T> {
   }
 
   /**
-   * Reads the record, cleans up after a crash and counts the reserve. Succeeds on an unwritable disk, and sets {@link
-   * problem}.
+   * Reads the record, cleans up after a crash and counts the reserve slots. On an unwritable disk it still succeeds,
+   * and the store's {@link problem} holds the write error.
    *
    * @throws {FleetError} `E_JOURNAL_CORRUPT`, without changing anything
    */
@@ -109,7 +109,7 @@ export class RecordStore<T> {
     return true;
   }
 
-  /** Why the last write failed. A full disk counts only once the reserve is used up. */
+  /** Why the last write failed. A full disk is not reported here while reserve slots remain to take the writes. */
   get problem(): string | undefined {
     return this.#problem;
   }
@@ -123,7 +123,7 @@ export class RecordStore<T> {
     });
   }
 
-  /** New attempts are admitted only while every slot exists. */
+  /** Whether all preallocated reserve slots exist. New attempts are admitted only while they do. */
   get reserveComplete(): boolean {
     return this.#slots.length === this.#format.reserveSlots;
   }
@@ -134,7 +134,7 @@ export class RecordStore<T> {
     await this.#bestEffort(async () => {
       for (const slot of this.#allSlots()) {
         if (present.has(slot)) continue;
-        // Written, not truncated to size: only written blocks are allocated.
+        // Write real zeros. Extending the file with truncate would make it sparse, and allocate no blocks.
         await replaceFile(this.#fs, slot, new Uint8Array(this.#format.maxBytes), { mode: FILE_MODE });
         this.#slots.push(slot);
       }
@@ -151,7 +151,10 @@ export class RecordStore<T> {
     }
   }
 
-  /** Names the record rather than the temporary file, so that a repeated failure has the same text. */
+  /**
+   * Stores the message of a failed write. The message names the record's path, because the temporary file's name
+   * varies, and a repeated failure should have the same text.
+   */
   #setProblem(error: unknown): void {
     const { name, path } = this.#format;
     let problem = errorText(error);

@@ -55,7 +55,7 @@ export interface Availability {
   readonly agentUpgradeActive: boolean;
   readonly systemUpgradeActive: boolean;
   readonly rebootActive?: boolean | undefined;
-  /** Whether the store that would record the attempt has all its reserve slots. */
+  /** Whether the journal (for an agent upgrade) or the ledger (for a system upgrade) has all its reserve slots. */
   readonly reserveComplete: boolean;
 }
 

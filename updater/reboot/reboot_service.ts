@@ -1,6 +1,6 @@
 /**
- * Reboots the device for a task. Nothing is written, so it works on a full or read-only disk. A request names the boot
- * that it ends, and so has no effect in any later one.
+ * Reboots the device for a task. Nothing is written, so it works on a full or read-only disk. A request carries the
+ * current boot id, so a replay after the reboot is refused.
  *
  * @module
  */
@@ -54,7 +54,7 @@ export class RebootService {
     return this.#state !== undefined && this.#state.error === undefined;
   }
 
-  /** @returns undefined if the reboot is accepted, or has been before */
+  /** @returns the refusal, or undefined if the reboot is accepted or this attempt was already accepted */
   request({ attemptId, bootId }: RebootRequest): Promise<UpdaterRefusal | undefined> {
     const { host, lock, readHold, upgrades } = this.#options;
     return lock.runExclusive(async () => {
@@ -81,7 +81,7 @@ export class RebootService {
     });
   }
 
-  /** A shutdown that has begun goes on. */
+  /** Cancels a pending reboot. A system shutdown that has already begun continues. */
   async stop(): Promise<void> {
     this.#stopping.abort();
     await this.#running;

@@ -13,25 +13,32 @@ import type { ServiceManager, ServiceState } from "../services/service_manager.t
 const CHECK_MIN_MS = 2_000;
 /** Interval that the checks settle at, in ms. */
 const CHECK_MAX_MS = 30_000;
-/** Restarts in a row from which an agent counts as failing. After one, it may well be about to become ready. */
+/**
+ * An agent counts as failing after this many consecutive restarts. After a single restart, it might be about to become
+ * ready.
+ */
 const FAILURES_MIN = 2;
 
-/** The restarts of the agent since it last ran steadily. */
+/**
+ * The agent's consecutive restarts. The streak ends when the agent is active and has not restarted between two checks.
+ */
 export interface Streak {
-  /** The service manager's count at the last check. */
+  /** The service manager's restart counter at the last check. */
   readonly restarts: number;
   readonly failures: number;
-  /** `failures` when the streak was last reported, or 0. */
+  /** The value of `failures` when the streak last triggered the `onFailing` callback, or 0. */
   readonly reported: number;
 }
 
 /**
- * Counts the restarts since the last check. Pure. A streak is reported again whenever it has doubled, so that an intact
- * agent that waits for the network is not read from the disk at each of its restarts.
+ * Adds the restarts since the last check to the streak. Pure.
+ *
+ * Reporting a streak can make the updater hash the agent's binary to look for damage. An intact agent also keeps
+ * restarting while it waits for the network, so a streak is reported again only when its length has doubled.
  */
 export function nextStreak(last: Streak | undefined, { active, restarts }: ServiceState): Streak {
   const none = { restarts, failures: 0, reported: 0 };
-  // Whoever has stopped the agent had a reason.
+  // A stopped agent ends the streak: assume that someone stopped it deliberately.
   if (last === undefined || active === "inactive" || active === "failed") return none;
   // A start by hand or by the updater resets the count.
   if (restarts < last.restarts) return none;
@@ -45,18 +52,22 @@ interface WatchOptions {
   readonly services: Pick<ServiceManager, "show">;
   readonly clock: Clock;
   readonly log: Logger;
-  /** Returns a test of whether the process that has this pid now is still running. */
+  /** Identifies the process that has `pid` now. The returned function tells whether that same process still runs. */
   readonly follow: (pid: number) => () => boolean;
   readonly onFailing: () => Promise<void>;
 }
 
-/** Calls `onFailing` for each report of {@link nextStreak}, until the signal aborts. */
+/**
+ * Polls the agent's service until the signal aborts. Calls `onFailing` after {@link FAILURES_MIN} consecutive restarts,
+ * and again whenever their number has doubled.
+ */
 export async function watchForFailingAgent(options: WatchOptions, signal: AbortSignal): Promise<void> {
   const { services, clock, log, follow, onFailing } = options;
   let streak: Streak | undefined;
   let isStillRunning: (() => boolean) | undefined;
   const check = async () => {
-    // Asking systemd starts a process, which would double the CPU time of an idle device.
+    // Skip the query while the same agent process is alive. Each query spawns `systemctl`, which would double the CPU
+    // time of an idle device.
     if (isStillRunning?.()) return;
     const state = await services.show();
     const reported = streak?.reported ?? 0;

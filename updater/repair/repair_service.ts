@@ -1,9 +1,10 @@
 /**
- * The root-only repair socket. It selects a binary and starts it, to get out of `rollback-failed`, a switch that
- * never finishes, or an agent that no longer starts. The protocol is private: both ends are the same release.
+ * The root-only repair socket. It selects a binary and starts it, to get out of `rollback-failed`, a switch that never
+ * finishes, or an agent that no longer starts. The protocol is private: both ends are the same release.
  *
- * If root replaces a committed agent, the updater records that as a late rollback, because agents of every version can
- * report `failed`, and the operator remembers a failed release.
+ * Root can replace an agent whose upgrade has already committed. The updater then records that upgrade as rolled back,
+ * in the phase `failed`. Agents of every version can report that phase, and `fleet-operator` remembers that the agent
+ * release failed.
  *
  * @module
  */
@@ -53,7 +54,10 @@ import { standInAttempt } from "./replace_records.ts";
 
 const selection = object({
   version,
-  /** The device's id. Once a device has joined, only the command can read it: the updater's sandbox hides the file. */
+  /**
+   * The device's id. `fleet-updater repair` sends it because a joined device keeps its id in the membership file, which
+   * the updater service's sandbox hides.
+   */
   joinedAs: optional(deviceId),
 });
 type Selection = Decoded<typeof selection>;
@@ -67,10 +71,10 @@ const repairRequest: Decoder<RepairRequest> = (value, path) => {
 
 const repairReport = object({
   state: updaterState,
-  /** Absent if the link selects no managed binary; `state.linkProblem` says why. */
+  /** Absent if the symlink selects no managed binary; `state.linkProblem` says why. */
   selectedPath: optional(absolutePath),
   binaries: list(object({ version, path: absolutePath, sizeBytes: integer(0) }), BINARIES_SHOWN_MAX),
-  /** How many binaries the list omits. */
+  /** How many installed binaries did not fit in `binaries`. */
   moreBinaries: integer(0),
   service: object({ unit: shortText, active: shortText, restarts: integer(0), statusText: optional(detail) }),
 });
@@ -129,7 +133,8 @@ export class RepairService {
       if (refusal !== undefined) return refusalResponse(refusal);
     }
     const waiting = new AbortController();
-    // During an outage the start is retried indefinitely, so answer at the first retry.
+    // During an outage, the updater retries starting the agent indefinitely. Answer at the first retry, so that the
+    // repair command does not hang.
     await Promise.race([machine.settled(), machine.until(isRetryingStart, waiting.signal)]);
     waiting.abort();
     const { transaction } = machine.record;
@@ -143,12 +148,16 @@ export class RepairService {
     );
   }
 
-  /** Starts to replace an agent that no upgrade is switching. @returns why it does not */
+  /**
+   * Starts replacing a failing or stopped agent with the binary at `path`, unless an agent upgrade is in progress.
+   *
+   * @returns the reason for refusing, or undefined if the replacement has started
+   */
   async #abandonAgent(path: string, deviceId: string): Promise<string | undefined> {
     const { machine, services, fs, paths } = this.#options;
     const { transaction } = machine.record;
     const { active, restarts } = await services.show();
-    // An agent that crashes soon after READY is active most of the time.
+    // Check the restart counter too: an agent in a crash loop is `active` most of the time if it crashes after READY.
     if (isActive(machine.record) || (active === "active" && restarts === 0)) {
       const why = transaction === null ? "no upgrade has run yet" : `the last upgrade is ${publicPhase(transaction)}`;
       return `there is nothing to repair: ${why}, and the agent was left running`;
@@ -164,15 +173,16 @@ export class RepairService {
   }
 
   /**
-   * The upgrade that installed the selected binary. A stand-in is used if install.sh installed the binary, or an
-   * upgrade before the last.
+   * Returns the upgrade that installed the selected binary. If install.sh or an older upgrade installed it, the
+   * journal's transaction does not describe it. This then builds a stand-in attempt from the file.
    */
   async #upgradeTo(
     path: string | undefined,
     deviceId: string,
   ): Promise<InstallingUpgrade | undefined> {
     const { machine: { record: { transaction } }, fs, paths, arch } = this.#options;
-    // The link selects nothing if that binary is gone.
+    // `path` is undefined if the committed binary was deleted and the symlink dangles. That case also counts as a
+    // match.
     if (transaction?.phase === "committed" && (path ?? transaction.targetPath) === transaction.targetPath) {
       return transaction;
     }

@@ -20,9 +20,9 @@ export interface AgentUser {
 
 /** The user and environment of every run of an agent binary. */
 export interface AgentSurroundings {
-  /** Default: the updater's own account, as in a fleet without root. */
+  /** Default: the updater's own account, as when the updater runs unprivileged. */
   readonly user?: AgentUser;
-  /** Added to the basic variables, which they override. */
+  /** Extra environment variables. They override the defaults, such as `PATH` and `LANG`. */
   readonly environment?: Readonly<Record<string, string>>;
 }
 

@@ -12,13 +12,16 @@ import type { UpdaterState } from "../../contracts/updater/updater_protocol.ts";
 import { WakeUp } from "../../lib/async.ts";
 import type { Clock } from "../../lib/deadline.ts";
 
-/** A client that has gone looks like one that waits, so the oldest makes room for a new one. */
+/**
+ * Maximum number of long-polling clients. The updater cannot tell a disconnected client from a waiting one, so at this
+ * limit it answers the oldest client to make room for a new one.
+ */
 export const STATE_WATCHERS_MAX = 4;
 
 export class StateWatch {
   readonly #readState: () => Promise<UpdaterState>;
   readonly #clock: Clock;
-  /** With the digest that each knows, oldest first. */
+  /** Maps each waiting client to the digest of the state that it last saw. The oldest client comes first. */
   readonly #watchers = new Map<WakeUp, string>();
 
   constructor(readState: () => Promise<UpdaterState>, clock: Clock) {
@@ -26,7 +29,7 @@ export class StateWatch {
     this.#clock = clock;
   }
 
-  /** Reads the state, and wakes the clients that know another. */
+  /** Reads the state, and wakes each waiting client that last saw a different state. */
   async read(): Promise<UpdaterState> {
     const state = await this.#readState();
     const digest = canonicalDigest(JSON.parse(JSON.stringify(state)));
@@ -34,12 +37,15 @@ export class StateWatch {
     return state;
   }
 
-  /** For a change that is only beginning. */
+  /** Wakes all waiting clients without comparing digests. Call it when a request is about to change the state. */
   wakeAll(): void {
     for (const watcher of this.#watchers.keys()) watcher.wake();
   }
 
-  /** Resolves when the state may differ from the known one, after {@link SOCKET_WATCH_MS}, or when the signal aborts. */
+  /**
+   * Resolves as soon as the state might no longer match `knownDigest`. Also resolves when the long poll times out
+   * ({@link SOCKET_WATCH_MS}) or the signal aborts.
+   */
   async untilChange(knownDigest: string, signal: AbortSignal): Promise<void> {
     const watcher = new WakeUp(this.#clock);
     [...this.#watchers.keys()].at(-STATE_WATCHERS_MAX)?.wake();

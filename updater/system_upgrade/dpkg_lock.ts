@@ -9,9 +9,11 @@ import { successfulOutput, SYSTEM_TOOL_TIMEOUT_MS, type SystemTool } from "../se
 const DPKG_LOCKS = ["/var/lib/dpkg/lock", "/var/lib/dpkg/lock-frontend"];
 
 /**
- * Asks the kernel with `F_GETLK`, which takes no lock and writes nothing. Deno has no `fcntl`, and every system with dpkg
- * has Perl. `/proc/locks` would not do: on Btrfs and overlays, its device numbers differ from those of `stat`. The
- * template is `struct flock` on 64-bit Linux.
+ * A Perl script that prints a lock's holder. It uses `F_GETLK`, which takes no lock and writes nothing. `$template` is
+ * the layout of `struct flock` on 64-bit Linux.
+ *
+ * Deno has no `fcntl`, and every system with dpkg has Perl. `/proc/locks` would not do: on Btrfs and overlayfs, its
+ * device numbers differ from those of `stat`.
  */
 const PRINT_HOLDER = `
 use Fcntl;

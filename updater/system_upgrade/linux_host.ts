@@ -21,7 +21,10 @@ import { bootFilesOf, type Space, SPACE_PATHS } from "./space_rule.ts";
 export const APT_LOOK_TIMEOUT_MS = 2 * 60_000;
 /** How soon a requested reboot must be visible in the service manager, in ms. */
 export const REBOOT_SHOWS_WITHIN_MS = 30_000;
-/** Time in which a reboot that is under way must end this process, in ms: twice systemd's own bound on one job. */
+/**
+ * How long the updater waits for a shutdown in progress to terminate it, in ms. After that, the reboot counts as
+ * failed. This is twice systemd's own timeout for one job.
+ */
 export const REBOOT_UNDER_WAY_MS = 15 * 60_000;
 
 interface LinuxHostOptions {
@@ -106,7 +109,10 @@ export class LinuxHost implements UpgradeHost {
     return holder === undefined ? undefined : `the package database is locked by ${holder}`;
   }
 
-  /** A delay inhibitor can postpone the shutdown after the request is accepted. */
+  /**
+   * Waits for systemd to begin the shutdown, and returns whether it did. A delay inhibitor can postpone the shutdown
+   * after the reboot request is accepted.
+   */
   async #waitForShutdown(signal: AbortSignal): Promise<boolean> {
     const { clock } = this.#options;
     const endMs = clock.monotonicMs() + REBOOT_SHOWS_WITHIN_MS;
@@ -123,7 +129,7 @@ export class LinuxHost implements UpgradeHost {
     return isStopping;
   }
 
-  /** logind waits for delay inhibitors before it involves systemd. */
+  /** Whether logind has accepted a shutdown. systemd does not show it yet while logind waits for delay inhibitors. */
   async #isPreparingForShutdown(signal: AbortSignal): Promise<boolean> {
     return await this.#askLogind("get-property", "PreparingForShutdown", signal) === "b true";
   }
@@ -147,7 +153,7 @@ export class LinuxHost implements UpgradeHost {
 
 /** busctl prints the type signature and the count first. */
 const HEADER_WORDS = 2;
-/** What, who, why, mode, uid and pid. */
+/** busctl prints six fields for each inhibitor: what, who, why, mode, uid and pid. */
 const INHIBITOR_WORDS = 6;
 
 /** Scans in linear time, because any program can register an inhibitor with text of any length. */

@@ -38,7 +38,10 @@ export interface SimulatedUpgrade {
 }
 
 export interface UpgradeScope {
-  /** Whether a source was skipped. A removal might then be due only to its missing packages, so none is made. */
+  /**
+   * Whether an apt source was skipped. If so, the upgrade removes no packages: apt might plan a removal only because it
+   * cannot see the skipped source's packages.
+   */
   readonly isPartial?: boolean;
 }
 
@@ -63,7 +66,10 @@ export interface PackageChange extends UpgradeScope {
  * rejects the call but never stops the change. All other steps can be repeated freely.
  */
 export interface PackageManager {
-  /** Read-only. With `waits`, gives another package manager as long as the lock timeout to finish its work. */
+  /**
+   * Reads the package state and changes nothing. With `waits`, it polls while packages are unfinished, up to the lock
+   * timeout, because another package manager might still be installing them.
+   */
   inspect(signal: AbortSignal, options?: { readonly waits?: boolean }): Promise<StepResult<PackageState>>;
   /**
    * Fetches the package index, and waits for its lock. Sources that are gone, refuse the device, cannot be trusted or
@@ -107,7 +113,7 @@ export interface FallbackState {
  */
 export interface BootFallback {
   isActive(): Promise<boolean>;
-  /** What this upgrade overwrites that no fallback covers. */
+  /** Lists the reasons why a power cut during this upgrade could leave the device unbootable despite the fallback. */
   risksOf(plan: UpgradePlan): Promise<readonly string[]>;
   /** Makes every boot from now on use a copy of the present boot files. An active fallback stays as it is. */
   activate(signal: AbortSignal): Promise<FallbackState>;

@@ -31,11 +31,14 @@ export type SystemUpgradeAnswer =
 export interface SystemUpgrades {
   readonly capabilities: readonly string[];
   readonly active: boolean;
-  /** The current or last run. */
+  /** The current or last system upgrade. */
   readonly status?: SystemUpgradeStatus | undefined;
   /** Why system upgrades are disabled until root repairs the device. */
   readonly ledgerProblem?: string | undefined;
-  /** Starts an attempt at most once. `document` is the attempt as received; the digest covers all of it. */
+  /**
+   * Starts an attempt at most once. `document` is the attempt before decoding. The attempt's digest is computed from
+   * it, and so also covers fields that this updater does not know.
+   */
   request(attempt: SystemUpgradeAttempt, document: unknown): Promise<SystemUpgradeAnswer>;
   /** Resumes the work that recovery found. Call it once the updater is READY. */
   proceed(): void;
@@ -43,7 +46,7 @@ export interface SystemUpgrades {
   refillReserve(): Promise<void>;
   /** Resolves when the work in progress has finished. */
   settled(): Promise<void>;
-  /** Stops the machine. A package change keeps running in its own unit. */
+  /** Stops the state machine. A package change keeps running in its own transient unit. */
   stop(): Promise<void>;
 }
 
@@ -179,7 +182,8 @@ export async function openSystemUpgrades(options: OpenOptions): Promise<SystemUp
     await service.recover();
     return service;
   } catch (error) {
-    // This includes a failed sync: a restart would find the same disk, possibly with the agent down.
+    // Even a failed fsync, which is fatal elsewhere, only disables system upgrades here. A restarted updater would find
+    // the same faulty disk, and the agent might be down meanwhile.
     if (!isFleetError(error)) throw error;
     const isCorrupt = error.code === "E_LEDGER_CORRUPT";
     const problem = bounded(isCorrupt ? error.message : `Cannot use the ledger: ${errorText(error)}`);

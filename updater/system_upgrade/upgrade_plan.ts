@@ -33,7 +33,7 @@ export function packageName(written: string): string {
 // Packages without which a device cannot boot, be reached or be repaired. A full upgrade can remove even udev or the
 // network stack to resolve a conflict; such an upgrade is refused before it starts.
 
-/** Names by what depends on them. A trailing asterisk matches any suffix. */
+/** Protected package names, grouped by what needs them. A trailing asterisk matches any suffix. */
 const PROTECTED: Readonly<Record<string, readonly string[]>> = {
   "the agent, its updater and its runtime": [
     "harmony-fleet*",
@@ -105,7 +105,9 @@ const PROTECTED: Readonly<Record<string, readonly string[]>> = {
   "remote access and the clock": ["openssh-server", "sudo", "chrony", "ntpsec", "systemd-timesyncd"],
 };
 
-/** The same names as an extended regular expression, which apt's hook also uses. */
+/**
+ * Matches the protected package names. It is a POSIX extended regular expression, because our apt hook also uses it.
+ */
 export const PROTECTED_REGEXP: string = `^(${
   Object.values(PROTECTED).flat().map((pattern) => pattern.replaceAll(".", "[.]").replace("*", ".*")).join("|")
 })$`;
@@ -115,7 +117,10 @@ export function isProtected(name: string): boolean {
   return new RegExp(PROTECTED_REGEXP).test(name);
 }
 
-/** Protected packages that a plan removes and does not reinstall, as it might for another architecture. */
+/**
+ * Returns the protected packages that a plan removes. A package does not count if the plan also installs or upgrades
+ * one of the same name, as when it switches to another architecture.
+ */
 export function protectedRemovals({ removed, installed, upgraded }: UpgradePlan): string[] {
   const stays = new Set([...installed, ...upgraded].map(({ name }) => name));
   return [...new Set(removed.map(({ name }) => name))].filter((name) => isProtected(name) && !stays.has(name));
@@ -145,7 +150,10 @@ export function isKernelImage(name: string): boolean {
   return IMAGE.test(name);
 }
 
-/** Whether an unfinished package may have left a kernel without its initramfs. `dpkg` stands for an unknown one. */
+/**
+ * Whether an unfinished package might have left a kernel without its initramfs. The name `dpkg` matches too, because
+ * `parseAudit` uses it when it cannot identify the package.
+ */
 export function affectsBoot(name: string): boolean {
   return /^(?:linux-(?:image|binary|base|modules)-.*|initramfs-tools.*|dracut.*|raspi-firmware|dpkg)$/.test(name);
 }
@@ -167,8 +175,9 @@ export function parseKernels(output: string): InstalledKernels {
 }
 
 /**
- * Packages of all but the running and the newest kernel. Grouped by version, since a Raspberry Pi has two per version.
- * The newest for each Pi model stays even if it lags behind, because the card may move to that model.
+ * Returns the packages of all kernels except the running and the newest one. Kernels are compared by package version,
+ * because a Raspberry Pi has two kernel images per version. The newest kernel for each Pi model stays even if another
+ * model has a newer one, because the SD card might move between models.
  */
 export function oldKernels({ running, packages }: InstalledKernels): InstalledKernels["packages"] {
   const images = packages.filter(({ name }) => isKernelImage(name));
@@ -183,8 +192,10 @@ export function oldKernels({ running, packages }: InstalledKernels): InstalledKe
 }
 
 /**
- * Old kernel packages that are half removed or in `unused`, apt's list of names without architecture. A kernel that
- * stays keeps its modules, although apt lists extra modules as unused once no metapackage depends on them.
+ * Returns the old kernel packages that are half removed or unused. Module packages are kept while their kernel image
+ * stays, although apt lists extra modules as unused once no metapackage depends on them.
+ *
+ * @param unused The packages that apt considers unused, named without architecture
  */
 export function removableKernels(kernels: InstalledKernels, unused: readonly string[]): string[] {
   const old = oldKernels(kernels);

@@ -39,7 +39,7 @@ async function sendMarker(path: string, marker: string): Promise<void> {
   }
 }
 
-/** Receives notifications until it is closed. */
+/** Receives the agent's `sd_notify` datagrams until it is closed. */
 export class NotifyInbox {
   readonly #options: NotifyInboxOptions;
   readonly #closing = new AbortController();

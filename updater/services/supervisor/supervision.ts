@@ -1,5 +1,5 @@
 /**
- * Supervises the agent from a start to the next stop, as systemd does with `Restart=always`: starts it, waits for
+ * Supervises the agent until it is told to stop, as systemd does with `Restart=always`: starts the agent, waits for
  * READY, and restarts it whenever it exits.
  *
  * @module
@@ -124,7 +124,7 @@ export class Supervision {
     return outcome.kind === "ready";
   }
 
-  /** Null when the supervision ended before the start did. */
+  /** Launches the agent, and waits until it is ready or has failed. Returns null if supervision ends first. */
   async #launchAndAwaitOutcome(): Promise<StartOutcome | null> {
     const { clear, launch, startTimeoutMs, clock, log, onReady, flushNotifications } = this.#context;
     if (await clear(null) === "left") {

@@ -1,5 +1,5 @@
 /**
- * Turns the result of a systemd job into a verdict on the agent. Pure: the adapter gathers the facts.
+ * Turns the result of a systemd job into a verdict on the agent. Pure: the caller queries systemd.
  *
  * @module
  */
@@ -18,7 +18,7 @@ export type JobEnd =
   | { readonly kind: "failed"; readonly message: string }
   /** The job never started: the system is shutting down, or the unit is missing or masked. */
   | { readonly kind: "refused"; readonly message: string }
-  /** Not done within the updater's bound. */
+  /** The job did not finish within the updater's timeout. */
   | { readonly kind: "late"; readonly message: string }
   /** The updater itself is stopping. */
   | { readonly kind: "abandoned" };
@@ -50,7 +50,9 @@ export function signalName(number: number): string | undefined {
   return Object.entries(constants.signals).find(([, value]) => value === number)?.[0];
 }
 
-/** Undefined if the unit's result is not a verdict. */
+/**
+ * Why the start failed. Undefined if the unit's `Result` implicates neither the agent's process nor its environment.
+ */
 function startResultOf({ result, execCode, execStatus }: UnitProperties): StartResult | undefined {
   // The agent never ran: systemd could not set up its execution environment.
   if (result === "exit-code" && execCode === "exited" && isSetupExit(execStatus)) return "resources";
@@ -58,7 +60,7 @@ function startResultOf({ result, execCode, execStatus }: UnitProperties): StartR
 }
 
 function processEnd(result: StartResult, unit: UnitProperties): Pick<Failed, "exitCode" | "signal"> {
-  // The exit status is then systemd's doing, not the agent's.
+  // With these three results, systemd killed the agent or never ran it, so the exit status is not the agent's own.
   if (result === "timeout" || result === "watchdog" || result === "resources") return {};
   if (unit.execCode === "exited") return { exitCode: unit.execStatus };
   if (unit.execCode === "none") return {};

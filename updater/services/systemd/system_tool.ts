@@ -15,7 +15,7 @@ import { decodeUnitProperties, UNIT_PROPERTIES, type UnitProperties } from "./un
  * hangs.
  */
 export const SYSTEM_TOOL_TIMEOUT_MS = 10_000;
-/** Maximum output of such a query, in bytes: an agent's last lines at the log's maximum line length. */
+/** Maximum output of a system tool, in bytes. It fits an agent's last log lines, even at the maximum line length. */
 export const SYSTEM_TOOL_OUTPUT_MAX_BYTES = 1_024 * 1_024;
 
 export interface ToolRun {
@@ -88,7 +88,10 @@ export async function showUnit(tool: SystemTool, unit: string, signal: AbortSign
   return decodeUnitProperties(successfulOutput(run) ?? "");
 }
 
-/** Whether the system is shutting down, which explains any process that exits meanwhile. False if the signal aborts. */
+/**
+ * Whether the system is shutting down. If so, callers attribute a process's exit to the shutdown. False if the signal
+ * aborts.
+ */
 export async function isSystemStopping(tool: SystemTool, signal: AbortSignal): Promise<boolean> {
   const { stdout } = await systemctl(tool, ["is-system-running"], signal);
   return new TextDecoder().decode(stdout).trim() === "stopping";

@@ -99,7 +99,7 @@ export const EXIT_EXEC = 203;
 const EXIT_SETUP_MIN = 200;
 const EXIT_SETUP_MAX = 245;
 
-/** Whether systemd failed to set up the execution environment, which would fail any binary. */
+/** Whether systemd failed to set up the execution environment. No binary could have started in that case. */
 export function isSetupExit(exitCode: number): boolean {
   return exitCode >= EXIT_SETUP_MIN && exitCode <= EXIT_SETUP_MAX && exitCode !== EXIT_EXEC;
 }

@@ -104,7 +104,7 @@ const STATE_MODE = 0o700;
 const APT_FAILED = 100;
 /** The source that `install.sh --apt-repository` writes. */
 const FLEET_SOURCE = "/etc/apt/sources.list.d/harmony-fleet.sources";
-/** The Deno of a device with script builds. */
+/** The Deno runtime, on a device whose programs are script builds rather than compiled. */
 const RUNTIME = "/usr/lib/harmony-fleet/deno";
 
 function done<T>(value: T): StepResult<T> {
@@ -115,7 +115,7 @@ function failedResult(failure: UpgradeFailure): StepResult<never> {
   return { ok: false, failure };
 }
 
-/** Unlike the run's `lines`, these are not truncated. */
+/** Joins a command's stdout and stderr. Unlike in `UnitCommandRun.lines`, long lines are not truncated. */
 function wholeOutput({ stdout, stderr = "" }: UnitCommandRun): string {
   return `${stdout}\n${stderr}`;
 }
@@ -187,7 +187,10 @@ export class AptPackageManager implements PackageManager {
     return { skippedSources, hasUnreachableSource };
   }
 
-  /** The installer cannot run apt in an image, so it leaves the fleet's own packages to the first upgrade. */
+  /**
+   * Selects the fleet's own packages that the upgrade must also install. The installer cannot run apt in a disk image,
+   * so it leaves them to the first system upgrade.
+   */
   async #select(signal: AbortSignal, { isPartial = false }: UpgradeScope = {}): Promise<PackageSelection> {
     const { command, fs, log } = this.#options;
     const exists = async (path: string) => await fs.stat(path) !== null;
@@ -216,8 +219,9 @@ export class AptPackageManager implements PackageManager {
   }
 
   /**
-   * Drops from a plan's kept packages those that only wait for phasing. Older versions of apt list both kinds together,
-   * and newer ones still list a package that depends on a phased one, so this asks apt a second time.
+   * Removes phased updates from the plan's kept-back packages, by simulating again with phasing disabled. The first
+   * simulation cannot tell them apart: older versions of apt list phased updates as kept back, and newer ones still do
+   * so for a package that depends on a phased update.
    */
   async #withoutPhased(plan: UpgradePlan, selection: PackageSelection, signal: AbortSignal): Promise<UpgradePlan> {
     if (plan.keptCount === 0) return plan;
@@ -238,8 +242,9 @@ export class AptPackageManager implements PackageManager {
   }
 
   /**
-   * If no source has the other half of an interrupted upgrade, apt fixes the dependency by removing the package. Refuse
-   * that: the mirror may just be syncing, and a later index will have both.
+   * Fails if the plan removes a package that has an unmet dependency. For example, an interrupted upgrade installed a
+   * new program but not its new library. If no source offers that library, apt removes the program. But the mirror
+   * might just be syncing, and a later package index will have both.
    */
   async #checkBrokenRemovals({ removed }: UpgradePlan, signal: AbortSignal): Promise<StepResult<never> | undefined> {
     if (removed.length === 0) return undefined;
@@ -276,7 +281,8 @@ export class AptPackageManager implements PackageManager {
     const unit = upgradeUnit(attemptId);
     const words = upgradeCommand(this.#lockTimeoutS, mayRemove, await this.#select(signal, change));
     const result = await this.#change("upgrade", attemptId, unit, words, signal);
-    // Leftover archives could fail the next run's space check. The result file stays until the ledger has it.
+    // Delete the archives, which could fail the next upgrade's free-space check. Keep the unit's result file, because
+    // the ledger has not recorded the result yet.
     if (!result.ok) await this.#clean("all", signal);
     return result;
   }
@@ -309,7 +315,8 @@ export class AptPackageManager implements PackageManager {
     const plan = unused.succeeded ? parseSimulation(unused.stdout) : null;
     const names = removableKernels(kernels, plan?.removed.map(({ name }) => name) ?? []);
     if (names.length === 0) return [];
-    // A boot partition that is not mounted would keep the files, and a boot menu that lists them.
+    // Remove kernels only if the boot partition is mounted and writable. Otherwise their files would stay on it, and
+    // the boot menu would still list them.
     const writable = await command(writableCommand(), APT_LOOK_TIMEOUT_MS, signal);
     if (writable.succeeded && writable.stdout.trim() === "") return names;
     const folders = writable.stdout.trim().replaceAll("\n", ", ");
@@ -336,8 +343,10 @@ export class AptPackageManager implements PackageManager {
   }
 
   /**
-   * Fetches with retries. apt keeps what it has already downloaded, so a try that brings bytes is not counted, even if it
-   * ran out of time. After such a try, an outage is waited out.
+   * Runs a refresh or a download, and retries until {@link APT_FETCH_TRIES_MAX} consecutive tries make no progress.
+   *
+   * apt resumes partial files, so a try that downloads new bytes resets the count, even if it timed out. For
+   * {@link FETCH_OUTAGE_MAX_MS} after such a try, failures that look like a network outage are not counted.
    *
    * @returns the sources that a refresh has skipped
    */

@@ -12,7 +12,10 @@ import type { CommandReport } from "../../../contracts/updater/system_upgrade.ts
 import { withLastLines } from "../../machine/record_store.ts";
 import type { CommandEnd } from "../ports.ts";
 
-/** The step decides the reason if no rule matches. `begin` means that the command never started. */
+/**
+ * The step in which a command failed. It determines the failure's reason if the output matches no pattern in `RULES`.
+ * `begin` means that the command never started.
+ */
 export type AptStep = "begin" | "inspect" | "refresh" | "simulate" | "download" | "configure" | "upgrade";
 
 interface Judgement {

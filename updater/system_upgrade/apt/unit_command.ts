@@ -113,7 +113,8 @@ function endOf(unit: UnitProperties | null, exitCode: number | undefined): Parti
   const signal = killed ? signalName(unit.execStatus) ?? "unknown" : undefined;
   return {
     ...(signal !== undefined ? { signal } : exitCode !== undefined ? { exitCode } : {}),
-    // Not every kernel accounts memory per unit, and only the OOM killer sends KILL here.
+    // Without cgroup memory accounting, systemd cannot report `oom-kill`. So SIGKILL also counts as out of memory: only
+    // the OOM killer sends it here.
     ...(unit?.result === "oom-kill" || signal === "SIGKILL" ? { outOfMemory: true } : {}),
   };
 }

@@ -17,7 +17,7 @@ const VERDICTS: readonly (readonly [pattern: RegExp, problem: SourceProblem])[] 
   [/^E: Repository '(.+) (?:In)?Release' changed its '\w+' value/, "origin, label or suite changed"],
 ];
 
-/** A file that apt could not use, with the cause on the next line. */
+/** Matches apt's `Err:` line and the indented line after it. Captures the failed file and the cause. */
 const FAILED_FILE = /^Err:\d+ (.+)\n +(.*)/gm;
 const RELEASE_FILE = / (?:InRelease|Release|Release\.gpg)$/;
 /** An index file, such as `URI SUITE/COMPONENT ARCHITECTURE Packages` or `URI FOLDER Packages`. */
@@ -27,7 +27,7 @@ const NOT_FOUND = /^(?:404|410) |^File not found/;
 const NOT_VERIFIED =
   /^The following signatures |^At least one invalid signature|^Sub-process \S*sqv returned an error code/;
 
-/** Errors that only repeat what {@link FAILED_FILE} has said. */
+/** apt's closing errors that only repeat its earlier `Err:` lines about single files. */
 const REPEATED = /^E: (?:Failed to fetch |Some index files failed to download)/;
 
 type SourceProblem =
@@ -40,10 +40,10 @@ type SourceProblem =
   | "unreachable";
 
 export interface SkippedSource {
-  /** Its URI and suite, without a login. */
+  /** The source's URI and suite, without credentials. */
   readonly name: string;
   readonly problem: SourceProblem;
-  /** The paths of its index files, without the suffix of a compression. */
+  /** The paths of the source's index files, without a compression suffix such as `.lz4`. */
   readonly indexFiles: readonly string[];
 }
 
@@ -60,7 +60,8 @@ function failedFiles(output: string): FailedFile[] {
   const withoutRelease = Array.from(output.matchAll(/^Ign:\d+ (.+) Release$/gm), ([, address]) => address);
   return Array.from(output.matchAll(FAILED_FILE), ([, file = "", cause = ""]) => {
     const source = INDEX_FILE.exec(file)?.[1] ?? file.replace(RELEASE_FILE, "");
-    // A mirror that has its Release file but lacks an index file may just be syncing.
+    // A mirror that has its Release file but lacks an index file might just be syncing. Classify it as `unreachable`,
+    // so that it is retried.
     const lacksRelease = RELEASE_FILE.test(file) || withoutRelease.includes(source);
     return { file, cause, source, problem: lacksRelease ? problemOf(cause) : "unreachable" };
   });
@@ -94,8 +95,10 @@ function verdictOf(line: string): [folder: string, problem: SourceProblem] | und
 }
 
 /**
- * The problem of each unusable source, by its folder. Empty if anything else has failed too. The cause of each failed
- * file decides, because apt also says "no longer has a Release file" when the link breaks at the wrong moment.
+ * Maps the folder URL of each unusable source to its problem. The map is empty if anything else has failed too.
+ *
+ * The cause that apt prints for a failed file overrides apt's closing message. That message can say "no longer has a
+ * Release file" when only the connection broke.
  */
 export function unusableSources(output: string): Map<string, SourceProblem> {
   const lines = output.split("\n");
@@ -106,7 +109,8 @@ export function unusableSources(output: string): Map<string, SourceProblem> {
   const files = failedFiles(output);
   for (const { source, problem } of files) {
     const folder = folderOf(source);
-    // A source that is a list of mirrors has its verdict under the list's address, and its files under a mirror's.
+    // For a mirror list, apt's closing message names the list's URI, but each failed file names a mirror's URI. Do not
+    // count that mirror as a second source.
     const isMirror = hasMirrorList && !problems.has(folder) && problem !== "unreachable";
     if (!isMirror) problems.set(folder, problem);
   }
@@ -115,8 +119,10 @@ export function unusableSources(output: string): Map<string, SourceProblem> {
 }
 
 /**
- * Errors for the unreachable sources, where apt's own errors would mislead. If another source is unusable, apt names
- * only that one, and it calls a source that answers 503 "not signed". Returns none in any other case.
+ * Builds an error line for each file that apt could not reach, if apt's own errors would mislead. Otherwise returns an
+ * empty list. apt misleads in two cases:
+ * - One source is unreachable and another is permanently unusable. apt names only the second.
+ * - A source answers with HTTP 503. apt calls it "not signed".
  */
 export function hiddenFetchErrors(output: string): string[] {
   const files = failedFiles(output);
@@ -127,8 +133,8 @@ export function hiddenFetchErrors(output: string): string[] {
 }
 
 /**
- * The sources to skip. None if no source would be left, or if an unusable one is not among apt's sources: its index
- * files could then not be removed.
+ * Returns the apt sources to skip. The list is empty if skipping would leave no source. It is also empty if apt lists
+ * no index files for an unusable source, because the caller must delete those files to skip the source.
  *
  * @param indexTargets The output of `indexFilesCommand`
  */

@@ -41,7 +41,7 @@ import {
 
 /** Maximum size of `config.txt` or a file that it includes, in bytes: one that explains every option has 50 KiB. */
 const BOOT_CONFIG_MAX_BYTES = 256 * 1_024;
-/** Maximum number of boot configuration files that are read: distributions include two or three. */
+/** Maximum number of boot configuration files to read. A distribution's `config.txt` includes two or three others. */
 const BOOT_CONFIG_FILES_MAX = 64;
 /** Timeout for copying or checking the boot files, in ms: 200 MiB on a card that writes 200 KiB/s. */
 const BOOT_COPY_TIMEOUT_MS = 20 * 60_000;
@@ -72,9 +72,12 @@ mkdir "$folder" && cp -R -- "$@" "$folder" || { rm -rf ${FALLBACK_FOLDER}; exit 
 if [ $# -eq 3 ]; then printf %s "$3" | dd of="$1" seek="$2" oflag=seek_bytes conv=notrunc status=none
 else truncate --size="$2" "$1"; fi
 case $1 in *${DEBIAN_CONFIG}) [ -s "$1" ] || rm "$1"; sync -f "$(dirname "$1")" ;; esac`,
-  // dpkg may count a copy as done that never reached the card, since Debian's hook does not sync. But a file may also
-  // come from a site's own hook, so it is replaced only if it is its source with parts missing or zeroed. Debian's
-  // versioned names leave less doubt.
+  // Recopies boot files after a torn write. Debian's hook does not sync, so dpkg can record success for a copy that
+  // never reached the SD card.
+  //
+  // A file can also differ from its source because a site's own hook wrote it. So it counts as torn only if the
+  // differing bytes are missing or zero. Debian's `vmlinuz-*` and `initrd.img-*` skip that test, because the version in
+  // the name identifies the source.
   "repair the boot files": `
 torn() {
   if [ ! -f "$2" ] || cmp -s "$1" "$2"; then return 1; fi
@@ -112,7 +115,8 @@ export class PiBootFallback implements BootFallback {
   async activate(signal: AbortSignal): Promise<FallbackState> {
     const layout = await this.#readLayout();
     if (layout === null) return { active: false };
-    // The files at the top may be half written by now, so an earlier copy is never replaced.
+    // Never replace an active fallback copy: an interrupted upgrade might have left the originals, in the partition's
+    // root directory, half written.
     let block = await this.#exists(FOLDER) ? await this.#readBlock() : undefined;
     if (!block?.includes("os_prefix=")) {
       await this.#remove(signal);
@@ -198,7 +202,10 @@ export class PiBootFallback implements BootFallback {
     return spaces.find(({ path, device }) => path === PARTITION && device !== parent?.device);
   }
 
-  /** The copy must leave the space that this run, or the one that finishes it, needs for new kernels. */
+  /**
+   * Returns a message if the boot partition cannot hold both the fallback copy and new kernels. This system upgrade
+   * needs the space for the kernels, or a later one does if this one is interrupted.
+   */
   async #spaceProblem({ files, doubled, kernels }: KnownLayout): Promise<string | undefined> {
     const { boot, freeBytes = 0 } = await this.#readPartition() ?? {};
     const neededBytes = await this.#sizeOf(PARTITION, [...files, ...doubled]) +
@@ -220,7 +227,7 @@ export class PiBootFallback implements BootFallback {
     await this.#run("edit the boot configuration", args, signal);
   }
 
-  /** Returns the lines that a script printed. */
+  /** Runs one of the shell scripts in `SCRIPTS` on the boot partition, and returns the lines of its stdout. */
   async #run(what: keyof typeof SCRIPTS, args: readonly string[], signal: AbortSignal): Promise<string[]> {
     // systemd counts a unit that a shutdown has stopped as a success, so the script confirms that it got to its end.
     const script = `set -e; cd "$1"; shift\n${SCRIPTS[what]}\nsync -f .; echo done`;
