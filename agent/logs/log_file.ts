@@ -80,7 +80,7 @@ async function readLines(path: string, maxBytes: number, tail: number, { after, 
   const positionAt = (offset: number) => `${start + offset}/${mark}`;
   const records = recordsOf(bytes);
   const from = firstAfter(records, after);
-  // When paging backwards, skip a line that continues past `before`: the previous page already included it.
+  // A page of older lines leaves out its unfinished last line, which the client has from the page of newer lines.
   const wanted = linesOf(records).filter(({ endsLine, last }) => last >= from && (endsLine || before === undefined));
   const lacksStart = ({ first }: JoinedLine) => !isWhole && (records[first]?.offset ?? 0) < LEAD_BYTES;
   // A line whose beginning was not read may start in the middle of a secret, which could then not be recognized and

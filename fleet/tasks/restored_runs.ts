@@ -44,7 +44,8 @@ export function isRefusedCopy({ lastError, reason, refusedCopy }: TaskRunStatus)
 /** The facts that show whether a run is a restored copy. Each is read only when it is needed. */
 export interface RunOrigins {
   /**
-   * The name of the run that a schedule is starting or waiting for. Undefined if there is none, or no such schedule.
+   * The name of a schedule's current run, which is being created or has not finished. Undefined if there is none, or
+   * no such schedule.
    */
   openRunOf(scheduleUid: string): Promise<string | undefined>;
   /**

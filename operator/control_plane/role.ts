@@ -30,9 +30,10 @@ export interface Role {
   /** Why the operator stands by, and what to do about that. Undefined for an active operator. */
   readonly standby?: { readonly reason: string; readonly remedy: string };
   /**
-   * Whether this operator must decide again if it is active or stands by. Call it every few seconds, because operators
-   * also detect each other through it. On a standby operator, the call asks whether any operator is active. On an
-   * active operator, it answers that question.
+   * Whether this operator must decide again if it is active or stands by.
+   *
+   * Call this every few seconds, because it also exchanges messages through NATS: a standby operator asks whether an
+   * active operator is alive, and the active operator sends the reply.
    */
   isOutdated(): Promise<boolean>;
 }

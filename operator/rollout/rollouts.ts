@@ -300,10 +300,9 @@ export class Rollouts<R extends StagedResource> {
     const { targets, unreadable } = await this.#rereadTargets(resource, facts.targets, ids);
     const differs = (id: string, ...members: (keyof Target)[]) =>
       members.some((member) => targets.get(id)?.[member] !== facts.targets.get(id)?.[member]);
-    // If the rollout is held because of many devices' reports, `hold` names one of those devices, the witness. Give up
-    // if the cached witness differs from the one just read, because the cache is then stale. The other devices need no
-    // check: every process gets reports in the same order, so a cache with the witness's report has all earlier ones
-    // too.
+    // A hold that rests on many devices' reports names one of those devices as its witness. If the cache disagrees with
+    // a fresh read of a witness, the cache is stale, so make no decision now. Reports from before the witness's need no
+    // check, because every process receives reports in the same order.
     const isAnalyzed = [before, guess].some(({ hold }) => holdRule(hold)?.source === "analysis");
     if (isAnalyzed && witnesses.some((id) => differs(id, "stage", "fault", "isOnline"))) return undefined;
     for (const id of freedSlots.filter((id) => differs(id, "reportRevision"))) {

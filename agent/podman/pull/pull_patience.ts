@@ -11,8 +11,8 @@ import type { PullRecord } from "./download_folder.ts";
  */
 export const PULL_DOUBT_MS = 60 * 60_000;
 /**
- * How long to wait before Podman's second try when a registry answers but delivers no layers, in ms. Each later wait is
- * four times as long.
+ * The first wait between two tries by Podman, in ms. Each later wait is four times as long. These waits apply when the
+ * agent reaches a registry but gets no layers from it, and therefore asks Podman without waiting for `PULL_DOUBT_MS`.
  */
 const PODMAN_RETRY_MIN_MS = 60_000;
 
