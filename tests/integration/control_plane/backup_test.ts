@@ -202,6 +202,8 @@ Deno.test("after a restore, new and reconnecting operators only observe until so
   stack.defer(() => world.close());
   await using reconnecting = await operatorOf(plane);
   const device = world.device("d1");
+  // An observing operator stores no status, so it plans an entry only for a device that the backup shows as online.
+  await world.until("Device", "d1", ({ status }) => status?.liveness === "Online");
   await world.groups("d1", ["edge"]);
   await world.deployment("web");
   await world.untilTold("d1", ["web 1"]);
