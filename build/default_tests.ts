@@ -21,9 +21,14 @@ export const OMISSIONS: readonly Omission[] = [
     paths: ["tests/conformance/resource_store_kubernetes_test.ts"],
   },
   {
-    what: "most seeds of the fleet's model",
+    what: "random stories of whole fleets",
     suite: "simulation",
-    paths: ["tests/simulation/fleet/every_episode_test.ts", "tests/simulation/fleet/window_model_test.ts"],
+    paths: [
+      "tests/simulation/fleet/every_episode_test.ts",
+      "tests/simulation/fleet/fleet_model_test.ts",
+      "tests/simulation/fleet/weeks/",
+      "tests/simulation/fleet/window_model_test.ts",
+    ],
   },
   {
     what: "Kubernetes, Podman, Docker Compose, Prometheus's alerts and failures of NATS clusters",
@@ -39,9 +44,14 @@ export const OMISSIONS: readonly Omission[] = [
     ],
   },
   {
-    what: "a connection that is cut after each message in turn",
+    what: "cut connections, killed operators and the examples in the help",
     suite: "integration",
-    paths: ["tests/integration/nats/cut_points_test.ts"],
+    paths: [
+      "tests/integration/nats/cut_points_test.ts",
+      "tests/integration/operator/deployment_kill_test.ts",
+      "tests/integration/operator/task_kill_test.ts",
+      "tests/integration/fleetctl/help_examples_test.ts",
+    ],
   },
   {
     what: "the builds, installer, dashboard, demo, manual's examples and failing upgrades",
