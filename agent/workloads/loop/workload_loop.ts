@@ -84,8 +84,7 @@ export class WorkloadLoop {
       onProgress();
       if (this.#defect !== null) throw this.#defect.error;
       if (clock.monotonicMs() < this.#dueMs) {
-        // The wait is limited to `LOOP_IDLE_MS` only so that an idle loop keeps telling the watchdog that it is alive.
-        await this.#wakeUp.pause(Math.min(this.#dueMs - clock.monotonicMs(), LOOP_IDLE_MS), signal);
+        await this.#idle(signal);
         continue;
       }
       const startedMs = clock.monotonicMs();
@@ -96,6 +95,18 @@ export class WorkloadLoop {
       // If `wake()` was called during this iteration, `#dueMs` is 0. Keep that, so that the loop runs again at once.
       if (this.#dueMs > 0) this.#dueMs = next === "at-once" ? 0 : this.#nextPassMs(startedMs);
     }
+  }
+
+  /**
+   * Waits until the next iteration is due. Halfway, it looks for new name servers, so that the containers have them
+   * within a minute even if that takes a restart.
+   */
+  async #idle(signal: AbortSignal): Promise<void> {
+    const { clock, lateDns, resyncMs } = this.#parts;
+    const lookMs = lateDns.isWatching ? resyncMs / 2 : Infinity;
+    // The wait is limited to `LOOP_IDLE_MS` only so that an idle loop keeps telling the watchdog that it is alive.
+    await this.#wakeUp.pause(Math.min(this.#dueMs - clock.monotonicMs(), lookMs, LOOP_IDLE_MS), signal);
+    if (clock.monotonicMs() < this.#dueMs && await lateDns.hasNewServers()) this.#dueMs = 0;
   }
 
   #lookAgainIn(delayMs: number): void {

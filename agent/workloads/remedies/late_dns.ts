@@ -60,6 +60,8 @@ export class LateDns {
    * The IDs of the containers that were restarted because they had started without DNS. Each is restarted only once.
    */
   #restarted = new Set<string>();
+  /** The device's name servers at the last look. Undefined while no container could be given new ones. */
+  #servers: string | undefined;
 
   constructor(options: LateDnsOptions, restarts: Pick<RestartCounts, "ignoreNextStart">, changes: Changes) {
     this.#options = options;
@@ -78,14 +80,33 @@ export class LateDns {
     for (const id of this.#checks.keys()) if (!ids.has(id)) this.#checks.delete(id);
     this.#restarted = this.#restarted.intersection(ids);
     const running = listed.filter((one) => one.phase === "running" && ownershipOf(deviceId, one) !== null);
+    this.#servers = undefined;
     if (!gate.isOpen || running.length === 0) return false;
 
-    const servers = (await engine.networking.nameServers()).join(" ");
+    const servers = this.#servers = await this.#readServers();
     const due = running.filter((container) => this.#isDue(container, servers));
     const late = await this.#findLate(due);
     if (late.length > 0) return (await gate.run(() => this.#restart(late))).admitted;
     for (const container of due) await gate.run(() => this.#refresh(container, servers));
     return false;
+  }
+
+  /** Whether any running container would need new name servers if the device's changed. */
+  get isWatching(): boolean {
+    return this.#servers !== undefined;
+  }
+
+  /** Whether the device has got other name servers since the last look. It only reads a file, and asks Podman nothing. */
+  async hasNewServers(): Promise<boolean> {
+    if (!this.isWatching) return false;
+    const servers = await this.#readServers();
+    if (servers === "" || servers === this.#servers) return false;
+    this.#servers = servers;
+    return true;
+  }
+
+  async #readServers(): Promise<string> {
+    return (await this.#options.engine.networking.nameServers()).join(" ");
   }
 
   #lastCheck(container: EngineContainer, servers: string): Check {

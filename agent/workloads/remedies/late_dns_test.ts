@@ -116,3 +116,21 @@ storyTest(
   },
   STACK,
 );
+
+storyTest(
+  "new name servers are noticed within half a minute, and Podman is asked no more often for that",
+  async (world) => {
+    const { clock, engine, engine: { networking } } = world;
+    await clock.advance(10 * WORKLOAD_RESYNC_MS);
+    const countLists = () => engine.calls.filter((call) => call.startsWith("list")).length;
+    const before = countLists();
+    await clock.advance(10 * WORKLOAD_RESYNC_MS);
+    assertEquals(countLists() - before, 10);
+    for (const server of ["192.0.2.1", "192.0.2.2", "192.0.2.3"]) {
+      networking.deviceNameServers = [server];
+      await clock.advance(30_000);
+      assertEquals(networking.nameServersOf.get(idOf(world, "db")), [server]);
+    }
+  },
+  STACK,
+);
