@@ -7,7 +7,7 @@ import { assertEquals } from "@std/assert";
 import { REPOSITORY_TOOLS } from "../lab/apt_repository.ts";
 import type { LabSystem } from "../lab/lab_image.ts";
 import { CutRounds } from "../lab/power_cuts/cut_round.ts";
-import { assertSound, type Scenario } from "../lab/scenario.ts";
+import { assertSound, isMeantFor, type Scenario } from "../lab/scenario.ts";
 import { INTERRUPTIONS } from "../lab/scenarios/interruptions.ts";
 import { POWER_CUTS } from "../lab/scenarios/power_cuts.ts";
 import { SYSTEM_UPGRADES } from "../lab/scenarios/system_upgrades.ts";
@@ -81,5 +81,5 @@ export const VM_SCENARIOS: readonly Scenario[] = [
 ].map(onMachines);
 
 export function scenariosOf(system: LabSystem): Scenario[] {
-  return VM_SCENARIOS.filter((scenario) => (scenario.system ?? system) === system);
+  return VM_SCENARIOS.filter((scenario) => isMeantFor(scenario, system));
 }
