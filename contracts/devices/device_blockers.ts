@@ -20,6 +20,7 @@ export const BLOCKED_CAUSES = [
   "link",
   "updater's journal",
   "move",
+  "network",
 ] as const;
 export type BlockedCause = (typeof BLOCKED_CAUSES)[number];
 

@@ -16,6 +16,7 @@ import { errorText, isFleetError } from "../../../contracts/core/errors.ts";
 import { type Clock, doubledMs } from "../../../lib/deadline.ts";
 import type { Logger } from "../../../lib/log.ts";
 import type { ContainerEngine, EngineContainer } from "../../podman/port.ts";
+import type { Blockers } from "../../reporting/heartbeat.ts";
 import type { DeploymentChanges } from "../act/deployment_changes.ts";
 import { ownershipOf } from "../container_labels.ts";
 import type { MutationGate } from "../mutation_gate.ts";
@@ -28,10 +29,13 @@ import { isAwaitedJob } from "../plan/plan_slots.ts";
  * can write to the disk.
  */
 const RETRY_PAUSE = { minMs: 30_000, maxMs: 60 * 60_000 };
+/** How many refreshes in a row must fail before the heartbeat says so. One can fail because the container exits. */
+const REPORTED_FAILURES_MIN = 2;
 
 interface LateDnsOptions {
   readonly deviceId: string;
-  readonly engine: Pick<ContainerEngine, "networking" | "start" | "stop">;
+  readonly engine: Pick<ContainerEngine, "isDiskFull" | "networking" | "start" | "stop">;
+  readonly blockers: Pick<Blockers, "set">;
   readonly gate: MutationGate;
   readonly clock: Clock;
   readonly log: Logger;
@@ -48,6 +52,10 @@ interface Check {
   readonly failures: number;
   /** When to try again, on the monotonic clock. Infinity after a success. */
   readonly dueMs: number;
+  /** Why the refresh failed. */
+  readonly error?: string;
+  /** Whether it failed on a full disk. The next try is then due as soon as the disk has room. */
+  readonly lackedRoom?: boolean;
 }
 
 export class LateDns {
@@ -75,11 +83,12 @@ export class LateDns {
    * @returns true if it restarted a container, so that `listed` is out of date
    */
   async tend(listed: readonly EngineContainer[]): Promise<boolean> {
-    const { deviceId, engine, gate } = this.#options;
+    const { deviceId, gate } = this.#options;
     const ids = new Set(listed.map(({ id }) => id));
     for (const id of this.#checks.keys()) if (!ids.has(id)) this.#checks.delete(id);
     this.#restarted = this.#restarted.intersection(ids);
     const running = listed.filter((one) => one.phase === "running" && ownershipOf(deviceId, one) !== null);
+    this.#reportFailure(running);
     this.#servers = undefined;
     if (!gate.isOpen || running.length === 0) return false;
 
@@ -88,7 +97,17 @@ export class LateDns {
     const late = await this.#findLate(due);
     if (late.length > 0) return (await gate.run(() => this.#restart(late))).admitted;
     for (const container of due) await gate.run(() => this.#refresh(container, servers));
+    this.#reportFailure(running);
     return false;
+  }
+
+  /** Names a running container whose refresh keeps failing in the heartbeat, or clears that report if there is none. */
+  #reportFailure(running: readonly EngineContainer[]): void {
+    const [problem = null] = running.flatMap(({ id, name }) => {
+      const { error, failures = 0 } = this.#checks.get(id) ?? {};
+      return failures >= REPORTED_FAILURES_MIN ? `${name}: ${error}` : [];
+    }).sort();
+    this.#options.blockers.set("network", problem);
   }
 
   /** Whether any running container would need new name servers if the device's changed. */
@@ -96,7 +115,7 @@ export class LateDns {
     return this.#servers !== undefined;
   }
 
-  /** Whether the device has got other name servers since the last look. It only reads a file, and asks Podman nothing. */
+  /** Whether the device's name servers have changed since the last look. Reads a file, and asks Podman nothing. */
   async hasNewServers(): Promise<boolean> {
     if (!this.isWatching) return false;
     const servers = await this.#readServers();
@@ -116,7 +135,9 @@ export class LateDns {
   }
 
   #isDue(container: EngineContainer, servers: string): boolean {
-    return this.#lastCheck(container, servers).dueMs <= this.#options.clock.monotonicMs();
+    const { clock, engine } = this.#options;
+    const { dueMs, lackedRoom = false } = this.#lastCheck(container, servers);
+    return dueMs <= clock.monotonicMs() || lackedRoom && !engine.isDiskFull();
   }
 
   async #refresh(container: EngineContainer, servers: string): Promise<void> {
@@ -131,7 +152,8 @@ export class LateDns {
     } catch (error) {
       this.#warn(error);
       const dueMs = clock.monotonicMs() + doubledMs(failures, RETRY_PAUSE);
-      this.#checks.set(container.id, { subject, failures: failures + 1, dueMs });
+      const cause = { error: errorText(error), lackedRoom: engine.isDiskFull() };
+      this.#checks.set(container.id, { subject, failures: failures + 1, dueMs, ...cause });
     }
   }
 

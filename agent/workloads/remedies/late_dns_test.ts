@@ -1,4 +1,4 @@
-import { assertEquals } from "@std/assert";
+import { assertEquals, assertMatch } from "@std/assert";
 import { app, idOf, reboot, runs, storyTest, until, view } from "../../../testing/agent/workload_stories.ts";
 import { WORKLOAD_RESYNC_MS } from "../../config.ts";
 import { engineError } from "../../podman/engine_error.ts";
@@ -134,3 +134,23 @@ storyTest(
   },
   STACK,
 );
+
+for (const cure of ["the disk has room again", "the container restarts", "the deployment is removed"]) {
+  storyTest(`the heartbeat reports a refresh that keeps failing, until ${cure}`, async (world) => {
+    const { clock, engine, engine: { free, networking }, life: { blockers } } = world;
+    networking.refresh = () => Promise.reject(engineError("E_ENGINE_REFUSED", "Cannot refresh"));
+    networking.deviceNameServers = ["192.0.2.1"];
+    if (cure === "the disk has room again") engine.free = 0;
+    await clock.advance(30_000);
+    assertEquals(blockers.text(), undefined);
+    await clock.advance(35 * 60_000);
+    assertMatch(blockers.text() ?? "", /^network: web-1\.db: .*Cannot refresh$/);
+
+    networking.refresh = () => Promise.resolve(true);
+    engine.free = free;
+    if (cure === "the container restarts") await engine.stop(idOf(world, "db"));
+    if (cure === "the deployment is removed") world.desire([]);
+    await clock.advance(WORKLOAD_RESYNC_MS);
+    assertEquals(blockers.text(), undefined);
+  }, [app("db", "2")]);
+}
