@@ -47,12 +47,15 @@ export class Cleanup {
   }
 
   async run(plan: PassPlan): Promise<void> {
-    const { changes, secrets } = this.#options;
+    const { changes, engine, secrets } = this.#options;
     await this.#limitLogs(plan);
     await secrets.prune(plan.desired, changes.records.values(), plan.containers);
     // Do not prune while new containers are in their trial period. `mayPrune` checks that too, but a trial can have
     // begun since the plan was made.
-    if (plan.mayPrune && changes.trials.size === 0) await this.#prune(plan);
+    if (changes.trials.size > 0) return;
+    if (plan.mayPrune) await this.#prune(plan);
+    // Refill the disk reserve even if pruning has failed or must wait, as it does for as long as NATS is away.
+    await engine.reserveSpace();
   }
 
   async #limitLogs({ upkeep }: PassPlan): Promise<void> {
@@ -74,11 +77,9 @@ export class Cleanup {
         // Removing unused networks is safe. If a workload is deployed again, the agent creates a new network for it.
         for (const id of [deviceId, ...formerIds?.ids ?? []]) await engine.networking.prune({ [LABELS.device]: id });
       }
-      // Downloads, volumes and the disk reserve come last, so that an error there does not keep images from being
-      // pruned.
+      // Downloads and volumes come last, so that an error there does not keep images from being pruned.
       if (puller.isIdle) await images.discardDownloads();
       await volumes.prune();
-      await engine.reserveSpace();
     } catch (error) {
       if (!isFleetError(error)) throw error;
       this.#mustPrune = true;
