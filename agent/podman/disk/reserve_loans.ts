@@ -40,9 +40,9 @@ export interface LoanTerms {
   readonly isRoutine?: boolean;
   /**
    * By default, the reserve takes its disk space back after the operation. Set this to leave the space available
-   * instead, either always or only if the operation fails.
+   * instead, if the operation succeeds or if it fails.
    */
-  readonly leavesRoom?: "always" | "on-failure";
+  readonly leavesRoom?: "on-success" | "on-failure";
 }
 
 /** Runs `step`. If the disk is full, some of the agent's reserved disk space is freed for the duration of the step. */
@@ -125,7 +125,9 @@ export class ReserveLoans implements AsyncDisposable {
       const thaw = () => this.#mutex.runExclusive(() => this.#thaw());
       this.#options.clock.sleep(tries * FREEZE_MAX_MS, ended.signal).then(thaw, () => {});
       try {
-        return await step();
+        const result = await step();
+        if (terms.leavesRoom === "on-success") this.#leftFree = STEP_ROOM;
+        return result;
       } catch (error) {
         if (terms.leavesRoom === "on-failure") this.#leftFree = STEP_ROOM;
         const hasLostRoom = this.#thawTriesLeft < THAW_TRIES_MAX && isOtherRefusal(error);
@@ -152,7 +154,7 @@ export class ReserveLoans implements AsyncDisposable {
    *
    * @returns whether space was freed
    */
-  async #lend({ isRoutine, leavesRoom }: LoanTerms): Promise<boolean> {
+  async #lend({ isRoutine }: LoanTerms): Promise<boolean> {
     const { freezer, log, reserve } = this.#options;
     if (this.#borrowers === 0) await this.#thaw();
     const kept = isRoutine ? HALF_RESERVE : NO_ROOM;
@@ -162,7 +164,6 @@ export class ReserveLoans implements AsyncDisposable {
     this.#thawTriesLeft = THAW_TRIES_MAX;
     await freezer.freeze();
     if (this.#borrowers++ === 0) this.#leftFree = reserve.free();
-    if (leavesRoom === "always") this.#leftFree = STEP_ROOM;
     await reserve.shrink(STEP_ROOM, kept);
     return true;
   }

@@ -155,3 +155,19 @@ diskTest("an agent that exits during a step thaws the containers, and does not f
     await disk.loans.withRoom(async () => assertEquals(disk.isFrozen, false));
   });
 });
+
+diskTest(
+  "first starts use up the reserve only if they succeed, and it comes back with the disk's room",
+  async (disk) => {
+    const { loans, reserve } = disk;
+    const terms = { leavesRoom: "on-success" } as const;
+    await assertRejects(() => loans.withRoom(() => Promise.reject(new Error("refused")), terms), Error, "refused");
+    assertEquals(await reserve.measure(), RESERVE);
+    for (let starts = 0; starts < 17; starts++) await loans.withRoom(() => Promise.resolve(), terms);
+    assertEquals((await reserve.measure()).bytes, 0);
+    disk.fills = null;
+    disk.left.bytes = 3 * RESERVE.bytes;
+    await loans.refill("/");
+    assertEquals(await reserve.measure(), RESERVE);
+  },
+);

@@ -487,7 +487,7 @@ export class PodmanEngine implements ContainerEngine {
     // On a full disk, the agent frees reserved space for the start, and normally reserves it again afterwards. For a
     // container's first start, leave the space free. The new container could be a disk cleanup job that has to write
     // something before it can delete files.
-    const terms: LoanTerms = this.#unstarted.has(id) ? { leavesRoom: "always" } : { isRoutine: true };
+    const terms: LoanTerms = this.#unstarted.has(id) ? { leavesRoom: "on-success" } : { isRoutine: true };
     await this.withRoom(() => this.#start(id), terms);
   }
 
