@@ -64,6 +64,10 @@ Deno.test("machineReadings() takes a sensor's own trip point as its limit, where
     [`sys/class/thermal/thermal_zone0/trip_point_${number}_temp`]: 1_000 * tempC,
   });
   const cpu = (tempC: number) => zone(0, "cpu-thermal", 1_000 * tempC);
+  const second = (label: string, tempC: number) => ({
+    "sys/class/hwmon/hwmon0/temp2_label": label,
+    "sys/class/hwmon/hwmon0/temp2_input": 1_000 * tempC,
+  });
   const maximum = (tempC: number) => ({ "sys/class/hwmon/hwmon0/temp1_max": 1_000 * tempC });
   const machines = [
     [{ ...cpu(106), ...trip(0, "passive", 107), ...trip(1, "critical", 127) }, { tempC: 106 }],
@@ -73,6 +77,8 @@ Deno.test("machineReadings() takes a sensor's own trip point as its limit, where
     [{ ...cpu(80), ...trip(0, "critical", 110) }, { hotC: 80 }],
     [{ ...monitor(0, "coretemp", 90_000), ...maximum(105) }, { tempC: 90 }],
     [{ ...monitor(0, "k10temp", 75_000), ...maximum(70) }, { tempC: 75 }],
+    [{ ...monitor(0, "k10temp", 85_000), ...second("Tdie", 65) }, { tempC: 65 }],
+    [{ ...monitor(0, "coretemp", 70_000), ...second("Core 0", 65) }, { tempC: 70 }],
   ] as const;
   for (const [files, expected] of machines) {
     await inTempDir(async (root) => {
