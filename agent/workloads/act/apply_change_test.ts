@@ -182,9 +182,11 @@ replaceTest("if neither container starts, both are retried until one does", asyn
   world.desire([entryOf(1, [NEW], 2)]);
   await world.until("failed", () => world.life.view("web-1")?.phase === "failed");
   assertStringIncludes(world.life.view("web-1")?.error ?? "", "the previous container also failed to start");
+  assertEquals([world.life.view("web-1")?.serving, world.life.view("web-1")?.healthy], ["none", false]);
   world.engine.broken.delete("web-1.app");
   await world.until("the old one", () => world.running().length === 1, 600_000);
   assertEquals(world.running(), ["web-1.app"]);
+  await world.until("the report of the old one", () => world.life.view("web-1")?.serving === "restored", 600_000);
 });
 
 replaceTest("a new target cancels a replacement that is still being verified", async (world) => {
