@@ -18,6 +18,7 @@ import { commandStep, logsAction, rolloutAction, type Step } from "../display/su
 import { reportedValue } from "../ports/fleet_access.ts";
 import { BREAK_TIE_STEP, NO_STATUS_ADVICE, UPGRADE_UPDATER_STEP } from "../resources/kind.ts";
 import { usuallyBackByMs } from "../liveness/absences.ts";
+import { intermittentProblem } from "../liveness/intermittent.ts";
 import { awaitedDeployments } from "./awaited_deployments.ts";
 import { deviceFault } from "../deployments/health.ts";
 import { timedState } from "./device_state.ts";
@@ -187,6 +188,7 @@ function silenceAdvice(status: DeviceStatus, { device, heartbeat, nowMs }: Devic
     ? "The device is overdue, even for a metered link"
     : `The device has missed more than ${STALE_AFTER_HEARTBEATS} heartbeats`;
   return advise("Stale", `${what}; ${seen}`, [
+    ...Object.entries(device.metadata.labels ?? {}).flatMap((label) => intermittentProblem(label) ?? []),
     commandStep("if many devices are stale, check NATS and the network first", shell`fleetctl get devices`),
     "otherwise check its power and connection; containers keep running offline, and it catches up when it reconnects",
     commandStep("on the device", shell`systemctl status fleet-agent`),

@@ -9,6 +9,7 @@ import { labels as labelsFormat } from "../../../contracts/core/formats.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
 import { labelPairs, type Labels } from "../../../fleet/resources/kind.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
+import { intermittentProblem } from "../../../fleet/liveness/intermittent.ts";
 import type { ResourceOf, ResourceStore } from "../../../fleet/ports/resource_store.ts";
 import { sameJson } from "../../../fleet/resources/same_json.ts";
 import { inputError } from "../../../lib/program.ts";
@@ -26,6 +27,7 @@ import { conflictError } from "../../changes/plan.ts";
 import { addChangeOptions, type ChangeOptions } from "../../changes/question.ts";
 import { retryOnConflict, writeOnce } from "../../changes/write.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
+import { note } from "../../render/terminal.ts";
 import type { CommandContext, CommandRunner } from "../../runner.ts";
 import { findResources, isSelected, reportNotFound } from "../listing.ts";
 
@@ -97,6 +99,10 @@ async function labelCommand(options: LabelOptions, context: CommandContext): Pro
   if (kind === "Device" && changing.size > 0) {
     const names = [...changing].map(({ metadata }) => metadata.name);
     await reviewChange("Label", { ...options, names }, (device) => applyLabelEdits(device, options), context);
+  }
+  for (const [label, value] of kind === "Device" ? edits : []) {
+    const problem = value === null ? undefined : intermittentProblem([label, value]);
+    if (problem !== undefined) await note(terminal, `warning: ${problem}`);
   }
   const done = [...edits.values()].every((value) => value === null) ? "unlabeled" : "labeled";
   let exitCode: ExitCode = EXIT.ok;

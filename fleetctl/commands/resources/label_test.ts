@@ -1,5 +1,6 @@
 import { assertEquals, assertStringIncludes } from "@std/assert";
 import { LABELS_MAX } from "../../../contracts/core/limits.ts";
+import { isIntermittent } from "../../../fleet/liveness/intermittent.ts";
 import { MemoryFleet, sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { runLine } from "../../../testing/fleetctl/memory_fleetctl.ts";
 import { runSpec } from "../../../testing/samples/task_samples.ts";
@@ -60,4 +61,25 @@ Deno.test("simultaneous label commands keep each other's labels", async () => {
   const fleet = await sampleFleet();
   await Promise.all(["a", "b"].map((label) => runLine(fleet, `label device d1 ${label}=1`)));
   assertEquals((await fleet.store.get("Device", "d1"))?.metadata.labels, { "device-id": "d1", a: "1", b: "1" });
+});
+
+Deno.test("the intermittent label works in its usual spellings, and label warns of any other", async () => {
+  const cases = [
+    ...["true", "True", "yes", "ON", "1"].map((value) => [`intermittent=${value}`, true, false] as const),
+    ...["intermittent=false", "intermittent=No"].map((pair) => [pair, false, false] as const),
+    ...["intermittent=", "intermittent=ture", "Intermittent=true"].map((pair) => [pair, false, true] as const),
+  ];
+  for (const [pair, works, warns] of cases) {
+    const fleet = await sampleFleet();
+    const { code, err } = await runLine(fleet, `label device d1 ${pair}`);
+    const device = await fleet.store.get("Device", "d1");
+    const warning = `fleetctl: warning: ${pair} does not mark a device as intermittent; write intermittent=true\n`;
+    assertEquals([code, isIntermittent(device?.metadata ?? {}), err], [0, works, warns ? warning : ""], pair);
+  }
+});
+
+Deno.test("describe says why the intermittent label of a silent device has no effect", async () => {
+  const fleet = await MemoryFleet.open();
+  await fleet.device("d1", ["edge"], sampleDeviceStatus({ liveness: "Stale" }), { intermittent: "van" });
+  assertStringIncludes((await runLine(fleet, "describe device d1")).out, "intermittent=van does not mark a device");
 });
