@@ -30,6 +30,7 @@ import {
   certificateCheck,
   diskCheck,
   lossCheck,
+  RefusedStatuses,
   replicaCheck,
 } from "./control_plane/checks.ts";
 import { type Role, stopOnRestoreHold, takeRole, waitOutRestoreHold } from "./control_plane/role.ts";
@@ -218,9 +219,10 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
   // The store timestamps new resources with the NATS server's clock. A scheduled task's deadline is computed from that
   // timestamp, so a wrong local clock must not affect it.
   const time = new BrokerTime(bus, systemClock, bounds.staleAfterMs);
+  const refused = new RefusedStatuses(systemClock);
   const store = await retryUntilDone(
     "open the resource store",
-    () => openOperatorStore(bus, admin, time, options),
+    () => openOperatorStore(bus, admin, time, refused, options),
     log,
     signal,
   );
@@ -249,6 +251,7 @@ async function serve(bus: Bus, admin: BusAdmin, options: Process, signal: AbortS
     operator.run(signal),
     observe === undefined &&
     maintainAlarm(alarmContextOf(bus, options), "lost", lossCheck(store, () => operator.state), signal),
+    observe === undefined && maintainAlarm(alarmContextOf(bus, options), "statuses", () => refused.alarm(), signal),
     joins && followJoins(joins, alarmContextOf(bus, options), signal),
   ]);
   log.info("operator stopped");
@@ -285,6 +288,7 @@ function openOperatorStore(
   bus: Bus,
   { space }: BusAdmin,
   time: BrokerTime,
+  refused: RefusedStatuses,
   { cluster, log, observe }: RunOptions,
 ): Promise<ResourceStore> {
   return openStore({
@@ -294,6 +298,7 @@ function openOperatorStore(
     cluster,
     role: observe === undefined ? "operator" : "observer",
     clusterOptions: {
+      onStatusRefused: (error) => refused.add(errorText(error)),
       onWatchState: (watch, error) =>
         error === undefined
           ? log.state(`watch ${watch}`, "watching again", { watch })

@@ -54,6 +54,8 @@ const SHAPES = {
   standby: object({ reason: detail, remedy: detail, since: instant }),
   lost: object({ devices: missing, deployments: missing }),
   disk: object({ problem: detail, since: instant }),
+  /** Kubernetes refuses the statuses that the operator writes, so the stored ones are out of date. */
+  statuses: object({ problem: detail, since: instant }),
   buckets: object({ unavailable: list(shortText, BUCKETS_MAX) }),
   joins: object({
     waiting: missing,

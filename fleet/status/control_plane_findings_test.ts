@@ -98,3 +98,14 @@ Deno.test("an old backup and a cluster's heartbeats in memory can both wait", as
   await raise(fleet, "heartbeats", {});
   assertEquals((await findings(fleet)).sort(), ["BackupOld", "HeartbeatsInMemory"]);
 });
+
+Deno.test("statuses that Kubernetes refuses are reported with their cause, and are urgent after ten minutes", async () => {
+  const fleet = await MemoryFleet.open();
+  const problem = 'Cannot write device/d1: unknown field "status.applications"';
+  for (const [forMs, urgent] of [[599_999, false], [600_000, true]] as const) {
+    await raise(fleet, "statuses", { problem, since: new Date(FLEET_NOW_MS - forMs).toISOString() });
+    const { view } = await readFleetView(fleet.access);
+    const found = statusReport(view, FLEET_NOW_MS).findings.map(({ code, urgent, why }) => [code, urgent, why[0]]);
+    assertEquals(found, [["OperatorDown", urgent, problem]]);
+  }
+});

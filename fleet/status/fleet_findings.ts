@@ -57,7 +57,9 @@ function* overdueWork(view: FleetView): Iterable<OverdueWork> {
 /** Reports that the operator is down or behind if its own heartbeat or any of its work is overdue. */
 function* operatorDownFindings(view: FleetView, nowMs: number): Iterable<Finding> {
   const waitedMs = ({ sinceMs = nowMs - LIVENESS_OVERDUE_MS }: OverdueWork) => nowMs - sinceMs;
-  const [oldest] = [...overdueWork(view)].sort((a, b) => waitedMs(b) - waitedMs(a));
+  const { statuses } = view.controlPlane;
+  const refused = statuses === undefined ? [] : [{ what: statuses.problem, sinceMs: Date.parse(statuses.since) }];
+  const [oldest] = [...refused, ...overdueWork(view)].sort((a, b) => waitedMs(b) - waitedMs(a));
   if (oldest === undefined || waitedMs(oldest) < LIVENESS_OVERDUE_MS) return;
   const urgent = waitedMs(oldest) >= OPERATOR_DOWN_AFTER_MS;
   yield {
@@ -69,6 +71,12 @@ function* operatorDownFindings(view: FleetView, nowMs: number): Iterable<Finding
     since: instantOf(oldest.sinceMs),
     next: NOTHING_STARTS,
     command: shell`systemctl status fleet-operator`,
+    ...statuses && {
+      what: "Kubernetes refuses the statuses that fleet-operator writes",
+      why: [statuses.problem, "Apply the CRDs, policies and roles of the operator's version"],
+      next: "This report goes out of date, and can miss an outage",
+      command: shell`kubectl apply -f deploy/kubernetes/crds -f deploy/kubernetes/admission.yaml`,
+    },
   };
 }
 

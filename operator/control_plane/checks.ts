@@ -20,6 +20,7 @@ import type { Bus, ServerFacts } from "../../lib/bus/port.ts";
 import type { Clock } from "../../lib/deadline.ts";
 import type { OperatorState } from "../metrics/monitor.ts";
 import { documentBytes } from "../runtime/documents.ts";
+import { RECONCILE_RETRY_MAX_MS } from "../runtime/work_queue.ts";
 import { type Check, ignoreOutage } from "./alarms.ts";
 
 const DISK_PROBE_INTERVAL_MS = 20_000;
@@ -59,6 +60,29 @@ const SCAN_SLICE_MS = 2;
  * one scan per this many devices. For example, it skips the next three scans in a fleet of 30,000.
  */
 const DEVICES_PER_SKIPPED_SCAN = 10_000;
+
+/** Refused statuses are retried, so the problem is over once none has been refused for this long, in ms. */
+const REFUSALS_OVER_AFTER_MS = 2 * RECONCILE_RETRY_MAX_MS;
+
+/** Remembers that Kubernetes refuses statuses. `fleetctl status` would otherwise trust the outdated ones. */
+export class RefusedStatuses {
+  readonly #clock: Clock;
+  #last: { readonly alarm: AlarmOf["statuses"]; readonly atMs: number } | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  add(problem: string): void {
+    const since = this.alarm()?.since ?? new Date(this.#clock.nowMs()).toISOString();
+    this.#last = { alarm: { problem: bounded(problem), since }, atMs: this.#clock.monotonicMs() };
+  }
+
+  alarm(): AlarmOf["statuses"] | undefined {
+    const last = this.#last;
+    return last && this.#clock.monotonicMs() - last.atMs < REFUSALS_OVER_AFTER_MS ? last.alarm : undefined;
+  }
+}
 
 /**
  * Checks that the NATS server can write to its disk. NATS does not report its free space, so the check writes a probe.

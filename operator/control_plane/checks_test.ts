@@ -11,7 +11,7 @@ import { tempFolder } from "../../testing/temp_files.ts";
 import { DeploymentCache } from "../cache/deployment_cache.ts";
 import { FleetCache } from "../cache/fleet_cache.ts";
 import type { OperatorState } from "../metrics/monitor.ts";
-import { backupCheck, calloutCheck, diskCheck, lossCheck, replicaCheck } from "./checks.ts";
+import { backupCheck, calloutCheck, diskCheck, lossCheck, RefusedStatuses, replicaCheck } from "./checks.ts";
 
 /**
  * @param lagAt The lag of one replica at each check; 0 is current
@@ -156,4 +156,18 @@ Deno.test("a backup is old after three days, and only where the timer is set up"
   assertEquals(await check(), undefined);
   clock.setNowMs(clock.nowMs() + 1);
   assertEquals(await check(), { since: taken.toISOString() });
+});
+
+Deno.test("refused statuses raise an alarm, which keeps its start and ends a minute after the last one", async () => {
+  const clock = new FakeClock();
+  const refused = new RefusedStatuses(clock);
+  assertEquals(refused.alarm(), undefined);
+  const since = new Date(clock.nowMs()).toISOString();
+  refused.add("first");
+  await clock.advance(30_000);
+  refused.add("second");
+  await clock.advance(59_999);
+  assertEquals(refused.alarm(), { problem: "second", since });
+  await clock.advance(1);
+  assertEquals(refused.alarm(), undefined);
 });

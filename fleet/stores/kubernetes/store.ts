@@ -4,7 +4,7 @@
  * @module
  */
 import { withEdits } from "../../../contracts/resources/annotation_edits.ts";
-import { isFleetError } from "../../../contracts/core/errors.ts";
+import { type FleetError, isFleetError } from "../../../contracts/core/errors.ts";
 import { API_VERSION, type ResourceKind } from "../../../contracts/resources/resource.ts";
 import { KINDS, qualifiedName } from "../../kinds/registry.ts";
 import {
@@ -46,6 +46,8 @@ export interface KubernetesStoreOptions extends ClientOptions, WatchOptions {
    */
   readonly yieldsFields?: boolean;
   readonly onMalformed?: OnMalformed | undefined;
+  /** Called when the API server refuses to store a status, as it does if its CRDs are out of date. */
+  readonly onStatusRefused?: (error: FleetError) => void;
 }
 
 type Refusal = Extract<StoreDelete, { ok: false }>;
@@ -156,7 +158,14 @@ export class KubernetesStore implements ResourceStore {
     resourceVersion: string,
   ): Promise<StoreWrite<K>> {
     const object = { metadata: { name, resourceVersion }, status: KINDS[kind].status(status, "status") };
-    return await this.#write(kind, "PUT", `${this.#path(kind, name)}/status`, object);
+    try {
+      return await this.#write(kind, "PUT", `${this.#path(kind, name)}/status`, object);
+    } catch (error) {
+      if (isFleetError(error) && ["E_STORE_REFUSED", "E_STORE_AUTH"].includes(error.code)) {
+        this.#options.onStatusRefused?.(error);
+      }
+      throw error;
+    }
   }
 
   async delete(kind: ResourceKind, name: string, resourceVersion?: string): Promise<StoreDelete> {

@@ -6,6 +6,7 @@
 import { assert, assertEquals, assertRejects } from "@std/assert";
 import { FleetError } from "../../../contracts/core/errors.ts";
 import { type Clock, systemClock } from "../../../lib/deadline.ts";
+import { sampleDeviceStatus } from "../../../testing/fleetctl/memory_fleet.ts";
 import { KUBE_RETRY_MAX_MS, KUBE_RETRY_MIN_MS } from "./client.ts";
 import { isContinuous, KUBE_RESTORE_JUMP_REVISIONS } from "./deletion_ledger.ts";
 import type { ClusterAccess } from "./kubeconfig.ts";
@@ -38,9 +39,12 @@ function scripted(
     },
   };
   const access = { server: `http://127.0.0.1:${server.addr.port}`, namespace: "fleet", ...login };
-  const store = new KubernetesStore(access, { fieldManager: "test", clock, watchStallMs: STALL_MS });
+  const refusals: string[] = [];
+  const onStatusRefused = ({ code }: FleetError) => void refusals.push(code);
+  const store = new KubernetesStore(access, { fieldManager: "test", clock, watchStallMs: STALL_MS, onStatusRefused });
   return {
     store,
+    refusals,
     requests,
     pausesMs,
     /** Watches until the last step, which must be a list. */
@@ -171,4 +175,11 @@ Deno.test("history is broken by another UID, and by a revision that falls or jum
   const rises = [-1, 0, KUBE_RESTORE_JUMP_REVISIONS - 1, KUBE_RESTORE_JUMP_REVISIONS];
   assertEquals(rises.map((rise) => isContinuous(before, { uid: "a", version: 10 + rise })), [false, true, true, false]);
   assert(!isContinuous(before, { ...before, uid: "b" }) && !isContinuous(undefined, before));
+});
+
+Deno.test("the store tells of a status that the API server refuses, but not of a conflict", async () => {
+  const codes = [409, 400, 403];
+  await using server = scripted(codes.map((code) => () => Response.json({ kind: "Status", code }, { status: code })));
+  for (const _ of codes) await server.store.replaceStatus("Device", "d1", sampleDeviceStatus(), "1").catch(() => {});
+  assertEquals(server.refusals, ["E_STORE_REFUSED", "E_STORE_AUTH"]);
 });
