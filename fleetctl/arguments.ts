@@ -228,12 +228,16 @@ export function idOrHostName(command: Command, given: string): string {
 }
 
 /** Turns a decoder's error into a usage error. */
-export function decodeArgument<T>(command: Command, decode: () => T, reword = (message: string) => message): T {
+export function decodeArgument<T>(
+  command: Command,
+  decode: () => T,
+  reword = (message: string, _field: string) => message,
+): T {
   try {
     return decode();
   } catch (error) {
     if (!isFleetError(error, "E_DECODE")) throw error;
-    command.error(reword(error.message));
+    command.error(reword(error.message, error.field ?? ""));
   }
 }
 

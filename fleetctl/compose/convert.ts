@@ -184,12 +184,12 @@ function packFilesToFit(containers: { files?: ContainerFile[]; packedFiles?: str
 function validate(manifest: unknown, services: readonly Field[], root: Field): void {
   if (services.length === 0) return root.get("services").error("none is left to run");
   const decoded = decodeManifest(manifest);
-  for (const { message } of decoded.ok ? [] : decoded.problems) {
-    if (reportAtRolloutKey(message, root)) continue;
-    const [, index, problem] = /^spec\.podmanV0\.containers\[(\d+)\]\.(.*)/s.exec(message) ?? [];
+  for (const problem of decoded.ok ? [] : decoded.problems) {
+    if (reportAtRolloutKey(problem, root)) continue;
+    const [, prefix = "", index, key = ""] = /^(spec\.podmanV0\.containers\[(\d+)\]\.)(\w*)/.exec(problem.path) ?? [];
     const service = services[Number(index)];
-    const extension = service?.get(EXTENSION_KEY).get(problem?.match(/^\w+/)?.[0] ?? "");
+    const extension = service?.get(EXTENSION_KEY).get(key);
     const source = extension?.isSet ? extension : service;
-    (source ?? root.get("services")).error(`in the manifest, ${problem ?? message}`);
+    (source ?? root.get("services")).error(`in the manifest, ${problem.message.replace(prefix, "")}`);
   }
 }

@@ -47,7 +47,8 @@ function parse(name: string, bytes: Uint8Array): YamlDocument[] {
   try {
     return readYamlDocuments(bytes, YAML_BOUNDS);
   } catch (error) {
-    throw isFleetError(error, "E_DECODE") ? conversionError(error.message.replace(/^file/, () => name)) : error;
+    if (!isFleetError(error, "E_DECODE")) throw error;
+    throw conversionError(error.field === "file" ? name + error.message.slice(error.field.length) : error.message);
   }
 }
 

@@ -5,6 +5,7 @@
  */
 import { defined } from "../../contracts/core/defined.ts";
 import { SOAK_MAX_S } from "../../contracts/core/limits.ts";
+import type { ManifestProblem } from "../../lib/manifest/check_manifest.ts";
 import { inputError } from "../../lib/program.ts";
 import type { Field } from "./field.ts";
 import {
@@ -50,12 +51,12 @@ export function rolloutSettingsOf(root: Field, groups: readonly string[] | undef
  *
  * @returns whether the problem belongs to a key of the top-level `x-harmony-fleet`, and so was reported
  */
-export function reportAtRolloutKey(message: string, root: Field): boolean {
-  const [, name = "", problem = ""] = /^spec\.(\w+)(?:\.matchLabels)?(?:\.|: )?(.*)/s.exec(message) ?? [];
+export function reportAtRolloutKey({ message, path }: ManifestProblem, root: Field): boolean {
+  const [prefix = "", name = ""] = /^spec\.(\w+)(?:\.matchLabels)?\.?/.exec(path) ?? [];
   if (!Object.hasOwn(DEPLOYMENT_FIELDS, name)) return false;
   const own = root.get(EXTENSION_KEY);
   const short = new Map(Object.entries(SHORT_KEYS)).get(name) ?? name;
-  own.get(own.get(name).isSet ? name : short).error(problem);
+  own.get(own.get(name).isSet ? name : short).error(message.replace(prefix === path ? `${path}: ` : prefix, ""));
   return true;
 }
 

@@ -285,7 +285,8 @@ async function planOf(folder: Folder, options: InitOptions, served: ServedSettin
     return planDecoder({ ...merged, ...paths, earlierHosts: earlierHosts.length > 0 ? earlierHosts : undefined }, "");
   } catch (error) {
     if (!isFleetError(error)) throw error;
-    throw inputError(error.message.replace(/^(\w+)(?:\[\d+\])?/, (_all, field) => `--${toKebabCase(field)}`));
+    const [path, field] = /^(\w+)(?:\[\d+\])?/.exec(error.field ?? "") ?? [];
+    throw inputError(path && field ? error.message.replace(path, `--${toKebabCase(field)}`) : error.message);
   }
 }
 

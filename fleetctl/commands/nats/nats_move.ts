@@ -79,7 +79,7 @@ export function addMove(nats: Command, runner: CommandRunner): void {
       decodeArgument(
         move,
         () => documentOf(change, undefined, 1),
-        (message) => message.replace(/servers(\[\d+\])?/, "--to"),
+        (message, field) => field.startsWith("servers") ? message.replace(field, "--to") : message,
       );
       await runner.runOnServer((core) => moveCommand(core, change, options, runner));
     });
