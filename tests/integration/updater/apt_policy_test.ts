@@ -105,6 +105,26 @@ for (const status of [401, 402, 403, 503]) {
   });
 }
 
+testWithApt("a mirror list is skipped as unreachable if its mirror refuses connections or answers 503", async () => {
+  // The closed port needs an address of its own, because apt gives up on every port of an address that has refused it.
+  const closed = Deno.listen({ hostname: "127.0.0.2", port: 0 });
+  await using system = await startSystem(installed("app"), { main: offered("app") });
+  closed.close();
+  system.faults.set("busy", 503);
+  await system.write("closed.list", `http://127.0.0.2:${closed.addr.port}/debian\n`);
+  await system.write("busy.list", `${system.url}/busy\n`);
+  const list = (name: string) => `mirror+file:${system.folder}/${name}.list ${name}`;
+  await system.write("etc/apt/sources.list", `deb ${list("closed")} main\n`);
+  const closedSource = `${list("closed")} (unreachable)`;
+  assertEquals(await system.refresh(), { skippedSources: [closedSource], hasUnreachableSource: true });
+
+  await system.write("etc/apt/sources.list", `deb ${list("busy")} main\n`);
+  const result = await system.refresh();
+  assert(typeof result === "object", JSON.stringify(result));
+  assertEquals(result.skippedSources?.toSorted(), [`${list("busy")} (unreachable)`, closedSource]);
+  assertEquals((await system.plan(true)).upgraded, ["app"]);
+});
+
 testWithApt("a refresh notices that a system has no source", async () => {
   await using system = await startSystem(installed("app"), {});
   assertEquals(await system.refresh(), { withoutSources: true });

@@ -144,12 +144,24 @@ export function sourcesToSkip(problems: ReadonlyMap<string, SourceProblem>, inde
     ([, name = "", path = ""]) => ({ name, path }),
   );
   const byFolder = Map.groupBy(targets, ({ name }) => folderOf(name));
-  const skipped: SkippedSource[] = [];
+  const skipped = new Map<string, SkippedSource>();
   for (const [folder, problem] of problems) {
-    const own = byFolder.get(folder) ?? [];
+    const own = byFolder.get(folder) ?? byFolder.get(mirrorListOf(folder, targets)) ?? [];
     const name = own[0]?.name.trim();
     if (name === undefined) return [];
-    skipped.push({ name, problem, indexFiles: own.map(({ path }) => path) });
+    skipped.set(name, { name, problem, indexFiles: own.map(({ path }) => path) });
   }
-  return skipped.length < byFolder.size ? skipped : [];
+  return skipped.size < byFolder.size ? [...skipped.values()] : [];
+}
+
+/**
+ * Finds the `mirror+file:` or similar source that a mirror's folder belongs to, and returns that source's folder. apt
+ * does not always name the source of a failed mirror, so the two are matched by their suite. The result is empty unless
+ * exactly one mirror list has that suite.
+ */
+function mirrorListOf(mirrorFolder: string, targets: readonly { readonly name: string }[]): string {
+  const hasSuite = (name: string) => mirrorFolder.endsWith(folderOf(name.slice(name.indexOf(" "))));
+  const lists = targets.filter(({ name }) => name.startsWith("mirror") && hasSuite(name));
+  const [folder = "", ...others] = new Set(lists.map(({ name }) => folderOf(name)));
+  return others.length === 0 ? folder : "";
 }

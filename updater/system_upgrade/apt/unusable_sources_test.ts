@@ -90,6 +90,14 @@ Deno.test("a source that fails beside one that is gone counts as unreachable, al
   ) assertEquals(skipped(other + missing(`${SITE} old`)), [`${SITE} old: gone`, `${SITE} stable: unreachable`], other);
 });
 
+Deno.test("a mirror list whose mirror is unreachable is skipped, unless another list has the same suite", () => {
+  const down = "Err:3 http://mirror.example/debian old InRelease\n  Connection failed\n";
+  const list = "mirror+file:/etc/apt/mirrors.list old: unreachable";
+  assertEquals(skipped(down), [list]);
+  assertEquals(skipped(down + missing(`${SITE} stable`)), [`${SITE} stable: gone`, list]);
+  assertEquals(skipped(down, `${TARGETS}mirror+file:/etc/apt/other.list old /lists/other_Packages\n`), []);
+});
+
 Deno.test("nothing is skipped if anything else has failed too", () => {
   const early = `E: Release file for ${SITE}/dists/stable/InRelease is not valid yet (invalid for another 2d).\n`;
   assertEquals(skipped(early + missing(`${SITE} old`)), []);
