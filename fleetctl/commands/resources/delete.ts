@@ -7,8 +7,10 @@ import { type Command, Option } from "commander";
 import { type Device, DEVICE_ID_LABEL } from "../../../contracts/membership/device_resource.ts";
 import { isFleetError } from "../../../contracts/core/errors.ts";
 import type { ResourceKind } from "../../../contracts/resources/resource.ts";
+import { isTerminalRun } from "../../../contracts/tasks/task_run.ts";
 import { KINDS, qualifiedName } from "../../../fleet/kinds/registry.ts";
 import { CONFLICT_RETRIES_MAX, type ResourceOf, type ResourceStore } from "../../../fleet/ports/resource_store.ts";
+import { openRunName } from "../../../fleet/schedules/schedule_plan.ts";
 import { shell } from "../../../lib/shell_command.ts";
 import { EXIT, type ExitCode } from "../../errors.ts";
 import { note } from "../../render/terminal.ts";
@@ -79,6 +81,7 @@ export async function deleteCommand(
 ): Promise<ExitCode> {
   const { fleet: { store }, terminal } = context;
   const { kind, names, dryRun, ignoreNotFound } = options;
+  if (kind === "TaskRun") await warnOfScheduleStops(names, context);
   await reviewChange("Delete", options, predictAfterDeletion, context);
   let exitCode: ExitCode = EXIT.ok;
   let foundAny = false;
@@ -97,6 +100,20 @@ export async function deleteCommand(
   const { deleteHint } = KINDS[kind];
   if (foundAny && deleteHint !== undefined) await note(terminal, deleteHint);
   return exitCode;
+}
+
+/** Warns of each schedule that stops if these tasks are deleted, because a canary has changed but not yet passed. */
+async function warnOfScheduleStops(names: readonly string[], { fleet: { store }, terminal }: CommandContext) {
+  // A failed read must not prevent the deletion, which is also how a user removes an unreadable task.
+  for (const schedule of await store.list("TaskSchedule").catch(() => [])) {
+    const name = openRunName(schedule);
+    if (name === undefined || !names.includes(name)) continue;
+    const status = (await store.get("TaskRun", name).catch(() => null))?.status;
+    if (status?.unprovenCanary === undefined || isTerminalRun(status.phase)) continue;
+    const resume = shell`fleetctl schedule resume ${schedule.metadata.name}`;
+    const why = `the canary ${status.unprovenCanary} has begun to change packages and has not passed yet`;
+    await note(terminal, `warning: deleting task ${name} stops its schedule until you run '${resume}': ${why}`);
+  }
 }
 
 /**

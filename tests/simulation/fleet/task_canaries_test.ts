@@ -165,7 +165,8 @@ Deno.test("a canary that fails stops its schedule until someone resumes it, what
   assertEquals((await world.store.get("TaskSchedule", "noon"))?.metadata.generation, 1);
 
   world.canary.isUnhealthy = false;
-  await world.command(`delete task ${failed} --yes`);
+  const deletion = await world.fleetctl(`delete task ${failed} --yes`);
+  assertEquals([deletion.code, deletion.err.includes("stops its schedule")], [0, false]);
   await applySchedule(world, { suspend: true });
   await applySchedule(world, { suspend: false, schedule: { cron: "0 12 * * 0-6" }, acknowledgedTask: "another" });
   assertEquals([await nextTick(world, 5), await isStopped(world)], [0, true]);
@@ -187,7 +188,10 @@ Deno.test("deleting a task that has broken its canary stops the schedule, and a 
   await nextTick(world);
   await breakDuringReboot(world);
   const { name } = (await latestTask(world)).metadata;
-  await world.command(`delete task ${name} --yes`);
+  for (const option of ["--dry-run", "--yes"]) {
+    const { err } = await world.fleetctl(`delete task ${name} ${option}`);
+    assertStringIncludes(err, "stops its schedule until you run 'fleetctl schedule resume noon'");
+  }
   await world.run(10);
   assert(await isStopped(world));
   await applySchedule(world, { acknowledgedTask: name });
