@@ -38,7 +38,11 @@ export type PackageListDigest = {
 
 /** The versions that a list has of a source package: none if it is not installed, and undefined if one is unknown. */
 export function versionsIn({ sources }: PackageList, name: string): string[] | undefined {
-  const [, ...rests] = ` ${sources}`.split(` ${name}=`);
-  const versions = rests.map((rest) => rest.split(" ", 1)[0] ?? "");
+  const versions: string[] = [];
+  // Search for the name without the space before it. A text that starts with a frequent character is slower to find.
+  const prefix = `${name}=`;
+  for (let at = sources.indexOf(prefix); at >= 0; at = sources.indexOf(prefix, at + 1)) {
+    if (at === 0 || sources[at - 1] === " ") versions.push(sources.slice(at + prefix.length).split(" ", 1)[0] ?? "");
+  }
   return versions.every((version) => PACKAGE_VERSION_REGEXP.test(version)) ? versions : undefined;
 }
