@@ -1,5 +1,5 @@
 /**
- * Reads which versions of one source package the devices have. If several devices have the same package list, it is
+ * Reads which versions of one source package the devices have. If many devices share their package lists, each list is
  * downloaded once. Only the requested versions stay in memory, not the lists.
  *
  * @module
@@ -12,7 +12,7 @@ import {
   packageListDigest,
   versionsIn,
 } from "../../contracts/devices/package_list.ts";
-import type { Bus, KvBucket } from "../../lib/bus/port.ts";
+import type { Bus, BusEntry, KvBucket } from "../../lib/bus/port.ts";
 import { decodeEntry, type Listing, reportedValue } from "../ports/fleet_access.ts";
 
 /**
@@ -20,6 +20,11 @@ import { decodeEntry, type Listing, reportedValue } from "../ports/fleet_access.
  * spend longer waiting for round trips.
  */
 const READS_AT_ONCE = 64;
+/**
+ * If there are more different lists than this share of the devices, one snapshot reads all lists. That downloads a few
+ * lists twice, but saves a request for each.
+ */
+const SNAPSHOT_ABOVE_SHARE = 0.8;
 
 /** Reads the installed versions of a source package, by device id. A device that has not reported them has no entry. */
 export async function readPackageVersions(bus: Bus, name: string): Promise<Listing<Map<string, string[]>>> {
@@ -29,24 +34,43 @@ export async function readPackageVersions(bus: Bus, name: string): Promise<Listi
   async function readGroup(sha256: string | undefined, deviceIds: readonly string[]): Promise<void> {
     for (const [index, id] of deviceIds.entries()) {
       const entry = await bucket.get(packageListKey(id));
-      const list = reportedValue(decodeEntry(entry, packageList, PACKAGE_LIST_MAX_BYTES));
-      if (entry === null || list === undefined) continue;
+      if (entry === null) continue;
       // These devices reported the same digest, so one device's package list is valid for all of them, unless the list
       // has changed since and no longer matches that digest.
       const isShared = deviceIds.length > 1 && sha256Hex(entry.value) === sha256;
       const owners = isShared ? deviceIds.slice(index) : [id];
-      // Each version is copied, because a substring would keep the whole list in memory.
-      const versions = versionsIn(list, name)?.map((version) => [...version].join(""));
+      const versions = versionsOf(entry, name);
       if (versions !== undefined) owners.forEach((owner) => found.set(owner, versions));
       if (isShared) return;
     }
   }
 
-  const groups = (await devicesByDigest(bucket)).entries();
+  const byDigest = await devicesByDigest(bucket);
+  const deviceCount = byDigest.values().reduce((sum, ids) => sum + ids.length, 0);
+  if (byDigest.size > deviceCount * SNAPSHOT_ABOVE_SHARE) return { found: await readEveryList(bucket, name) };
+  const groups = byDigest.entries();
   await Promise.all(Array.from({ length: READS_AT_ONCE }, async () => {
     for (const [sha256, deviceIds] of groups) await readGroup(sha256, deviceIds);
   }));
   return { found };
+}
+
+async function readEveryList(bucket: KvBucket, name: string): Promise<Map<string, string[]>> {
+  const found = new Map<string, string[]>();
+  await bucket.snapshot(packageListKey("*"), (entry) => {
+    const deviceId = entry.key.slice(0, entry.key.indexOf("."));
+    const versions = versionsOf(entry, name);
+    if (versions === undefined) found.delete(deviceId);
+    else found.set(deviceId, versions);
+  });
+  return found;
+}
+
+/** The versions of a source package in a stored list. Undefined if the list is unreadable or a version is unknown. */
+function versionsOf(entry: BusEntry, name: string): string[] | undefined {
+  const list = reportedValue(decodeEntry(entry, packageList, PACKAGE_LIST_MAX_BYTES));
+  // Each version is copied, because a substring would keep the whole list in memory.
+  return list && versionsIn(list, name)?.map((version) => [...version].join(""));
 }
 
 async function devicesByDigest(bucket: KvBucket): Promise<Map<string | undefined, string[]>> {

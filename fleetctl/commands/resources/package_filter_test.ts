@@ -65,6 +65,14 @@ Deno.test("a list that does not match its digest answers only for its own device
   assertStringIncludes(err, "3 not reported (b, e, f)");
 });
 
+Deno.test("--package accounts for every device if all lists differ", async () => {
+  const fleet = await shop({ a: OLD, b: "openssl=4", c: "openssl=", d: "openssl=1", e: "pyopenssl=1" });
+  await fleet.reportAt(BUCKETS.devicePackages, "d.list", "unreadable", 0);
+  const { err, out } = await ask(fleet, "openssl<4 -o name");
+  assertEquals(out, "device/a\n");
+  assertStringIncludes(err, "1 matching, 1 with another version, 1 without it, 3 not reported (c, d, f)");
+});
+
 Deno.test("--package fails where an empty list would read as all patched", async () => {
   const withoutBucket = await shop();
   withoutBucket.lose(BUCKETS.devicePackages);
